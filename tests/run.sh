@@ -302,6 +302,18 @@ deep_end_to_end() {
     RUST_TEST_THREADS=$(nproc)
     tests "deep e2e" "${TIMED[@]}" "$e2e" "${TIMES[@]}" "${DEEP[@]}"
     other_engines
+    newer_engines
+}
+
+# Tests where the engines, rsync and restic of Debian 13 may differ. The old rsync is not in that root.
+newer_engines() {
+    local newer=(env -u FIZZ_E2E_OLD_RSYNC tests/engines.sh "${TIMED[@]}")
+    tests "newer restic" "${newer[@]}" "$PWD/$(binaries | grep '/fizz_storage-')" "${TIMES[@]}" restic::
+    tests "newer docker" "${newer[@]}" "$e2e" "${TIMES[@]}" runtime:: copies::cases \
+        cluster::images::an_image_that_is_built cluster::volume_moves::a_database cluster::volume_backups::a_dead_nodes_volume
+    tests "newer containerd" "${newer[@]}" FIZZ_E2E_RUNTIME=containerd "$e2e" "${TIMES[@]}" runtime::
+    tests "newer podman" "${newer[@]}" FIZZ_E2E_RUNTIME=podman "$e2e" "${TIMES[@]}" runtime:: --skip runtime::images::
+    tests "newer podman alone" "${newer[@]}" FIZZ_E2E_RUNTIME=podman "$e2e" "${TIMES[@]}" --test-threads 1 runtime::images::
 }
 
 # The test runner reports each test's time only with unstable options.
