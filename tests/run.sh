@@ -205,6 +205,7 @@ deep_checks() {
     check "other systems" other_systems
     check "vagrant" vagrantfile
     check "packages" tests/packages.sh
+    check "systems" tests/systems.sh
     check "dashboard and alerts" tests/prometheus.sh
     if [[ -f $CORPUS/check.py ]]; then
         tests "compose corpus" as_user python3 "$CORPUS/check.py" --messages require \

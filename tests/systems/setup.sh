@@ -1,0 +1,41 @@
+# shellcheck shell=bash
+# From two fresh machines to a cluster that serves examples/shop. Sourced by tests/systems.sh.
+
+test_setup() {
+    step "from fresh machines to the shop" create_cluster_with_shop
+    step "add the nodes again" add_nodes_again
+}
+
+create_cluster_with_shop() {
+    local name
+    step "add the first node" laptop fizz node add ops@one --package fizz.deb
+    step "add the second node" laptop fizz node add ops@two
+    step "create the base image" create_base_image
+    step "deploy the shop" laptop env --chdir shop fizz up --wait
+    request --data lamp http://one:8080/cgi-bin/items
+    for name in "${NODES[@]}"; do
+        prints lamp request "http://$name:8080/cgi-bin/items"
+    done
+}
+
+# The examples use no registry, so the node that builds their images needs their base image.
+create_base_image() {
+    laptop scp -qr images one:
+    laptop ssh one 'sudo apt-get -qq install busybox-static >/dev/null && sudo images/build.sh'
+}
+
+add_nodes_again() {
+    local before
+    before=$(cluster_state)
+    prints 'is a member of cluster' laptop sh -c 'fizz node add ops@one --package fizz.deb 2>&1'
+    prints 'is a member of cluster' laptop sh -c 'fizz node add ops@two 2>&1'
+    expect_equal "daemons, containers or contexts" "$before" "$(cluster_state)"
+}
+
+cluster_state() {
+    local name
+    for name in "${NODES[@]}"; do on "$name" systemctl show --property MainPID fizz; done
+    containers "${NODES[@]}"
+    laptop fizz context ls
+    laptop fizz nodes --output json | jq -c '.[] | [.name, .id]'
+}
