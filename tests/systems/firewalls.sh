@@ -30,6 +30,8 @@ check_closed_firewalls() {
         is_blocked "http://$node:8003" || die "x-fizz.ingress.allow does not block the laptop on $node"
         prints small in_network switch curl --silent --max-time 30 "http://${ADDRESS[$node]}:8003"
     done
+    ! reaches_own_proxy one || die "ufw lets a container connect to a closed port of its node"
+    reaches_own_proxy two || die "firewalld does not trust the containers' links"
 
     on one ufw insert 1 deny "${PUBLISHED_PORT[one]}"
     on one ufw route deny from "${ADDRESS[laptop]}"
@@ -37,6 +39,11 @@ check_closed_firewalls() {
     on two firewall-cmd --add-rich-rule="rule port port=${PUBLISHED_PORT[two]} protocol=tcp drop"
     check_published_ports
     on one iptables --delete DOCKER-USER --source "${ADDRESS[laptop]}" --jump DROP
+}
+
+# reaches_own_proxy NODE: whether a container can connect to port 80 of its node.
+reaches_own_proxy() {
+    laptop fizz -p probe exec "$1" timeout 5 wget -q -O /dev/null --header "Host: $1.test" "http://${ADDRESS[$1]}/"
 }
 
 open_proxy_ports() {
@@ -48,6 +55,7 @@ open_proxy_ports() {
     wait_until "all traffic passes after the reload" check_all_traffic
     for node in "${NODES[@]}"; do
         ! is_blocked "https://$node:443" || die "port 443 of $node is still blocked"
+        reaches_own_proxy "$node"
     done
     on one systemctl restart ufw
     on two systemctl restart firewalld
