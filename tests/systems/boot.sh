@@ -3,7 +3,7 @@
 set -euo pipefail
 ((BASHPID == 1)) || { echo "boot.sh: must be the first process of new namespaces" >&2 && exit 1; }
 
-mount --bind "$1" "$1"
+mount --rbind "$1" "$1"
 cd "$1"
 
 # The kernel is shared, so only the settings of the machine's own network are writable. /sys itself must be writable, or

@@ -38,11 +38,11 @@ in_network() {
     nsenter --net="$work/$1.net" "${@:2}"
 }
 
-# start_machine NAME ROOT: boots a copy of a root directory. NetworkManager configures eth0 if the root has it, and
+# start_machine NAME ROOT: boots an overlay of a root directory. NetworkManager configures eth0 if the root has it, and
 # systemd-networkd otherwise.
 start_machine() {
     local name=$1 root=$work/$1 cgroup=$CGROUPS/${work##*/}/$1
-    cp -a --reflink=auto "$2" "$root"
+    mount_root "$2" "$root"
     configure_system "$name" "$root"
     configure_network "$name" "$root"
     connect_to_switch "$name"
@@ -54,6 +54,14 @@ start_machine() {
     ) </dev/null >"$work/$name.log" 2>&1 &
     disown
     echo $! >"$work/$name.pid"
+}
+
+# mount_root CACHED_ROOT ROOT
+mount_root() {
+    mkdir -p "$2" "$2".{upper,work,docker}
+    mount -t overlay -o "lowerdir=$1,upperdir=$2.upper,workdir=$2.work" overlay "$2"
+    # Docker's own overlays cannot be stored in an overlay.
+    mount --bind --mkdir "$2.docker" "$2/var/lib/docker"
 }
 
 # configure_system NAME ROOT: sets the names, and adds the user ops, who may use sudo.
