@@ -40,8 +40,9 @@ static inline void build_snat_key(struct scratch *scratch, __be32 sender)
 	scratch->key.direction = SNAT;
 }
 
-/* Translates the client's port of a new connection to one that no other connection of this client to the replica has. */
-__noinline int snat_client_port(struct __sk_buff *skb, __u32 sender, __u32 index)
+/* Gives a new connection a client port that no other connection of this client to the replica has. Its flow is then
+ * `scratch->flow`. */
+__noinline int allocate_client_port(__u32 sender, __u32 index)
 {
 	struct scratch *scratch = get_scratch();
 	struct flow *snat_flow;
@@ -68,7 +69,7 @@ __noinline int snat_client_port(struct __sk_buff *skb, __u32 sender, __u32 index
 		record_sender(scratch, sender, index, snat_flow->from_port, OPEN);
 		build_snat_key(scratch, sender);
 		bpf_map_update_elem(&flows, &scratch->key, snat_flow, BPF_ANY);
-		return translate(skb, snat_flow);
+		return 0;
 	}
 	return 1;
 }
@@ -111,7 +112,7 @@ __noinline int track_sender(struct __sk_buff *skb, __u32 sender, __u32 index)
 		return translate(skb, snat_flow);
 	}
 	if (is_port_taken)
-		return snat_client_port(skb, sender, index);
+		return allocate_client_port(sender, index) || translate(skb, &scratch->flow);
 	record_sender(scratch, sender, index, packet->flow.from_port, OPEN);
 	return 0;
 }

@@ -95,11 +95,7 @@ __noinline int translate_family(struct __sk_buff *skb, struct flow *flow)
 	packet->l4 = packet->l3 + ip_header_bytes(packet->v6);
 	protocol = packet->v6 ? htons(ETH_P_IPV6) : htons(ETH_P_IP);
 	/* The Ethernet header ends with the protocol. */
-	if (packet->l3 && bpf_skb_store_bytes(skb, packet->l3 - sizeof(protocol), &protocol, sizeof(protocol), 0))
-		return 1;
-	if (packet->flags & TCP_SYN)
-		clamp_mss(skb, packet->l4, TRANSLATED_MSS_MAX);
-	return 0;
+	return packet->l3 && bpf_skb_store_bytes(skb, packet->l3 - sizeof(protocol), &protocol, sizeof(protocol), 0);
 }
 
 /* Replaces the addresses and ports of the current packet by those of its flow. */
@@ -114,6 +110,8 @@ __noinline int translate(struct __sk_buff *skb, struct flow *flow)
 	packet = &scratch->packet;
 	if (has_other_family(flow, packet)) {
 		failed = translate_family(skb, flow);
+		if (!failed && packet->flags & TCP_SYN)
+			clamp_mss(skb, packet->l4, TRANSLATED_MSS_MAX);
 	} else {
 		failed = write_address(skb, packet, &packet->flow.to, &flow->to, 1);
 		failed |= write_address(skb, packet, &packet->flow.from, &flow->from, 0);

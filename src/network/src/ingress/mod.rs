@@ -12,6 +12,8 @@ mod flows;
 mod maps;
 mod id_allocator;
 mod programs;
+#[cfg(test)]
+mod stack_depth;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -30,7 +30,8 @@ use nix::net::if_::{if_nameindex, if_nametoindex};
 use super::IngressError;
 
 /// The compiled programs (`ebpf/build.rs`).
-static OBJECT: &[u8] = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/ingress.bpf.o"));
+pub(super) static OBJECT: &[u8] =
+    aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/ingress.bpf.o"));
 
 /// The directory of the pins in BPF's file system. An incompatible layout of the maps needs a new version.
 const PIN_DIR: &str = "fizz";
