@@ -32,9 +32,10 @@ main() {
     trap stop EXIT
     trap 'exit 130' INT TERM HUP
 
-    step "build the package" packaging/build.sh --binary "${1:-target/debug/fizz}"
+    local package
+    package=$(packaging/build.sh --binary "${1:-target/debug/fizz}" --format deb)
     step "boot the machines" boot_machines
-    step "prepare the laptop" prepare_laptop "${2:-target/debug/fizz-client}" target/packages/*.deb
+    step "prepare the laptop" prepare_laptop "${2:-target/debug/fizz-client}" "$package"
     test_setup
     test_network
     test_firewalls
