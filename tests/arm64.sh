@@ -65,13 +65,20 @@ create_root() {
     install "target/$TARGET/debug/fizz" "$root/usr/bin/"
     cp "$work/tests" "$root/tests"
     echo "$PWD" >"$root/checkout"
+    registry >"$root/registry"
     (cd "$root" && find . | cpio --quiet -o -H newc) >"$work/initrd"
+}
+
+# The sources of the dependencies. A debug build of the crate age reads its messages from there.
+registry() {
+    echo "${CARGO_HOME:-$(user_home)/.cargo}/registry"
 }
 
 boot() {
     timeout --foreground 2h qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg,thread=multi -smp 2 -m 4G \
         -nographic -no-reboot -nic none -kernel "$work/vmlinuz" -initrd "$work/initrd" -append 'quiet panic=-1' \
-        -virtfs "local,path=$PWD,mount_tag=checkout,security_model=none,readonly=on" </dev/null
+        -virtfs "local,path=$PWD,mount_tag=checkout,security_model=none,readonly=on" \
+        -virtfs "local,path=$(registry),mount_tag=registry,security_model=none,readonly=on" </dev/null
 }
 
 main "$@"
