@@ -128,20 +128,22 @@ fn with_tag(image: &str) -> String {
 pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems {
     let mut problems = Problems::default();
     for ResourceName { kind, name, path, .. } in resource_names(project) {
-        let reserved_for =
-            registry::project_of_image(&name).filter(|_| kind == ResourceKind::Image);
-        let key = (kind, name);
-        let owner = reserved_for.as_ref().or_else(|| owners.resources.get(&key));
-        let Some(owner) = owner.filter(|owner| **owner != project.name) else {
-            continue;
+        let is_reserved = kind == ResourceKind::Image && registry::is_reserved_name(&name);
+        let owner = match is_reserved {
+            true => registry::project_of_image(&name),
+            false => owners.resources.get(&(kind, name.clone())).cloned(),
         };
-        let name = &key.1;
+        let why = match owner {
+            Some(owner) if owner != project.name => format!("belongs to project `{owner}`"),
+            None if is_reserved => "is Fizz's name for an image of any project".to_owned(),
+            Some(_) | None => continue,
+        };
         problems.error(
             Position::default(),
             path,
             format!(
-                "reaches outside the project: {kind} `{name}` belongs to project `{owner}`; use another name, or \
-                 ask for an access token that was created with `--trusted`"
+                "reaches outside the project: {kind} `{name}` {why}; use another name, or ask for an access token \
+                 that was created with `--trusted`"
             ),
         );
     }

@@ -555,6 +555,14 @@ fn a_resource_of_another_project_cannot_be_used_by_its_name() {
         read_only: true,
     });
     assert_eq!(problem_lines(&check_shared(&mounts, &owners)).len(), 1);
+    for (image, problems) in [
+        ("fizz.internal/project/shop/web", 0),
+        ("fizz.internal/project/blog/web", 1),
+        ("fizz.internal/cluster/blog-web:12", 1),
+        ("localhost/fizz.internal/cluster/blog-web:12", 1),
+    ] {
+        assert_eq!(problem_lines(&check_shared(&model(image, "data"), &owners)).len(), problems);
+    }
     owners.add_volume("shop_old", &"shop_o".parse().unwrap());
     assert_eq!(problem_lines(&check_shared(&model("redis", "old"), &owners)).len(), 1);
 }

@@ -118,9 +118,19 @@ pub fn image_name(image: &str) -> &str {
 /// The project for which the name of an image is reserved.
 #[must_use]
 pub fn project_of_image(image: &str) -> Option<ProjectName> {
+    local_name(image).strip_prefix(PROJECT_IMAGE_PREFIX)?.split_once('/')?.0.parse().ok()
+}
+
+/// Whether the name of an image is one that Fizz reserves, such as those of the cluster's images in a node's engine.
+#[must_use]
+pub fn is_reserved_name(image: &str) -> bool {
+    local_name(image).starts_with("fizz.internal/")
+}
+
+/// The familiar name without the `localhost/` that Podman adds to local images.
+fn local_name(image: &str) -> &str {
     let name = familiar_name(image);
-    let name = name.strip_prefix("localhost/").unwrap_or(name);
-    name.strip_prefix(PROJECT_IMAGE_PREFIX)?.split_once('/')?.0.parse().ok()
+    name.strip_prefix("localhost/").unwrap_or(name)
 }
 
 /// The proxy that an image runs, if Fizz reads that proxy's Compose labels.

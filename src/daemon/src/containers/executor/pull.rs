@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use fizz_api::PullTimes as _;
 use fizz_model::{
     BlobDigest, ClusterImage, ImageId,
+    registry::familiar_name,
     spec::{MountKind, PullPolicy},
 };
 use fizz_node::{Activity, Failure, Launch};
@@ -115,13 +116,14 @@ impl ExecutorState {
         &self,
         deployed: &str,
     ) -> Result<Option<(String, ImageId)>, Failure> {
-        let digest = deployed.split_once('@').map(|(_, digest)| digest);
-        for name in [Some(deployed), digest].into_iter().flatten() {
-            if let Some(id) = self.find_image(name).await? {
-                return Ok(Some((name.to_owned(), id)));
-            }
+        if let Some(id) = self.find_image(deployed).await? {
+            return Ok(Some((deployed.to_owned(), id)));
         }
-        Ok(None)
+        let Some((repository, digest)) = deployed.split_once('@') else { return Ok(None) };
+        let image = self.context.runtime.image(digest).await.map_err(runtime_failure)?;
+        // An engine also takes the digest for an id, which may be that of another project's image.
+        let image = image.filter(|image| may_be_from(repository, &image.references));
+        Ok(image.map(|image| (digest.to_owned(), image.id)))
     }
 
     async fn find_image(&self, reference: &str) -> Result<Option<ImageId>, Failure> {
@@ -245,5 +247,22 @@ impl ExecutorState {
             reason,
             ..wire::Event::default()
         });
+    }
+}
+
+/// Whether an image with these names may be from a repository: it has a name there, or no name at all.
+fn may_be_from(repository: &str, names: &[String]) -> bool {
+    names.is_empty() || names.iter().any(|name| familiar_name(name) == familiar_name(repository))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_does_not_select_an_image_of_another_repository() {
+        assert!(may_be_from("redis", &[]));
+        assert!(may_be_from("redis", &["cache:1".into(), "docker.io/library/redis:7".into()]));
+        assert!(!may_be_from("redis", &["blog-web:latest".into()]));
     }
 }
