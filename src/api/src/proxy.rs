@@ -13,7 +13,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use fizz_model::NodeId;
+use fizz_model::{NodeId, ProjectSelector};
 use fizz_node::NodeView;
 use fizz_wire as wire;
 use hyper::upgrade::OnUpgrade;
@@ -170,6 +170,11 @@ fn build_request(
     let headers = request.headers_mut();
     *headers = forwarded_headers(&parts.headers);
     headers.insert(header::HOST, HeaderValue::from_static(member::HOST));
+    if let Some(projects) =
+        parts.extensions.get::<ProjectSelector>().filter(|projects| !projects.is_all())
+    {
+        headers.insert(wire::header::PROJECTS, projects.to_string().try_into()?);
+    }
     let connection = if upgrade.is_some() { "Upgrade" } else { "close" };
     headers.insert(header::CONNECTION, HeaderValue::from_static(connection));
     if let Some(protocol) = upgrade {

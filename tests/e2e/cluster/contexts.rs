@@ -163,6 +163,9 @@ fn a_pipeline_deploys_its_own_images_and_none_of_other_projects() {
     assert_contains_all(&fail("all", "-f blog.yaml build --on b"), &["is not trusted"]);
 
     let own = "fizz.internal/project/shop/web:1";
+    let foreign = SHOP.replace("shop", "blog").replace("busybox", &format!("{own}\n    build: ."));
+    write("foreign.yaml", &foreign);
+    assert_contains_all(&fail("blog", "-f foreign.yaml build --on b"), &["for another project"]);
     fs::write(format!("{}/image.tar", client.home.0), busybox_archive()).unwrap();
     assert_contains_all(&fail("shop", "image load image.tar"), &["must begin with"]);
     run("shop", &format!("image load --name {own} image.tar"));
