@@ -195,6 +195,21 @@ fn all_commands_work_where_sshd_forbids_forwarding() {
     laptop.create("prod", "node1,node2");
     laptop.run("context use prod");
     use_project(&laptop);
+    // Ctrl-C signals the whole process group. The container takes a moment to stop.
+    let interrupt = format!(
+        r#"sed -i s/0s/1s/ shop/compose.yaml; python3 -c '
+import os, signal, subprocess
+up = subprocess.Popen(["{}", "-f", "shop/compose.yaml", "up"], start_new_session=True, text=True,
+    stdout=subprocess.PIPE, stderr=subprocess.STDOUT, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
+next(line for line in up.stdout if "hello" in line)
+os.killpg(up.pid, signal.SIGINT)
+print(up.stdout.read(), "status", up.wait())'"#,
+        client()
+    );
+    let output = laptop.run_script(&interrupt);
+    assert!(!output.contains("error") && output.ends_with("status 130"), "{output}");
+    assert_contains_all(&laptop.run("-f shop/compose.yaml ps -a"), &["Exited"]);
+    laptop.run("-f shop/compose.yaml down");
     assert_eq!(laptop.logins(), 1);
 }
 

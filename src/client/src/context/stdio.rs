@@ -45,6 +45,10 @@ const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// How long `ssh` may take to exit after its output has ended.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The flag of `CreateProcess` that also makes a process ignore Ctrl-C.
+#[cfg(windows)]
+const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
+
 /// A running `ssh` that carries connections to the daemon of a node. Dropping it ends them.
 #[derive(Debug)]
 pub(super) struct Tunnel {
@@ -64,6 +68,14 @@ impl Tunnel {
         let command = format!("fizz dial-stdio {}", context.socket());
         let mut ssh = ssh::session(context, (node, control), false, &command).await;
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // Ctrl-C must not reach `ssh`, as the command needs the tunnel to clean up. On Unix, a process outside the
+        // terminal's group can't ask for a password, so only one that uses an existing login can leave it.
+        #[cfg(unix)]
+        if control.is_some() {
+            ssh.process_group(0).env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+        }
+        #[cfg(windows)]
+        ssh.creation_flags(CREATE_NEW_PROCESS_GROUP);
         let mut ssh = ssh.spawn().map_err(Error::io(CANNOT_RUN))?;
         let (Some(input), Some(output), Some(errors)) =
             (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take())
