@@ -23,6 +23,9 @@ const MAX_FILE: &str = "max-file";
 /// The value of `max-size` that turns rotation off. Docker documents it, but refuses it.
 const UNLIMITED: &str = "-1";
 
+/// A petabyte.
+const UNREACHABLE_SIZE: &str = "1p";
+
 /// The log configuration for a new container.
 pub(super) async fn for_container(
     engine: &Engine,
@@ -91,6 +94,10 @@ fn with_rotation(
     let is_inherited = |name: &str| inherited.is_some_and(|options| options.contains_key(name));
     let options = own.config.get_or_insert_default();
     match options.get(MAX_SIZE).map(String::as_str) {
+        // Without the option, Docker would add its own.
+        Some(UNLIMITED) if is_inherited(MAX_SIZE) => {
+            options.insert(MAX_SIZE.to_owned(), UNREACHABLE_SIZE.to_owned());
+        }
         Some(UNLIMITED) => drop(options.remove(MAX_SIZE)),
         None if !is_inherited(MAX_SIZE) => {
             options.insert(MAX_SIZE.to_owned(), format!("{}m", log_rotation::FILE_BYTES_MAX >> 20));
@@ -127,6 +134,7 @@ mod tests {
             ("syslog", "json-file", "syslog"),
             ("- max-size=1g", "json-file", "- max-size=1g"),
             ("- max-size=-1", "json-file", "-"),
+            ("- max-size=-1", "json-file max-size=1m", "- max-size=1p"),
         ] {
             assert_eq!(with_rotation(config(own), &config(default)), config(expected), "{own}");
         }
