@@ -86,7 +86,11 @@ async fn connect(app: &App, id: &str, port: u16) -> ApiResult<TcpStream> {
         Some(allocation) => Some(allocation.address),
         None => app.backend.runtime.probe_address(&runtime_id).await?,
     };
-    let address = address.ok_or_else(|| refused("it has no address of its own"))?;
+    let address = address.ok_or_else(|| {
+        refused(
+            "it has no address of its own; if it shares the network of a service, forward to that",
+        )
+    })?;
     let connected =
         timeout(CONNECT_TIMEOUT, TcpStream::connect(SocketAddr::new(address, port))).await;
     let stream = connected.map_err(|_| refused("it does not respond"))?;
