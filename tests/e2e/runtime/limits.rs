@@ -282,6 +282,6 @@ async fn a_log_is_rotated_by_default() {
     }
     let expected = json!({ "max-file": "5", "max-size": "20m" });
     assert_eq!(fixture.inspect_value(&id, "/HostConfig/LogConfig/Config").await, expected);
-    let helper = format!("name=fizz-log-options-{}", fixture.node.short());
+    let helper = format!("name=fizz-log-options-{}", fixture.node);
     assert_eq!(fixture.engine.docker(&["ps", "-aq", "--filter", &helper]), "");
 }

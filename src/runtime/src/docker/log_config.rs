@@ -52,7 +52,7 @@ async fn read_default(
     engine: &Engine,
     request: &CreateContainer,
 ) -> Result<HostConfigLogConfig, CallError> {
-    let name = format!("fizz-log-options-{}", request.node.short());
+    let name = format!("fizz-log-options-{}", request.node);
     let remove = async || {
         let options = RemoveContainerOptions { v: true, force: true, link: false };
         let call = engine.client.remove_container(&name, Some(options));
