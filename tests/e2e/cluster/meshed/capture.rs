@@ -33,6 +33,8 @@ pub(super) enum FrameKind {
     Mesh,
     /// A TCP segment of a stream between members.
     Stream,
+    /// A query to the lab's resolver, or its answer.
+    Dns,
     /// An ICMP error: one of these ports was not open yet (RFC 792).
     PortUnreachable,
     /// Anything else.
@@ -123,6 +125,7 @@ fn classify_ipv4(packet: &[u8]) -> Option<FrameKind> {
             [1..=4, 0, 0, 0] => Some(FrameKind::Mesh),
             _ => None,
         },
+        (UDP, (53, _) | (_, 53)) => Some(FrameKind::Dns),
         (TCP, (MEMBER_PORT, _) | (_, MEMBER_PORT)) => Some(FrameKind::Stream),
         // The ICMP error quotes the packet.
         (ICMP, _) if packet.get(header_bytes..header_bytes + 2)? == [3, 3] => {
