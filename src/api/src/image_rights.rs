@@ -47,12 +47,8 @@ fn obstacle(app: &App, trust: Trust, name: &str) -> Option<String> {
     }
 }
 
-/// Podman puts `localhost/` before the names of what it builds.
 fn is_same_name(a: &str, b: &str) -> bool {
-    let parts = |name| {
-        let repository = registry::familiar_name(name);
-        (repository.strip_prefix("localhost/").unwrap_or(repository), registry::split_tag(name).1)
-    };
+    let parts = |name| (registry::local_name(name), registry::split_tag(name).1);
     parts(a) == parts(b)
 }
 

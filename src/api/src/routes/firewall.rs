@@ -46,26 +46,37 @@ async fn collect(app: &App, scope: Scope) -> (Vec<BypassedRule>, Vec<String>) {
     (own.chain(lists.into_iter().flat_map(|(_, list)| list)).collect(), warnings)
 }
 
-/// For a project in the mesh: a warning for each service whose ports are open to everyone, if a node has such rules.
+/// For a project in the mesh: a warning for each service whose ports are open to everyone, if a node has such rules or
+/// its rules are unknown.
 pub(super) async fn warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
     let open: Vec<_> = project.services.values().filter(|service| is_open(service)).collect();
     if open.is_empty() {
         return vec![];
     }
-    let (rules, _) = collect(app, Scope::Cluster).await;
-    let nodes: BTreeSet<String> = rules.into_iter().map(|rule| rule.node).collect();
-    if nodes.is_empty() {
-        return vec![];
-    }
-    let message = format!(
-        "are open to everyone, because the rules in the firewall chain DOCKER-USER on {} do not apply in a mesh; list \
-         the allowed addresses in `x-fizz.ingress.allow`, or `[0.0.0.0/0, \"::/0\"]` if the ports are public",
-        Vec::from_iter(nodes).join(", ")
-    );
+    let (rules, unknown) = collect(app, Scope::Cluster).await;
+    let Some(message) = warning(rules, &unknown) else { return vec![] };
     let path = |name| ["services", name, "ports"];
     open.iter()
         .map(|service| FieldError::new(&path(service.name.as_str()), message.clone()))
         .collect()
+}
+
+fn warning(rules: Vec<BypassedRule>, unknown: &[String]) -> Option<String> {
+    let nodes: BTreeSet<String> = rules.into_iter().map(|rule| rule.node).collect();
+    let reason = match (nodes.is_empty(), unknown.first()) {
+        (true, None) => return None,
+        (true, Some(why)) => {
+            format!("and Fizz could not check for rules in the firewall chain DOCKER-USER ({why})")
+        }
+        (false, _) => format!(
+            "because the rules in the firewall chain DOCKER-USER on {} do not apply in a mesh",
+            Vec::from_iter(nodes).join(", ")
+        ),
+    };
+    Some(format!(
+        "are open to everyone, {reason}; list the allowed addresses in `x-fizz.ingress.allow`, or \
+         `[0.0.0.0/0, \"::/0\"]` if the ports are public"
+    ))
 }
 
 /// Whether a service publishes a port for all clients.
@@ -73,4 +84,16 @@ fn is_open(service: &ServiceSpec) -> bool {
     let mut addresses = service.container.ports.iter().map(|port| port.host_ip);
     addresses.any(|address| address.is_none_or(|address| !address.is_loopback()))
         && service.x_fizz.ingress.as_ref().is_none_or(|ingress| ingress.allow.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_that_could_not_be_read_do_not_count_as_none() {
+        assert_eq!(warning(vec![], &[]), None);
+        let text = warning(vec![], &["node b did not respond: timeout".to_owned()]).unwrap();
+        assert!(text.contains("could not check") && text.contains("node b"), "{text}");
+    }
 }

@@ -178,7 +178,15 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
 async fn warn_of_bypassed_rules(invocation: &Invocation) {
     let route = Route::new(&["firewall", "bypassed"]);
     let (rules, warnings): (Vec<BypassedRule>, _) =
-        invocation.client.get_with_warnings(&route).await.unwrap_or_default();
+        match invocation.client.get_with_warnings(&route).await {
+            Ok(response) => response,
+            Err(CliError::Refused(problem)) => {
+                let why = problem.detail;
+                (vec![], vec![format!("can't check the firewall chain DOCKER-USER: {why}")])
+            }
+            // The command's own request reports that the daemon can't be reached.
+            Err(_) => return,
+        };
     warnings.iter().for_each(|warning| invocation.output.warn(warning));
     let rules: Vec<String> = rules.into_iter().map(|bypassed| bypassed.rule).collect();
     if !rules.is_empty() {

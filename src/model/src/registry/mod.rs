@@ -128,7 +128,8 @@ pub fn is_reserved_name(image: &str) -> bool {
 }
 
 /// The familiar name without the `localhost/` that Podman adds to local images.
-fn local_name(image: &str) -> &str {
+#[must_use]
+pub fn local_name(image: &str) -> &str {
     let name = familiar_name(image);
     name.strip_prefix("localhost/").unwrap_or(name)
 }
