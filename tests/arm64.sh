@@ -10,11 +10,11 @@ source "$(dirname "${BASH_SOURCE[0]}")/vm/image.sh"
 TARGET=aarch64-unknown-linux-gnu
 PACKAGES=(
     aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu /usr/aarch64-linux-gnu/include/stdio.h:libc6-dev-arm64-cross
-    qemu-system-aarch64:qemu-system-arm mmdebstrap:mmdebstrap depmod:kmod cpio:cpio
+    qemu-system-aarch64:qemu-system-arm mmdebstrap:mmdebstrap depmod:kmod cpio:cpio mkfs.ext4:e2fsprogs
 )
 ROOT_PACKAGES=(
     linux-image-arm64 busybox-static base-files dash bash coreutils util-linux mount kmod iproute2 nftables libgcc-s1
-    rsync restic git openssl ca-certificates
+    rsync restic git openssl ca-certificates python3
 )
 
 running=
@@ -58,11 +58,14 @@ create_root() {
     mv "$root"/boot/vmlinuz-* "$work/vmlinuz"
     modules=$(echo "$root"/lib/modules/*)
     find "$modules/kernel/drivers" -name '*.ko*' -not -path '*/virtio/*' -not -path '*/wireguard/*' \
-        -not -name 'veth.*' -not -name 'tun.*' -delete
+        -not -name 'veth.*' -not -name 'tun.*' -not -name 'virtio_blk.*' -delete
     rm -rf "$root"/usr/share/{doc,locale,man} "$modules/kernel/sound"
     depmod -b "$root" "${modules##*/}"
     install -m 755 tests/arm64/init "$root/init"
     install "target/$TARGET/debug/fizz" "$root/usr/bin/"
+    cat "$root"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+    # Tests of volumes need extended attributes, which a RAM disk does not have.
+    mkfs.ext4 -q "$work/disk" 2G
     cp "$work/tests" "$root/tests"
     echo "$PWD" >"$root/checkout"
     registry >"$root/registry"
@@ -77,6 +80,7 @@ registry() {
 boot() {
     timeout --foreground 2h qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg,thread=multi -smp 2 -m 4G \
         -nographic -no-reboot -nic none -kernel "$work/vmlinuz" -initrd "$work/initrd" -append 'quiet panic=-1' \
+        -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" \
         -virtfs "local,path=$PWD,mount_tag=checkout,security_model=none,readonly=on" \
         -virtfs "local,path=$(registry),mount_tag=registry,security_model=none,readonly=on" </dev/null
 }
