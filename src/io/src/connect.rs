@@ -1,4 +1,4 @@
-//! TCP connections to an ACME authority: directly, or through the proxy in `HTTPS_PROXY`.
+//! TCP connections to servers outside the cluster: directly, or through the proxy in `HTTPS_PROXY`.
 
 use std::{error::Error, time::Duration};
 
@@ -14,7 +14,7 @@ use tower::ServiceExt;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Connects to the host of a URL. If a host has IPv6 and IPv4 addresses, both families are tried in parallel (RFC 8305).
-pub(super) async fn connect(
+pub async fn connect(
     uri: &Uri,
     proxies: &Matcher,
 ) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {

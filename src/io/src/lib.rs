@@ -1,6 +1,7 @@
 //! Small helpers for input and output that the daemon and its clients share.
 
 pub mod atomic_file;
+pub mod connect;
 pub mod credential_helper;
 pub mod early_response;
 pub mod http_client;

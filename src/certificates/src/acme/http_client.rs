@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz_io::{http_client, tls};
+use fizz_io::{connect::connect, http_client, tls};
 use fizz_model::with_causes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
@@ -23,8 +23,6 @@ use tokio_rustls::{
     TlsConnector,
     rustls::pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
-
-use super::connect::connect;
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,6 @@
 //! The client side of ACME (RFC 8555), by `instant-acme`: an account, and orders for one host each.
 
 mod account;
-mod connect;
 mod dns;
 mod http_client;
 mod order;
