@@ -147,6 +147,12 @@ images:
   # last ten versions of a deployment count as used. Default: none (images are never removed).
   #keep: 7d
 
+# What the node records: events, the audit trail, resource usage, and the logs of removed containers.
+history:
+  # The maximum size of `history.db` in the data directory; at least 32MiB. When it is reached, logs are dropped first,
+  # and audit entries last.
+  max_size: 1GiB
+
 # The HTTP proxy, which runs while a service has routes (`x-fizz.http`, or labels for Traefik, nginx-proxy or Caddy).
 http:
   # Whether this node serves routes. Turn it off if your own proxy needs ports 80 and 443.

@@ -15,6 +15,7 @@ pub use fizz_model as model;
 // The pure code of a node, which makes the decisions.
 #[cfg(target_os = "linux")]
 pub use {
+    fizz_alerts as alerts,
     fizz_cluster::{access, gossip, secrets, state, swim, topology},
     fizz_doctor as doctor,
     fizz_node::{self as node, health},
@@ -25,6 +26,6 @@ pub use {
 #[cfg(target_os = "linux")]
 pub use {
     fizz_api as api, fizz_certificates as certificates, fizz_daemon as daemon,
-    fizz_network as network, fizz_proxy as proxy, fizz_registry as registry,
-    fizz_runtime as runtime, fizz_storage as storage,
+    fizz_history as history, fizz_network as network, fizz_proxy as proxy,
+    fizz_registry as registry, fizz_runtime as runtime, fizz_storage as storage,
 };

@@ -17,6 +17,8 @@ mod harness;
 mod hostile_clients;
 #[path = "api/http.rs"]
 mod http;
+#[path = "api/monitoring.rs"]
+mod monitoring;
 #[path = "api/no_cluster.rs"]
 mod no_cluster;
 #[path = "api/openapi.rs"]

@@ -78,6 +78,8 @@ DEEP=(
     cluster::meshed::on_containerd cluster::meshed::on_podman
     # ingress::forwarding:: runs with the firewall, too.
     cluster::meshed::ingress::with_the_firewall
+    # The tests of fizz_alerts have the turns and those of fizz_history the copies. Another test has one real node.
+    cluster::monitoring::history::three_nodes cluster::monitoring::notifications::
     # cluster::meshed::nat::nodes_behind_address_dependent finds peers by the same messages, and has the relay.
     cluster::meshed::nat::nodes_behind_endpoint_independent cluster::meshed::nat::a_rotation
 )

@@ -20,8 +20,18 @@ mod source;
 use source::{PathReference, Source};
 
 /// The crates that only decide, and do no input or output.
-const PURE_CRATES: &[&str] =
-    &["model", "testing", "compose", "cluster", "wire", "scheduler", "reconcile", "doctor", "node"];
+const PURE_CRATES: &[&str] = &[
+    "model",
+    "testing",
+    "compose",
+    "cluster",
+    "wire",
+    "scheduler",
+    "reconcile",
+    "doctor",
+    "node",
+    "alerts",
+];
 
 /// Files of the other crates that only decide and leave input and output to other files. The rules of pure crates apply
 /// to them.

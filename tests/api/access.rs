@@ -47,7 +47,7 @@ async fn create_grant(harness: &Harness, body: Value) -> String {
 }
 
 /// Sends a request of a remote client with this token.
-async fn send_with_token(
+pub(crate) async fn send_with_token(
     harness: &Harness,
     token: &str,
     method: &str,

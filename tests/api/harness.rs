@@ -41,7 +41,7 @@ use tokio::{
 
 use crate::{
     client::{Client, HttpResponse, TIMEOUT, exchange},
-    no_cluster::{NoCluster, images, pull_times},
+    no_cluster::{NoCluster, Problems, history, images, pull_times},
 };
 
 const NODE_ID: NodeId = NodeId(7);
@@ -98,8 +98,10 @@ impl Harness {
         let backend = DaemonHandle {
             requests,
             backup_jobs: mpsc::channel(1).0,
+            alerts: Arc::new(Problems(view.clone())),
             view,
             events: Arc::clone(&log),
+            history: history(&directory),
             // There is no container runtime: `tests/e2e` tests what needs one.
             runtime: Arc::new(Docker::new(directory.join("no-docker"))),
             taken_ports_and_names: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),

@@ -5,19 +5,22 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 use age::x25519;
 use bytes::Bytes;
 use fizz::{
+    alerts::conditions,
     api::{
-        Acme, BinaryInfo, Cluster, DiskSpace, Doctor, Host, HostStatus, Http, Ingress, LockStatus,
-        MemberStream, NewToken, TokenStatus, wire,
+        Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Host, HostStatus, Http, Ingress,
+        LockStatus, MemberStream, NewToken, TokenStatus, wire,
     },
     certificates::acme::Registration,
     daemon::{clock::Clock, pull_times::PullTimes, store::Store},
     gossip::Epoch,
-    model::{BlobDigest, ClusterId, Millis, NodeId, TokenId},
-    node::Refusal,
+    history::{History, SIZE_MIN},
+    model::{BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime},
+    node::{NodeView, Refusal},
     registry::{self, NodeImages, PeerStream, Peers, Registry},
     runtime::Runtime,
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
+use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 /// The interfaces that the API needs from the daemon, for a node that is in no cluster: every operation on a cluster is
@@ -192,5 +195,24 @@ impl Peers for NoCluster {
 
     fn connect(&self, _: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
         std::future::ready(Err("this node is in no cluster".to_owned())).boxed()
+    }
+}
+
+/// A history in a test's directory. A query writes what was recorded, so no task is needed.
+pub(crate) fn history(directory: &Path) -> History {
+    History::new(directory, NodeId(1), SIZE_MIN, || WallTime(2_000_000))
+}
+
+/// The problems in a node's view. No notifications are sent.
+pub(crate) struct Problems(pub(crate) watch::Receiver<Arc<NodeView>>);
+
+impl Alerts for Problems {
+    fn current(&self) -> Vec<wire::Alert> {
+        let found = conditions(&self.0.borrow(), &[], &<_>::default(), WallTime(2_000_000));
+        found.into_iter().map(|condition| condition.alert).collect()
+    }
+
+    fn test<'a>(&'a self, _: &'a ChannelName) -> BoxFuture<'a, Result<(), String>> {
+        std::future::ready(Err("this node sends no notifications".to_owned())).boxed()
     }
 }

@@ -130,6 +130,11 @@ impl App {
             || project.parse().is_ok_and(|project| self.projects.includes(&project))
     }
 
+    /// Fails unless the request's client may see all projects.
+    pub(super) fn require_all_projects(&self, what: &'static str) -> ApiResult<()> {
+        if self.projects.is_all() { Ok(()) } else { Err(ApiError::NeedsAllProjects(what)) }
+    }
+
     /// Whether the request's client may see a service, given as `PROJECT/SERVICE`.
     pub(super) fn is_service_visible(&self, service: &str) -> bool {
         self.is_visible(service.split_once('/').map_or("", |(project, _)| project))

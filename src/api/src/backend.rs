@@ -28,7 +28,10 @@ use fizz_cluster::{
     state::{SealedSecret, SecretPath},
     topology::zone::AddressOrder,
 };
-use fizz_model::{BlobDigest, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec};
+use fizz_history::History;
+use fizz_model::{
+    BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec,
+};
 use fizz_node::{NodeView, Now, Refusal, Request, Response};
 use fizz_registry::NodeImages;
 use fizz_runtime::{Runtime, RuntimeError};
@@ -238,6 +241,15 @@ pub trait Acme: Send + Sync {
     ) -> BoxFuture<'_, Result<wire::AcmeAccount, Refusal>>;
 }
 
+/// The problems of the cluster, and the channels that are told about them.
+pub trait Alerts: Send + Sync {
+    /// The problems that this node sees now, the most urgent first.
+    fn current(&self) -> Vec<wire::Alert>;
+
+    /// Sends a test message to a channel. The error is the reason why it was not delivered.
+    fn test<'a>(&'a self, channel: &'a ChannelName) -> BoxFuture<'a, Result<(), String>>;
+}
+
 /// Measures this machine, for the metrics.
 pub trait Host: Send + Sync {
     /// Takes the measurements.
@@ -255,6 +267,10 @@ pub struct DaemonHandle {
     pub view: watch::Receiver<Arc<NodeView>>,
     /// The event log.
     pub events: Arc<EventLog>,
+    /// What this node has recorded.
+    pub history: History,
+    /// The problems of the cluster.
+    pub alerts: Arc<dyn Alerts>,
     /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
     /// Finds the host ports and container names that other programs use.

@@ -4,7 +4,7 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -61,6 +61,10 @@ pub struct RemoteClient {
     /// lasts.
     pub permit: OwnedSemaphorePermit,
 }
+
+/// The name of a request's access token, once it has been verified.
+#[derive(Clone, Default)]
+pub(super) struct VerifiedToken(pub(super) Arc<OnceLock<GrantName>>);
 
 /// The access token of a connection's last request. The connection is closed when the token becomes invalid.
 #[derive(Clone)]

@@ -151,6 +151,16 @@ pub(super) async fn fetch_lists_with<T: DeserializeOwned>(
     path: &str,
     headers: &HeaderMap,
 ) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
+    fetch_documents(app, nodes, path, headers).await
+}
+
+/// Like [`fetch_lists_with`], for any JSON document.
+pub(super) async fn fetch_documents<T: DeserializeOwned>(
+    app: &App,
+    nodes: impl IntoIterator<Item = NodeId>,
+    path: &str,
+    headers: &HeaderMap,
+) -> (Vec<(NodeId, T)>, Vec<String>) {
     let requests = nodes.into_iter().map(|node| async move {
         let list = timeout(LIST_TIMEOUT, fetch_list(app, node, path, headers)).await;
         let timed_out = || Err(format!("no response within {} s", LIST_TIMEOUT.as_secs()));

@@ -26,7 +26,7 @@ use serde::Deserialize;
 use super::{
     app::App,
     confinement::{self, Trust},
-    connection::{Peer, TokenInUse},
+    connection::{Peer, TokenInUse, VerifiedToken},
     extract, lookup,
     problem::{ApiError, ApiResult},
     rights::{Right, RouteScope},
@@ -81,6 +81,9 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
     let (name, grant) = found.map_err(|why| ApiError::Unauthenticated(why.to_string()))?;
     if let Some(in_use) = request.extensions().get::<TokenInUse>() {
         in_use.set(name, grant);
+    }
+    if let Some(VerifiedToken(verified)) = request.extensions().get() {
+        verified.get_or_init(|| name.clone());
     }
     request.extensions_mut().insert(grant.projects.clone());
     request.extensions_mut().insert(Trust::from_grant(grant));

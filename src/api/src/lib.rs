@@ -9,6 +9,7 @@
 
 mod accept_loop;
 mod app;
+mod audit;
 mod awaited_writes;
 pub mod backend;
 mod confinement;
@@ -43,18 +44,19 @@ mod volume_backups;
 
 pub use app::Limits;
 pub use backend::{
-    Acme, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Host, HostStatus, Http,
-    Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
+    Acme, Alerts, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Host, HostStatus,
+    Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest, PullTimes, Sealer,
     Stream, TakenPortsAndNames, TokenStatus,
 };
 pub use connection::RemoteClient;
 pub use events::EventLog;
 pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
-pub use member::{get_from_member, request_member};
+pub use member::{get_from_member, post_bytes_to_member, request_member};
 pub use metrics::Metrics;
 pub use refusing_server::serve_refusal;
 pub use render::certificates;
+pub use routes::history::COPIES_PATH;
 pub use server::serve;
 pub use volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply};
 

@@ -209,22 +209,32 @@ impl Filter {
 
     /// Fails if a service of the filter does not exist.
     fn check_services(&self, view: &NodeView) -> ApiResult<()> {
-        let Some(project) = &self.project else { return Ok(()) };
-        // A client may follow a project before it is deployed.
-        if !self.project_exists(view) {
-            return Ok(());
+        match self.project.as_ref().zip(self.unknown_services(view).first()) {
+            Some((project, service)) => {
+                Err(ApiError::NotFound { kind: "service", name: format!("{project}/{service}") })
+            }
+            None => Ok(()),
         }
+    }
+
+    /// Removes the services that do not exist. Returns `false` if that were all of them.
+    pub(super) fn retain_existing_services(&mut self, view: &NodeView) -> bool {
+        let unknown = self.unknown_services(view);
+        self.services.retain(|service| !unknown.contains(service));
+        unknown.is_empty() || !self.services.is_empty()
+    }
+
+    fn unknown_services(&self, view: &NodeView) -> Vec<ServiceName> {
+        // A client may follow a project before it is deployed.
+        let Some(project) = self.project.as_ref().filter(|_| self.project_exists(view)) else {
+            return vec![];
+        };
         let containers = view.state.containers().map(|container| &container.service);
         let known: BTreeSet<&ServiceName> = (view.state.services_of(project))
             .map(|(key, _)| &key.service)
             .chain(containers.filter(|key| key.project == *project).map(|key| &key.service))
             .collect();
-        match self.services.iter().find(|service| !known.contains(service)) {
-            Some(service) => {
-                Err(ApiError::NotFound { kind: "service", name: format!("{project}/{service}") })
-            }
-            None => Ok(()),
-        }
+        self.services.iter().filter(|service| !known.contains(service)).cloned().collect()
     }
 
     /// Whether the filter's project has a deployment or containers. True without a project.

@@ -189,7 +189,21 @@ pub async fn get_from_member<T: serde::de::DeserializeOwned>(
     stream: MemberStream,
     path: &str,
 ) -> Result<T, String> {
-    let body = request(stream, "GET", path).await?;
+    read_json(request(stream, "GET", path).await?).await
+}
+
+/// Sends bytes to another member, and reads the JSON document of its response.
+pub async fn post_bytes_to_member<T: serde::de::DeserializeOwned>(
+    stream: MemberStream,
+    path: &str,
+    bytes: Vec<u8>,
+) -> Result<T, String> {
+    let request = empty_request("POST", path)?.map(|_| Body::from(bytes));
+    let never: MemberLost = Box::pin(std::future::pending());
+    read_json(successful_body(exchange(stream, request, never, None).await?).await?).await
+}
+
+async fn read_json<T: serde::de::DeserializeOwned>(body: StreamingBody) -> Result<T, String> {
     let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body.map_err(|error| error.to_string())?.to_bytes();
     serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))

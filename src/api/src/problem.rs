@@ -86,6 +86,12 @@ pub(super) enum ApiError {
     /// A backup or restore of a volume failed.
     #[error("{0}")]
     BackupFailed(String),
+    /// A request about notifications has failed.
+    #[error("{0}")]
+    Notification(String),
+    /// The history can't be read or written.
+    #[error("the history is not available: {0}")]
+    History(#[from] fizz_history::Error),
     /// The request needs another node, and there is none.
     #[error("this node is not in a cluster, so there is no other node to run its containers")]
     NoOtherNode,
@@ -149,6 +155,9 @@ pub(super) enum ApiError {
         /// The missing right.
         why: Denied,
     },
+    /// The request concerns more than the projects of the client's access token.
+    #[error("{0} needs an access token for all projects")]
+    NeedsAllProjects(&'static str),
     /// The request would give access to the node or to other projects, and the client's access token was not created
     /// with `--trusted`.
     #[error("{subject} reaches outside the project, and the access token is not trusted")]
@@ -254,7 +263,10 @@ impl ApiError {
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
-            Self::BackupFailed(_) => (S::CONFLICT, K::Conflict, "failed", FIX_PROBLEM.into()),
+            Self::BackupFailed(_) | Self::History(_) => {
+                (S::CONFLICT, K::Conflict, "failed", FIX_PROBLEM.into())
+            }
+            Self::Notification(_) => (S::CONFLICT, K::Conflict, "failed", SEE_CHANNELS.into()),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
@@ -281,7 +293,7 @@ impl ApiError {
             Self::Unauthenticated(_) => {
                 (S::UNAUTHORIZED, K::Unauthenticated, "not authenticated", GET_TOKEN.into())
             }
-            Self::Denied { .. } => denied_problem(GET_RIGHT),
+            Self::Denied { .. } | Self::NeedsAllProjects(_) => denied_problem(GET_RIGHT),
             Self::LeavesProject { .. } => denied_problem(GET_TRUSTED),
             Self::ForeignImage { .. } => denied_problem(RENAME_IMAGE),
             Self::NeedsUpgrade => upgrade_problem(),
@@ -311,6 +323,7 @@ const ADD_NODE: &str = "specify the node with `--node` or `?node=`";
 const ADD_SCOPE: &str = "specify the scope with `--project`, `--service` or `?scope=`";
 const FIX_PROBLEM: &str = "fix the problem and try again";
 const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
+const SEE_CHANNELS: &str = "check the channels with `fizz notify ls`";
 const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
 const SEE_CLUSTER: &str = "check this node with `fizz cluster status`";
@@ -383,6 +396,9 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
         Some(name) => format!("did you mean `{name}`?"),
         None => match kind {
             "access token" => "list access tokens with `fizz access ls`".to_owned(),
+            "channel" => "list channels with `fizz notify ls`".to_owned(),
+            "silence" => "list silences with `fizz alert ls`".to_owned(),
+            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME or `*`".to_owned(),
             "certificate" => "list certificates with `fizz cert ls`".to_owned(),
             "node" => "list nodes with `fizz nodes`".to_owned(),
             "label" => "list labels with `fizz node inspect`".to_owned(),

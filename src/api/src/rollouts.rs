@@ -64,6 +64,7 @@ fn revision(
         at_ms: record.created.0,
         by: record.created_by.to_string(),
         by_name: view.name_of(record.created_by),
+        caller: None,
         returns_to: record.returns_to,
         services: record.services.keys().map(ToString::to_string).collect(),
         changes: previous.map(|(_, previous)| changes(previous, record)).unwrap_or_default(),

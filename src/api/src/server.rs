@@ -14,7 +14,7 @@ use axum::{
     Router,
     body::Body,
     extract::{MatchedPath, Request, State},
-    http::{Method, header},
+    http::header,
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -37,6 +37,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     app::{App, Limits},
+    audit::{Auditor, audit},
     backend::{DaemonHandle, MemberStream},
     connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
     guard::guard,
@@ -63,10 +64,11 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) {
     // The OpenAPI document, and for each route the permissions that it needs and the node that answers it.
-    let table::RouteTable { router, document, rights, responders } = table::build(routes::table());
+    let table::RouteTable { router, document, rights, responders, audit_rules } =
+        table::build(routes::table());
     let document = document.to_json().unwrap_or_default().into();
     let app = App::new(backend, limits, document, rights, responders);
-    let router = add_middleware(router, &app);
+    let router = add_middleware(router, &app, Auditor::new(&app, audit_rules));
     let mut connections = JoinSet::new();
     tokio::pin!(shutdown);
     loop {
@@ -120,7 +122,7 @@ fn reject_connection(stream: &UnixStream) {
 }
 
 /// Adds the middleware and the fallbacks of all routes.
-fn add_middleware(router: Router<App>, app: &App) -> Router {
+fn add_middleware(router: Router<App>, app: &App, auditor: Auditor) -> Router {
     router
         .fallback(no_route)
         .method_not_allowed_fallback(wrong_method)
@@ -129,6 +131,7 @@ fn add_middleware(router: Router<App>, app: &App) -> Router {
         // Checks the client's permissions.
         .layer(from_fn_with_state(app.clone(), guard))
         .layer(from_fn_with_state(app.clone(), observe_request))
+        .layer(from_fn_with_state(Arc::new(auditor), audit))
         .with_state(app.clone())
 }
 
@@ -141,7 +144,7 @@ async fn wrong_method(request: Request) -> ApiError {
     ApiError::WrongMethod { method, path }
 }
 
-/// The middleware that refuses requests of web pages, counts all requests, and logs those that are not `GET` or `HEAD`.
+/// The middleware that refuses requests of web pages, counts all requests, and logs changes.
 async fn observe_request(State(app): State<App>, request: Request, next: Next) -> Response {
     let started = Instant::now();
     let method = request.method().clone();
@@ -167,7 +170,7 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
     if client.is_some() && token.is_none() {
         // Logged at debug level only, as unauthenticated clients can send any number of these.
         debug!(%method, path, status, client, "refused");
-    } else if method != Method::GET && method != Method::HEAD {
+    } else if !method.is_safe() && route != routes::history::COPIES_PATH {
         let (uid, gid) =
             (process.map(|process| process.uid()), process.map(|process| process.gid()));
         let pid = process.and_then(|process| process.pid());

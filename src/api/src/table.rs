@@ -29,6 +29,7 @@ use utoipa::{
 
 use super::{
     app::App,
+    audit::{AuditRule, AuditRules},
     extract,
     responder::{Responder, Responders},
     rights::{Right, Rights},
@@ -40,6 +41,7 @@ pub(super) struct Route {
     method: HttpMethod,
     right: Right,
     responder: Responder,
+    audit: AuditRule,
     handler: MethodRouter<App>,
     operation: OperationBuilder,
     schemas: Vec<(String, RefOr<Schema>)>,
@@ -126,8 +128,10 @@ impl Route {
         let extensions = Extensions::from_iter([("x-fizz-right", right.document())]);
         let operation = operation.extensions(Some(extensions));
         let responder = Responder::Any;
+        let audit =
+            if method == HttpMethod::Get { AuditRule::Refusals } else { AuditRule::Requests };
         let route =
-            Self { path, method, right, responder, handler, operation, schemas: Vec::new() };
+            Self { path, method, right, responder, audit, handler, operation, schemas: Vec::new() };
         let problem = ResponseBuilder::new()
             .description("The error, its cause, and how to fix it")
             .content("application/problem+json", Content::new(Some(reference::<wire::Problem>())));
@@ -142,6 +146,11 @@ impl Route {
     /// Forwards requests to the node of the container that `{id}` names.
     pub(super) fn on_containers_node(self) -> Self {
         Self { responder: Responder::OfContainer, ..self }
+    }
+
+    /// Records each request in the audit trail, although it changes nothing.
+    pub(super) fn audited(self) -> Self {
+        Self { audit: AuditRule::Requests, ..self }
     }
 
     /// Sets the summary.
@@ -173,6 +182,7 @@ impl Route {
 
     /// Adds a JSON request body.
     pub(super) fn json_body<T: ToSchema>(mut self) -> Self {
+        self.audit = AuditRule::RequestsWithNames;
         let content = Content::new(Some(reference::<T>()));
         let body = RequestBodyBuilder::new().content(extract::JSON, content);
         self.operation =
@@ -273,17 +283,20 @@ pub(super) struct RouteTable {
     pub(super) rights: Rights,
     /// The node that answers each route.
     pub(super) responders: Responders,
+    /// What the audit trail records of each route.
+    pub(super) audit_rules: AuditRules,
 }
 
 /// Builds the router, the document and the rights.
 pub(super) fn build(routes: Vec<Route>) -> RouteTable {
     let (mut router, mut paths, mut rights) = (Router::new(), Paths::new(), Rights::default());
-    let mut responders = Responders::default();
+    let (mut responders, mut audit_rules) = (Responders::default(), AuditRules::default());
     let mut components = ComponentsBuilder::new().security_scheme(TOKEN_SCHEME, token_scheme());
     for route in routes {
         router = router.route(route.path, route.handler);
         rights.add(route.path, method_of(&route.method), route.right);
         responders.add(route.path, method_of(&route.method), route.responder);
+        audit_rules.add(route.path, method_of(&route.method), route.audit);
         paths.add_path_operation(route.path, vec![route.method], route.operation.build());
         components = components.schemas_from_iter(route.schemas);
     }
@@ -304,7 +317,7 @@ pub(super) fn build(routes: Vec<Route>) -> RouteTable {
         .paths(paths)
         .security(Some(security))
         .components(Some(components.build()));
-    RouteTable { router, document: document.build(), rights, responders }
+    RouteTable { router, document: document.build(), rights, responders, audit_rules }
 }
 
 /// The name of the security scheme for access tokens.

@@ -21,6 +21,7 @@ use crate::{
     data::volumes,
     deployment::up,
     images::{build, image, list, pull, push},
+    monitoring::MonitoringCommand,
     networking::{certificates, dns, forward, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, rollout},
     security::{access, secrets},
@@ -39,7 +40,7 @@ pub(super) struct Cli<D: Args> {
 }
 
 /// The headings of `fizz --help`, each with the names of its commands.
-pub(super) const GROUPS: [(&str, &str); 8] = [
+pub(super) const GROUPS: [(&str, &str); 9] = [
     ("Projects", "up down ls config scale watch history rollback rollout explain"),
     (
         "Containers",
@@ -49,6 +50,7 @@ pub(super) const GROUPS: [(&str, &str); 8] = [
     ("Data", "volume volumes secret"),
     ("Websites", "http cert ingress dns network"),
     ("Cluster", "init join leave nodes node cluster token drain cordon uncordon rebalance doctor"),
+    ("Monitoring", "status alert notify audit"),
     ("Access", "context access"),
     ("Other", "daemon reset lab version completion"),
 ];
@@ -111,7 +113,7 @@ pub(super) enum Command<D: Args> {
     Wait(wait::WaitArgs),
     /// Copy files/folders between a service container and the local filesystem
     Cp(cp::CpArgs),
-    /// Explain where a service's replicas are placed, or why they can't be
+    /// Explain where a service's replicas are placed, and why earlier containers ended
     Explain(explain::ExplainArgs),
     /// Resolve names as containers do
     #[command(subcommand)]
@@ -176,6 +178,9 @@ pub(super) enum Command<D: Args> {
     Uncordon(drain::NodeArgs),
     /// Spread replicas evenly over all nodes
     Rebalance(rebalance::RebalanceArgs),
+    /// The commands about the health and the past of the cluster.
+    #[command(flatten)]
+    Monitoring(MonitoringCommand),
     /// Diagnose a node and suggest fixes
     Doctor(Box<doctor::DoctorArgs<D>>),
     /// Manage contexts: named connections to local or remote daemons

@@ -16,6 +16,7 @@ mod invocation;
 #[cfg(target_os = "linux")]
 mod lab;
 mod manual;
+mod monitoring;
 mod networking;
 mod option_names;
 mod output;
@@ -225,6 +226,7 @@ async fn dispatch<D: clap::Args>(
         Command::Cordon(args) => Box::pin(cluster::drain::cordon(invocation, args)),
         Command::Uncordon(args) => Box::pin(cluster::drain::uncordon(invocation, args)),
         Command::Rebalance(args) => Box::pin(cluster::rebalance::rebalance(invocation, args)),
+        Command::Monitoring(command) => Box::pin(monitoring::run(invocation, command)),
         Command::Doctor(args) => Box::pin(cluster::doctor::doctor(invocation, *args, examine)),
         #[cfg(target_os = "linux")]
         Command::Lab(command) => Box::pin(lab::lab(invocation, command)),

@@ -14,6 +14,7 @@ use rand_core::{OsRng, RngCore};
 use tokio::sync::{mpsc, watch};
 
 use super::{
+    alerts::{AlertManager, AlertMemory},
     certificate_manager::{CertificateContext, CertificateManager},
     clock::Clock,
     config::Config,
@@ -21,6 +22,7 @@ use super::{
     duty,
     error::DaemonError,
     event_loop::EventLoop,
+    history::Recorder,
     http::{HttpController, HttpLoop},
     images::{self, ImageCollector, ImageCopies},
     members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener, StartCheck},
@@ -39,7 +41,12 @@ use crate::{
         pull_times::PullTimes,
     },
     data::{data_watcher::DataWatcher, volume_backups},
-    host::{host_info, host_stats::HostStats, own_address, systemd},
+    host::{
+        disks::{self, Disks},
+        host_info,
+        host_stats::HostStats,
+        own_address, systemd,
+    },
     mesh::ingress_stats::IngressStats,
     persistence::{commits::Commits, data_directory::DataDirectory},
 };
@@ -67,6 +74,7 @@ pub(super) async fn assemble(
     data: &DataDirectory,
     state: ClusterState,
     clock: Clock,
+    alert_memory: AlertMemory,
     tasks: &Tasks,
 ) -> Result<Components, DaemonError> {
     let (me, now, runtime) = (data.identity.id(), clock.now(), runtime(config));
@@ -90,6 +98,13 @@ pub(super) async fn assemble(
         mesh: context.mesh.clone(),
         member_context: context.clone(),
         inspector: Arc::clone(&inspector),
+        recorder: Arc::new(Recorder::new(
+            config,
+            view.clone(),
+            runtime.clone(),
+            vault.clone(),
+            clock,
+        )),
         vault,
         view,
         credential_helpers: config.runtime.credential_helpers.clone(),
@@ -101,7 +116,8 @@ pub(super) async fn assemble(
         run_dir: config.run_dir.clone(),
     };
     let certificates = certificate_context(&executor_context);
-    let backend = api_backend(config, data, &executor_context, requests, &certificates, tasks);
+    let backend =
+        api_backend(config, data, &executor_context, requests, &certificates, alert_memory, tasks);
     start_background_tasks(config, &executor_context, certificates, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
@@ -184,17 +200,21 @@ fn api_backend(
     shared: &ExecutorContext,
     requests: mpsc::Sender<PendingRequest>,
     certificates: &Arc<CertificateContext>,
+    alert_memory: AlertMemory,
     tasks: &Tasks,
 ) -> DaemonHandle {
     let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
     let clock = shared.clock;
     let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
     let metrics = Arc::new(Metrics::new());
-    DaemonHandle {
+    let disks = disks::watch(config, Arc::clone(runtime), tasks);
+    let backend = DaemonHandle {
         requests,
         backup_jobs: volume_backups::start(config, shared, &metrics, tasks),
         view: view.clone(),
         events: Arc::clone(&shared.log),
+        history: shared.recorder.history.clone(),
+        alerts: start_alerts(disks.clone(), shared, alert_memory, tasks),
         runtime: Arc::clone(runtime),
         taken_ports_and_names: query_external_uses(&shared.inspector),
         seal: sealer(&data.vault),
@@ -210,7 +230,30 @@ fn api_backend(
         images: member_context.images.clone(),
         pull_times: Arc::clone(&shared.pull_times) as _,
         address_order: config.network.dns_order.into(),
+    };
+    shared.recorder.start(config, &backend, disks, tasks);
+    backend
+}
+
+/// Starts to watch for problems. A new binary that an upgrade runs as a test sends no notifications.
+fn start_alerts(
+    disks: Disks,
+    shared: &ExecutorContext,
+    memory: AlertMemory,
+    tasks: &Tasks,
+) -> Arc<AlertManager> {
+    let manager = Arc::new(AlertManager {
+        memory,
+        daemon: shared.member_context.clone(),
+        view: shared.view.clone(),
+        vault: Arc::clone(&shared.vault),
+        log: Arc::clone(&shared.log),
+        clock: shared.clock,
+    });
+    if !upgrade::is_trial() {
+        manager.start(disks, &shared.recorder.history, tasks);
     }
+    manager
 }
 
 /// Opens this node's part of the WireGuard mesh, if its cluster has one. Otherwise removes what an earlier mesh has

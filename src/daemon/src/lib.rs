@@ -8,6 +8,7 @@
 //! Signals: SIGTERM and SIGINT stop the daemon. SIGHUP only logs a warning: the configuration is read at the start, and
 //! a restart does not affect containers.
 
+mod alerts;
 pub mod args;
 mod backup;
 mod certificate_manager;
@@ -21,6 +22,7 @@ mod duty;
 mod error;
 mod event_log;
 mod event_loop;
+mod history;
 mod host;
 mod http;
 pub mod identity;
@@ -29,6 +31,7 @@ mod listeners;
 mod members;
 mod mesh;
 mod persistence;
+mod redaction;
 mod shared_vault;
 pub mod store;
 pub mod stream;
@@ -46,6 +49,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+use alerts::AlertMemory;
 use args::DaemonArgs;
 use clock::Clock;
 use components::{Components, assemble};
@@ -67,9 +71,10 @@ use tasks::Tasks;
 use upgrade::binaries::BinaryStore;
 use upgrade::{Candidate, PendingCandidate, TrialResult, Upgrader};
 
-/// The threads that run tasks, and the threads for blocking work: commits and small files.
+/// The threads that run tasks, and the threads for blocking work: commits, the history and small files. A
+/// disk that hangs blocks up to six of them.
 const WORKER_THREADS: usize = 2;
-const BLOCKING_THREADS_MAX: usize = 8;
+const BLOCKING_THREADS_MAX: usize = 12;
 
 /// Tasks that last as long as the daemon.
 const LASTING_TASKS_MAX: usize = 32;
@@ -179,6 +184,7 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     let _lock = DirectoryLock::acquire(&config.data_dir)?;
     let mut socket = listeners::socket::listen(&config.api)?;
     let (mut outage, pending_candidate) = (None, PendingCandidate::default());
+    let alerts = AlertMemory::default();
     loop {
         let (data, state) = DataDirectory::open(config)?;
         // After a failed write, and in the trial of an upgrade, this machine was the node a moment ago.
@@ -190,8 +196,16 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
             Some(hold) => run_hold(config, hold, &socket).await?,
             None => {
                 let (disk, outage) = ((data, state), outage.take());
-                run_incarnation(config, clock, disk, &mut socket, &pending_candidate, outage)
-                    .await?
+                run_incarnation(
+                    config,
+                    clock,
+                    disk,
+                    &mut socket,
+                    &pending_candidate,
+                    outage,
+                    alerts.clone(),
+                )
+                .await?
             }
         };
         match stop_reason {
@@ -235,11 +249,13 @@ async fn run_incarnation(
     socket: &mut ApiSocket,
     pending_candidate: &PendingCandidate,
     outage: Option<FailedWrite>,
+    alerts: AlertMemory,
 ) -> Result<StopReason, DaemonError> {
     let me = data.identity.id();
     let tasks = Tasks::new(LASTING_TASKS_MAX);
     let Components { mut event_loop, backend, observer, context, listener, http_loop } =
-        assemble(config, &data, state, clock, &tasks).await?;
+        assemble(config, &data, state, clock, alerts, &tasks).await?;
+    let history = backend.history.clone();
     let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
     event_loop.commits.set_outage(outage);
     tasks.spawn("observer", observer.run());
@@ -283,6 +299,7 @@ async fn run_incarnation(
         socket.remove_file();
     }
     tasks.stop(STOP_TIMEOUT).await;
+    history::close(&history, stop_reason == StopReason::LeftCluster).await;
     match stop_reason {
         StopReason::LeftCluster => {
             data.store.remove()?;

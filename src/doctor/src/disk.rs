@@ -59,6 +59,14 @@ fn is_low((free, total): (u64, u64), free_min: u64, permille: u64) -> bool {
     free == 0 && total != 0 || u128::from(free) < share && free < free_min
 }
 
+impl FileSystem {
+    /// Its problem, if it has one.
+    #[must_use]
+    pub fn problem(&self) -> Option<Finding> {
+        finding(self)
+    }
+}
+
 fn finding(file_system: &FileSystem) -> Option<Finding> {
     let (path, contents) = (&file_system.path, file_system.contents);
     let free = format!(

@@ -110,6 +110,12 @@ name! {
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
 
+name! {
+    /// The name of a notification channel.
+    ChannelName, "a channel name", |c| c.is_ascii_alphanumeric(), is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
+}
+
 impl ContainerName {
     /// A name for a container that has no other: its id.
     #[must_use]

@@ -32,9 +32,9 @@ pub use credential_text::{CredentialKind, CredentialTextError};
 pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
 pub use host::HostName;
 pub use id::{
-    ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId, InvalidName, NodeId,
-    NodeName, ProjectName, PublicKey, SecretName, SecretVersion, SecretsLockId, ServiceKey,
-    ServiceName, Slot, TemplateHash, TokenId,
+    ChannelName, ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId,
+    InvalidName, NodeId, NodeName, ProjectName, PublicKey, SecretName, SecretVersion,
+    SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TokenId,
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};

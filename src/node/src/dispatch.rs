@@ -17,6 +17,7 @@ use super::{
         rollout::{control_rollout, roll_back},
     },
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
+    notifications::change_channel,
     placement::{rebalance::rebalance, services::explain},
     secrets::{
         locking::lock_secrets,
@@ -72,6 +73,7 @@ impl Node {
                 write_record(store, RecordRequest::grant(name, None), now)
             }
             Request::Certificate(request) => change_certificate(store, *request, now),
+            Request::Channel(request) => change_channel(store, *request, now),
             Request::Deploy(request) => deploy(store, &request, now),
             Request::Down(request) => down(store, &request, now),
             Request::Services(project, services, verb) => {

@@ -18,6 +18,9 @@ use fizz_model::{
 
 use super::{Activity, DataReport, NodeInventory, Request, RequestId};
 
+/// The reason for the state of a container that the kernel has killed because it was out of memory.
+pub const OUT_OF_MEMORY: &str = "killed: out of memory";
+
 /// An event that a node handles.
 #[derive(Debug)]
 pub enum Event {

@@ -18,6 +18,7 @@ mod gc;
 pub mod health;
 mod host;
 mod membership;
+mod notifications;
 mod placement;
 mod preflight;
 mod projects;
@@ -49,10 +50,12 @@ pub use data::{
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
-    rollout::rollback_target,
+    rollout::{ROLLOUT_ABORTED, rollback_target},
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
-pub use event::{Event, Failure, HealthCheckResult, IngressHealth, Observation, Underlay};
+pub use event::{
+    Event, Failure, HealthCheckResult, IngressHealth, OUT_OF_MEMORY, Observation, Underlay,
+};
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
@@ -60,12 +63,14 @@ pub use host::{
     advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
 };
+pub use notifications::NOTIFICATIONS;
 pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
 pub use refusal::Refusal;
 pub use request::{
     AdmitNodeRequest, KeyRotation, LockRequest, RecordRequest, Request, RequestId,
     certificate::CertificateRequest,
+    channel::{ChannelAction, ChannelRequest},
     project::{
         DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
         RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,

@@ -12,11 +12,12 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::{
-    AccessRole, CertificateKind, NodeAvailability, RegistryCredentials, SecretValue, ServiceIntent,
+    AccessRole, CertificateKind, ChannelKind, NodeAvailability, RegistryCredentials, SecretValue,
+    ServiceIntent,
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 4;
+pub const BACKUP_VERSION: u32 = 5;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -65,6 +66,24 @@ pub struct Backup {
     /// could not record them because a member ran an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<Vec<SavedData>>,
+    /// The notification channels by their names. Since version 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub channels: BTreeMap<String, SavedChannel>,
+}
+
+/// A notification channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SavedChannel {
+    /// Its type.
+    pub kind: ChannelKind,
+    /// The host of its URL.
+    pub host: String,
+    /// When it was added.
+    pub created_ms: u64,
+    /// Its URL. For a `webhook`, a second line has its signing secret.
+    #[schema(value_type = String)]
+    pub secret: SecretValue,
 }
 
 /// A volume or path with data, on one node.

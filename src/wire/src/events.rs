@@ -85,6 +85,12 @@ text_enum! {
         /// A restore of a volume or path ends.
         /// State: `succeeded`, `failed`.
         VolumeRestore = "volume.restore",
+        /// A problem has lasted long enough for a notification, or is gone.
+        /// State: `firing`, `resolved`.
+        AlertState = "alert.state",
+        /// A node's daemon starts.
+        /// State: its version.
+        NodeStarted = "node.started",
         /// The requested events are no longer available: reload the current state, and continue after this event's id.
         Gap = "gap",
     }
@@ -151,6 +157,9 @@ pub struct Event {
     /// With `image.progress`: a step of the pull or build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<Progress>,
+    /// In the history: the name of the node that recorded it first. `id` is that node's id of the event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_by: Option<String>,
 }
 
 impl Event {

@@ -6,6 +6,7 @@
 //! Fields with a fixed set of values are enums, which also accept values that a newer version adds. Times are
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
+mod alerts;
 mod anonymous_volumes;
 mod backup;
 mod certificates;
@@ -21,6 +22,7 @@ mod events;
 pub mod frame;
 mod grants;
 pub mod header;
+mod history;
 mod http;
 mod images;
 mod ingress;
@@ -44,10 +46,14 @@ mod volume_moves;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use alerts::{
+    AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence, NewChannel,
+    Notification, Silence, Status,
+};
 pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use backup::{
-    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedData,
-    SavedDataKind, SavedGrant, SavedNode, SavedProject, SavedRepository, SavedRevision,
+    BACKUP_VERSION, Backup, BackupError, JsonText, MakeBackup, SavedCertificate, SavedChannel,
+    SavedData, SavedDataKind, SavedGrant, SavedNode, SavedProject, SavedRepository, SavedRevision,
     SavedSecret, SavedService, SavedTemplate,
 };
 pub use certificates::{
@@ -77,6 +83,10 @@ pub use doctor::{
 };
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
 pub use grants::{AccessRole, CreateGrant, Grant, NewGrant};
+pub use history::{
+    AuditEntry, AuditPage, Caller, CallerKind, ContainerExit, EventPage, Usage, UsageHistory,
+    UsagePoint, UsageSeries,
+};
 pub use http::{
     DurationBucket, HttpListener, HttpListenerState, HttpLogEntry, HttpProxy, HttpRequest,
     HttpRoute, HttpScheme, HttpTraffic, PathMatch, RouteTls,

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Cron, text_enum::text_enum};
+use super::{Caller, Cron, text_enum::text_enum};
 
 text_enum! {
     /// How a service differs from the previous version.
@@ -97,6 +97,9 @@ pub struct Revision {
     pub by: String,
     /// That node's name.
     pub by_name: String,
+    /// With `callers`: the user or token that applied it, if the audit trail has its request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller: Option<Caller>,
     /// The version that it rolled back to, if it was a rollback.
     pub returns_to: Option<u64>,
     /// Its services.

@@ -82,8 +82,10 @@ impl TestApi {
         let backend = DaemonHandle {
             requests,
             backup_jobs: mpsc::channel(1).0,
+            alerts: Arc::new(no_cluster::Problems(view.clone())),
             view,
             events,
+            history: no_cluster::history(&directory),
             images: no_cluster::images(&directory, Arc::clone(&runtime)),
             runtime,
             taken_ports_and_names: Arc::new(|_| Box::pin(async { Ok(BTreeSet::new()) })),

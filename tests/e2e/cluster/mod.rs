@@ -20,6 +20,7 @@ mod locked_secrets;
 mod machines;
 mod lost_data;
 mod meshed;
+mod monitoring;
 mod network_volumes;
 pub(crate) mod nodes;
 mod replicas;

@@ -190,6 +190,19 @@ pub(crate) fn log_line(record: &ContainerRecord, line: &runtime::LogLine) -> wir
     }
 }
 
+/// A warning about a node or a container, in place of its lines.
+pub(crate) fn warning_line(node: &str, text: String) -> wire::LogLine {
+    wire::LogLine {
+        container: String::new(),
+        name: node.to_owned(),
+        service: String::new(),
+        stream: wire::LogStream::Warning,
+        at_ns: "0".to_owned(),
+        line: text,
+        partial: false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::{collections::BTreeSet, sync::Arc};

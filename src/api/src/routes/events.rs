@@ -47,24 +47,9 @@ pub(super) async fn get(
     let subscription = app.backend.events.subscribe(last_seen);
     let project = project.map(|project| project.to_string());
     let state = app.clone();
-    let is_wanted = move |event: &wire::Event| match event.project.as_deref() {
-        Some(event_project) => {
-            state.is_visible(event_project)
-                && project.as_deref().is_none_or(|project| project == event_project)
-        }
-        // These name hosts, volumes and services, which may be of any project.
-        None if [
-            wire::EventKind::CertificateState,
-            wire::EventKind::HttpListener,
-            wire::EventKind::VolumeState,
-            wire::EventKind::VolumeBackup,
-            wire::EventKind::VolumeRestore,
-        ]
-        .contains(&event.kind) =>
-        {
-            state.projects.is_all()
-        }
-        None => true,
+    let is_wanted = move |event: &wire::Event| {
+        let is_selected = event.project.is_none() || project.is_none() || event.project == project;
+        is_selected && is_visible(&state, event)
     };
     let events =
         stream::unfold((subscription, is_wanted), |(mut subscription, is_wanted)| async move {
@@ -73,6 +58,23 @@ pub(super) async fn get(
         });
     let keep_alive = KeepAlive::new().interval(KEEP_ALIVE);
     Ok(Sse::new(app.hold_permit(permit, events)).keep_alive(keep_alive).into_response())
+}
+
+/// Whether the client may see an event.
+pub(super) fn is_visible(app: &App, event: &wire::Event) -> bool {
+    // These name hosts, volumes and services, which may be of any project.
+    let may_name_projects = [
+        wire::EventKind::AlertState,
+        wire::EventKind::CertificateState,
+        wire::EventKind::HttpListener,
+        wire::EventKind::VolumeState,
+        wire::EventKind::VolumeBackup,
+        wire::EventKind::VolumeRestore,
+    ];
+    match event.project.as_deref() {
+        Some(project) => app.is_visible(project),
+        None => app.projects.is_all() || !may_name_projects.contains(&event.kind),
+    }
 }
 
 fn last_event_id(headers: &HeaderMap) -> ApiResult<Option<u64>> {

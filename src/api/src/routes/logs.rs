@@ -17,21 +17,28 @@ use futures_util::{
     future::join_all,
     stream::{self, BoxStream},
 };
+use regex_lite::RegexBuilder;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::history::logs::{self as saved_logs, SavedLogsQuery};
 use crate::{
     app::App,
     extract::QueryParams,
     fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
     log_position::LogPosition,
     lookup::{self, Filter},
-    problem::ApiResult,
-    render,
+    problem::{ApiError, ApiResult},
+    render::{self, warning_line},
     stream_merge::{ContainerStreamSource, ItemStream, MergedStreams},
 };
 
 const NS_PER_MS: u64 = 1_000_000;
+
+/// The maximum size of a compiled pattern. The time to search a line is proportional to it.
+const PATTERN_BYTES_MAX: usize = 16 << 10;
+
+type Lines = BoxStream<'static, Result<wire::LogLine, RuntimeError>>;
 
 /// The containers and the lines that the client wants.
 #[derive(Deserialize, IntoParams)]
@@ -52,6 +59,11 @@ pub(super) struct LogsQuery {
     since_ms: Option<u64>,
     /// Only lines that were written at this time or earlier.
     until_ms: Option<u64>,
+    /// Also the saved output of removed containers and services.
+    #[serde(default)]
+    removed: bool,
+    /// Only lines that match this regular expression. It applies after `tail`.
+    grep: Option<String>,
 }
 
 pub(super) async fn get(
@@ -60,47 +72,107 @@ pub(super) async fn get(
     QueryParams(query): QueryParams<LogsQuery>,
 ) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
+    let pattern = query
+        .grep
+        .as_deref()
+        .map(|text| RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build());
+    let pattern = pattern.transpose().map_err(|why| {
+        ApiError::Query(format!("`grep` is not a valid regular expression: {why}"))
+    })?;
+    let lines = open(&app, scope, query).await?.filter_map(move |line| {
+        let line = match (line, &pattern) {
+            (Ok(line), Some(pattern)) if line.stream != wire::LogStream::Warning => {
+                // The parts of a long line are searched separately, so each that matches is a line of its own.
+                pattern.is_match(&line.line).then_some(Ok(wire::LogLine { partial: false, ..line }))
+            }
+            (line, _) => Some(line),
+        };
+        async {
+            // A long search must let other tasks run.
+            tokio::task::consume_budget().await;
+            line
+        }
+    });
+    Ok(app.stream_lines(permit, lines))
+}
+
+async fn open(app: &App, scope: Scope, query: LogsQuery) -> ApiResult<Lines> {
+    let LogsQuery {
+        project,
+        service,
+        container,
+        follow,
+        tail,
+        since_ms,
+        until_ms,
+        removed,
+        grep: _,
+    } = query;
     let view = app.backend.view();
-    let (project, service) = (query.project.as_deref(), query.service.as_deref());
-    let filter = Filter::parse(&app, &view, project, service, query.container.as_deref())?;
-    let request = LogsRequest {
-        follow: query.follow,
-        tail: query.tail,
-        since: query.since_ms.map(WallTime),
-        until: query.until_ms.map(WallTime),
-    };
+    let removed = removed && container.is_none() && scope == Scope::Cluster;
+    let mut filter = Filter::parse(
+        app,
+        &view,
+        project.as_deref(),
+        service.as_deref().filter(|_| !removed),
+        container.as_deref(),
+    )?;
+    let (mut sources, mut has_services) = (Vec::new(), true);
+    if removed {
+        let names = service.iter().flat_map(|list| list.split(','));
+        filter.services = names.map(lookup::parse_service).collect::<ApiResult<_>>()?;
+        has_services = filter.retain_existing_services(&view);
+        let streams = saved_logs::open_all(
+            app,
+            SavedLogsQuery { project, service, tail, since_ms, until_ms },
+        )?;
+        let opened = streams.into_iter().map(|mut lines| async move {
+            Some(SortedLines::new(lines.next().await?, lines.map(Ok).boxed()))
+        });
+        sources.extend(join_all(opened).await.into_iter().flatten());
+    }
+    if !has_services {
+        return Ok(merge_by_time(sources).boxed());
+    }
+    let request =
+        LogsRequest { follow, tail, since: since_ms.map(WallTime), until: until_ms.map(WallTime) };
     let mut containers = filter.containers(&view);
     if filter.container.is_some() && scope == Scope::Node {
         containers.iter().try_for_each(|container| lookup::require_local(&view, container))?;
     }
-    let member_logs = MemberLogs { filter: filter.clone(), request, last_line_ns: BTreeMap::new() };
-    if query.follow {
-        let container_logs = ContainerLogs {
-            runtime: Arc::clone(&app.backend.runtime),
-            request,
-            positions: BTreeMap::new(),
-        };
-        let merged = MergedStreams::new(&app, filter.clone(), container_logs);
-        let local_lines = stream::unfold(merged, |mut merged| async move {
-            merged.next().await.map(|line| (Ok::<_, RuntimeError>(line), merged))
-        });
-        if scope == Scope::Node {
-            return Ok(app.stream_lines(permit, local_lines));
-        }
-        let merged = MergedMemberStreams::new(&app, filter, member_logs);
-        let remote_lines = stream::unfold(merged, |mut merged| async move {
-            merged.next().await.map(|line| (Ok::<_, RuntimeError>(line), merged))
-        });
-        return Ok(app.stream_lines(permit, stream::select(local_lines, remote_lines)));
+    let member_logs = MemberLogs { filter, request, last_line_ns: BTreeMap::new() };
+    if follow {
+        return Ok(merge_by_time(sources).chain(follow_all(app, scope, member_logs)).boxed());
     }
-    let is_single = containers.len() == 1;
+    let is_single = containers.len() == 1 && sources.is_empty();
     containers.retain(|container| container.node == view.me);
-    let runtime = app.backend.runtime.as_ref();
-    let mut sources = open_local(runtime, containers, request, is_single).await?;
+    sources.extend(open_local(app.backend.runtime.as_ref(), containers, request, is_single).await?);
     if scope == Scope::Cluster {
-        sources.extend(open_remote(&app, &view, member_logs).await);
+        sources.extend(open_remote(app, &view, member_logs).await);
     }
-    Ok(app.stream_lines(permit, merge_by_time(sources)))
+    Ok(merge_by_time(sources).boxed())
+}
+
+/// The lines of existing and future containers, as they are written.
+fn follow_all(app: &App, scope: Scope, member_logs: MemberLogs) -> Lines {
+    let (filter, request) = (member_logs.filter.clone(), member_logs.request);
+    let container_logs = ContainerLogs {
+        runtime: Arc::clone(&app.backend.runtime),
+        request,
+        positions: BTreeMap::new(),
+    };
+    let merged = MergedStreams::new(app, filter.clone(), container_logs);
+    let local_lines = stream::unfold(merged, |mut merged| async move {
+        merged.next().await.map(|line| (Ok(line), merged))
+    });
+    if scope == Scope::Node {
+        return local_lines.boxed();
+    }
+    let merged = MergedMemberStreams::new(app, filter, member_logs);
+    let remote_lines = stream::unfold(merged, |mut merged| async move {
+        merged.next().await.map(|line| (Ok(line), merged))
+    });
+    stream::select(local_lines, remote_lines).boxed()
 }
 
 /// The lines of one container or member, to be merged by time.
@@ -108,14 +180,11 @@ struct SortedLines {
     /// The time of `next_line`.
     at_ns: u64,
     next_line: wire::LogLine,
-    rest: BoxStream<'static, Result<wire::LogLine, RuntimeError>>,
+    rest: Lines,
 }
 
 impl SortedLines {
-    fn new(
-        next_line: wire::LogLine,
-        rest: BoxStream<'static, Result<wire::LogLine, RuntimeError>>,
-    ) -> Self {
+    fn new(next_line: wire::LogLine, rest: Lines) -> Self {
         Self { at_ns: time_of(&next_line), next_line, rest }
     }
 }
@@ -183,18 +252,6 @@ async fn open_remote(app: &App, view: &NodeView, member_logs: MemberLogs) -> Vec
             }
         });
     join_all(sources).await.into_iter().flatten().collect()
-}
-
-fn warning_line(node: &str, text: String) -> wire::LogLine {
-    wire::LogLine {
-        container: String::new(),
-        name: node.to_owned(),
-        service: String::new(),
-        stream: wire::LogStream::Warning,
-        at_ns: "0".to_owned(),
-        line: text,
-        partial: false,
-    }
 }
 
 /// Merges lines by time. It buffers one line of each source.

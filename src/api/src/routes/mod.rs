@@ -7,8 +7,10 @@
 //! the JSON types.
 
 mod admission;
+mod alerts;
 mod archive;
 mod certificates;
+mod channels;
 mod cluster;
 mod cluster_images;
 mod compose_checks;
@@ -21,6 +23,7 @@ mod events;
 mod existing_volumes;
 mod firewall;
 mod grants;
+pub(crate) mod history;
 mod http;
 mod http_checks;
 mod images;
@@ -74,9 +77,12 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(data::routes());
     table.extend(volume_backups::routes());
     table.extend(cluster_images::routes());
+    table.extend(history::routes());
+    table.extend(alerts::routes());
+    table.extend(channels::routes());
     table.extend(http());
     table.extend(secrets());
-    table.extend(upgrades());
+    table.extend(upgrade::routes());
     table.extend(meta());
     table
 }
@@ -242,6 +248,7 @@ fn rollouts() -> Vec<Route> {
     vec![
         Route::get("/v1/deployments/{project}/revisions", read(Project), rollouts::history)
             .summary("Lists the stored versions of a deployment, newest first")
+            .query::<rollouts::RevisionsQuery>()
             .list_response::<wire::Revision>("Versions"),
         Route::post("/v1/deployments/{project}/rollback", deploy(Project), rollouts::roll_back)
             .summary("Rolls a deployment, or one of its services, back to an earlier version")
@@ -323,6 +330,7 @@ fn containers() -> Vec<Route> {
             .query::<stats::StatsQuery>()
             .stream_response::<wire::Stats>(NDJSON, "One line; with `stream`, about one per second"),
         Route::get("/v1/containers/{id}/archive", deploy(Processes), archive::get)
+            .audited()
             .on_containers_node()
             .summary("Returns a file or directory from a container as a tar stream")
             .query::<archive::ArchiveQuery>()
@@ -473,29 +481,6 @@ fn secrets() -> Vec<Route> {
             .summary("Submits a share of the key that locks the cluster's secrets to this node")
             .json_body::<wire::GiveShare>()
             .response::<wire::SecretsLock>("200", "The lock"),
-    ]
-}
-
-fn upgrades() -> Vec<Route> {
-    vec![
-        Route::get("/v1/cluster/upgrade", read(Common), upgrade::show)
-            .summary("Shows the last cluster upgrade")
-            .response::<wire::Upgrade>("200", "The upgrade"),
-        Route::get("/v1/cluster/upgrade/program", ADMIN, upgrade::download)
-            .summary("Returns the Fizz binary that this node runs, for a new node")
-            .raw_response(upgrade::BINARY, "The binary"),
-        Route::put("/v1/cluster/upgrade/program", ADMIN, upgrade::upload)
-            .summary("Uploads a Fizz binary to this node for a cluster upgrade")
-            .bytes_body()
-            .response::<wire::Program>("200", "The SHA-256 of the binary"),
-        Route::post("/v1/cluster/upgrade", ADMIN, upgrade::start)
-            .summary("Upgrades all nodes to a Fizz binary, one at a time")
-            .json_body::<wire::StartUpgrade>()
-            .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
-        Route::post("/v1/cluster/upgrade/actions", ADMIN, upgrade::control)
-            .summary("Pauses, resumes or aborts the cluster upgrade")
-            .json_body::<wire::UpgradeAction>()
-            .response::<wire::Upgrade>("200", "The upgrade"),
     ]
 }
 

@@ -12,24 +12,43 @@ use fizz_node::{
     rollback_target,
 };
 use fizz_wire as wire;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
-use super::{deployments::parse_services, services::parse_key, volumes};
+use super::{
+    deployments::parse_services, history::audit::add_callers, services::parse_key, volumes,
+};
 use crate::{
     app::App,
     confinement::{self, Trust},
-    extract::{self, PathParams},
+    extract::{self, PathParams, QueryParams},
+    fan_out::Scope,
     lookup,
     problem::{ApiError, ApiResult},
     render, rollouts,
 };
 
+/// What to list of each version.
+#[derive(Deserialize, IntoParams)]
+pub(super) struct RevisionsQuery {
+    /// Also look up who applied it. This may ask other nodes.
+    #[serde(default)]
+    callers: bool,
+}
+
 pub(super) async fn history(
     State(app): State<App>,
+    scope: Scope,
     PathParams(project): PathParams<String>,
+    QueryParams(query): QueryParams<RevisionsQuery>,
 ) -> ApiResult<Json<Vec<wire::Revision>>> {
     let view = app.backend.view();
     let name = require_deployment(&app, &project)?;
-    Ok(Json(rollouts::history(&view, &name)))
+    let mut revisions = rollouts::history(&view, &name);
+    if query.callers {
+        add_callers(&app, scope, &name, &mut revisions).await;
+    }
+    Ok(Json(revisions))
 }
 
 /// Parses a project's name. Fails if the project is not deployed.

@@ -13,20 +13,46 @@ use crate::{
     lookup,
     problem::{ApiError, ApiResult},
     render,
+    rights::{ADMIN, RouteScope::Common, read},
+    table::Route,
 };
 
 /// The content type of a binary.
-pub(super) const BINARY: &str = "application/octet-stream";
+const BINARY: &str = "application/octet-stream";
 
 /// The size of the chunks in which a binary is sent.
 const CHUNK_BYTES: usize = 256 << 10;
 
-pub(super) async fn show(State(app): State<App>) -> Json<wire::Upgrade> {
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/cluster/upgrade", read(Common), show)
+            .summary("Shows the last cluster upgrade")
+            .response::<wire::Upgrade>("200", "The upgrade"),
+        Route::get("/v1/cluster/upgrade/program", ADMIN, download)
+            .summary("Returns the Fizz binary that this node runs, for a new node")
+            .raw_response(BINARY, "The binary"),
+        Route::put("/v1/cluster/upgrade/program", ADMIN, upload)
+            .summary("Uploads a Fizz binary to this node for a cluster upgrade")
+            .bytes_body()
+            .response::<wire::Program>("200", "The SHA-256 of the binary"),
+        Route::post("/v1/cluster/upgrade", ADMIN, start)
+            .summary("Upgrades all nodes to a Fizz binary, one at a time")
+            .json_body::<wire::StartUpgrade>()
+            .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
+        Route::post("/v1/cluster/upgrade/actions", ADMIN, control)
+            .summary("Pauses, resumes or aborts the cluster upgrade")
+            .json_body::<wire::UpgradeAction>()
+            .response::<wire::Upgrade>("200", "The upgrade"),
+    ]
+}
+
+async fn show(State(app): State<App>) -> Json<wire::Upgrade> {
     let view = app.backend.view();
     Json(render::upgrade(&view, view.state.upgrade().map(AsRef::as_ref)))
 }
 
-pub(super) async fn download(State(app): State<App>) -> ApiResult<Response> {
+async fn download(State(app): State<App>) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
     // This link leads to the running binary even if a package has replaced its file.
     let binary = tokio::fs::File::open("/proc/self/exe").await;
@@ -35,10 +61,7 @@ pub(super) async fn download(State(app): State<App>) -> ApiResult<Response> {
     Ok(app.stream_bytes(permit, BINARY, ReaderStream::with_capacity(binary, CHUNK_BYTES)))
 }
 
-pub(super) async fn upload(
-    State(app): State<App>,
-    Octets(chunks): Octets,
-) -> ApiResult<Json<wire::Program>> {
+async fn upload(State(app): State<App>, Octets(chunks): Octets) -> ApiResult<Json<wire::Program>> {
     let _permit = app.stream_permit()?;
     let binary = tokio::select! {
         digest = app.backend.cluster.store_binary(chunks) => digest.map_err(ApiError::Cluster)?,
@@ -47,7 +70,7 @@ pub(super) async fn upload(
     Ok(Json(wire::Program { program: binary.to_string() }))
 }
 
-pub(super) async fn start(
+async fn start(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::StartUpgrade>,
 ) -> ApiResult<Json<wire::Upgrade>> {
@@ -71,7 +94,7 @@ pub(super) async fn start(
     send_change(app, UpgradeRequest::Start(start)).await
 }
 
-pub(super) async fn control(
+async fn control(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::UpgradeAction>,
 ) -> ApiResult<Json<wire::Upgrade>> {

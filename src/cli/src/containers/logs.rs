@@ -3,7 +3,7 @@
 use clap::Args;
 use fizz_client::Route;
 use fizz_model::WallTime;
-use fizz_wire::LogLine;
+use fizz_wire::{ContainerExit, LogLine, Service};
 
 use super::{
     self as containers,
@@ -28,12 +28,15 @@ pub(crate) struct LogsArgs {
     /// Index of the container if service has multiple replicas
     #[arg(long)]
     pub(crate) index: Option<u32>,
-    /// Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (42m)
+    /// Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (42m), also of removed containers
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Show logs before a timestamp (2026-01-02T13:23:37Z) or a relative time (42m)
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
+    /// Only show lines that match a regular expression
+    #[arg(long, value_name = "PATTERN")]
+    pub(crate) grep: Option<String>,
     /// Number of lines to show from the end of the logs of each container, or `all`
     #[arg(short = 'n', long, default_value = "all", value_name = "LINES")]
     pub(crate) tail: String,
@@ -60,7 +63,14 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
             .map(|deployment| deployments::init_containers_of(&deployment, &args.services));
         args.services.extend(init_containers.unwrap_or_default());
     }
-    let containers = containers::find_or_empty(invocation, &project, &args.services, true).await?;
+    let with_removed = args.index.is_none() && (args.since.is_some() || args.until.is_some());
+    let containers =
+        match containers::find_or_empty(invocation, &project, &args.services, true).await {
+            Err(_) if with_removed && have_existed(invocation, &project, &args.services).await => {
+                vec![]
+            }
+            result => result?,
+        };
     // `--index` is the replica number, which the API calls `slot`.
     let container_id = args.index.map(|index| {
         let container =
@@ -73,7 +83,17 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
         })
     });
     let route = logs_route(&args, &project, container_id.transpose()?.as_deref(), now())?;
-    let mut lines = invocation.client.get_lines::<LogLine>(&route).await?;
+    let mut lines = match invocation
+        .client
+        .get_lines::<LogLine>(&route.clone().with_flag("removed", with_removed))
+        .await
+    {
+        // A daemon of an earlier release does not know the parameter.
+        Err(CliError::Refused(problem)) if with_removed && problem.status == 400 => {
+            invocation.client.get_lines(&route).await?
+        }
+        result => result?,
+    };
     let style = LineStyle {
         prefix: !args.no_log_prefix,
         timestamps: args.timestamps,
@@ -101,6 +121,25 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
     }
 }
 
+/// Whether each of the services is deployed, or has containers in the history.
+async fn have_existed(invocation: &Invocation, project: &str, services: &[String]) -> bool {
+    for service in services {
+        let route = Route::new(&["history", "exits"])
+            .with_param("project", project)
+            .with_param("service", service);
+        let has_exits = invocation
+            .client
+            .get::<Vec<ContainerExit>>(&route)
+            .await
+            .is_ok_and(|exits| !exits.is_empty());
+        let route = Route::new(&["deployments", project, "services", service]);
+        if !has_exits && invocation.client.get::<Service>(&route).await.is_err() {
+            return false;
+        }
+    }
+    !services.is_empty()
+}
+
 /// The request for the logs that the options select.
 fn logs_route(
     args: &LogsArgs,
@@ -123,6 +162,7 @@ fn logs_route(
         .with_optional("container", container_id)
         .with_flag("follow", args.follow)
         .with_optional("tail", tail)
+        .with_optional("grep", args.grep.as_ref())
         .with_optional("since_ms", parse_option(&args.since)?.map(|since| since.0))
         .with_optional("until_ms", parse_option(&args.until)?.map(|until| until.0)))
 }

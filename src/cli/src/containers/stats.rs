@@ -12,6 +12,7 @@ use super::{self as containers, container_row::short_id};
 use crate::{
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
+    monitoring::{charts::charts, period::Period},
     output::{
         CLEAR_SCREEN,
         format::{binary_bytes, decimal_bytes},
@@ -63,7 +64,7 @@ impl StatsRow {
 /// `fizz stats`.
 #[derive(Args, Debug)]
 pub(crate) struct StatsArgs {
-    /// The service; all by default
+    /// The service, or with --nodes the node; all by default
     pub(crate) service: Option<String>,
     /// Show all containers (default shows just running)
     #[arg(short, long)]
@@ -74,12 +75,26 @@ pub(crate) struct StatsArgs {
     /// Do not truncate output
     #[arg(long)]
     pub(crate) no_trunc: bool,
+    /// Draw charts of the usage since a timestamp (2026-01-02T13:23:37Z) or a relative time (7d)
+    #[arg(long, value_name = "TIME")]
+    pub(crate) since: Option<String>,
+    /// Draw charts of the usage before a timestamp or a relative time
+    #[arg(long, value_name = "TIME")]
+    pub(crate) until: Option<String>,
+    /// Draw charts of whole nodes [default period: the last hour]
+    #[arg(long)]
+    pub(crate) nodes: bool,
     #[command(flatten)]
     pub(crate) rows: Rows,
 }
 
 /// `fizz stats`: on a terminal the table stays in place; elsewhere each line is printed as it comes.
 pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<(), CliError> {
+    if args.nodes || args.since.is_some() || args.until.is_some() {
+        let period = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+        return charts(invocation, args.nodes, args.service.as_deref(), period, &args.rows.format)
+            .await;
+    }
     let project = invocation.project_name()?;
     let services: Vec<String> = args.service.iter().cloned().collect();
     let containers = containers::find_or_empty(invocation, &project, &services, args.all).await?;

@@ -105,6 +105,8 @@ impl ProgressTracker {
             | EventKind::NodeState
             | EventKind::NodeChanged
             | EventKind::NodeQuorum
+            | EventKind::NodeStarted
+            | EventKind::AlertState
             | EventKind::NodeSetBack
             | EventKind::NodeDuplicate
             | EventKind::ClusterKey

@@ -5,16 +5,18 @@
 use std::time::Duration;
 
 use clap::Args;
+use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::WallTime;
-use fizz_wire::{ContainerState, Event, EventKind, HealthOutcome};
+use fizz_wire::{ContainerState, Event, EventKind, EventPage, HealthOutcome};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
-    output::format::{now, parse_time, rfc3339_ms},
+    monitoring::period::{Period, lacks_history},
+    output::format::{now, rfc3339_ms},
     signals::ShutdownSignals,
 };
 
@@ -29,7 +31,7 @@ pub(crate) struct EventsArgs {
     /// Output events as a stream of JSON objects
     #[arg(long)]
     pub(crate) json: bool,
-    /// Show events since this time
+    /// Show events since a timestamp (2026-01-02T13:23:37Z) or a relative time (12h)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Stream events until this time
@@ -63,11 +65,22 @@ impl EventsArgs {
 /// `fizz events`.
 pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<(), CliError> {
     let project = if args.all { None } else { Some(invocation.project_name()?) };
-    let time =
-        |text: &Option<String>| text.as_deref().map(|text| parse_time(text, now())).transpose();
-    let (since, until) = (time(&args.since)?, time(&args.until)?);
-    // Event ids start at 1, so that 0 requests all events that the daemon still has.
-    let mut events = invocation.client.events(project.as_deref(), since.map(|_| 0));
+    let Period { since, until } = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+    // `--until` in the past asks for past events, too.
+    let is_over = until.is_some_and(|until| until < now());
+    let mut last_id = None;
+    if since.is_some() || is_over {
+        last_id = match print_past(invocation, &args, project.as_deref(), Period { since, until })
+            .await
+        {
+            Ok(_) if is_over => return Ok(()),
+            Ok(last_id) => Some(last_id),
+            // Event ids start at 1, so that 0 requests all events that the daemon still has.
+            Err(error) if lacks_history(&error) => Some(0),
+            Err(error) => return Err(error),
+        };
+    }
+    let mut events = invocation.client.events(project.as_deref(), last_id);
     events.connect().await?;
     let mut shutdown = ShutdownSignals::new()?;
     let remaining_ms = until.map_or(u64::MAX, |until| until.0.saturating_sub(now().0));
@@ -89,12 +102,8 @@ pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<
         if event.kind != EventKind::Gap && until.is_some_and(|until| until.0 < event.at_ms) {
             return Ok(());
         }
-        if args.matches(&event) && is_new_enough(&event, since) {
-            match (args.json, event.kind == EventKind::Gap) {
-                (true, _) => invocation.output.line(&event_json(&event).to_string())?,
-                (false, true) => invocation.output.warn(&gap_text(&event)),
-                (false, false) => invocation.output.line(&event_text(&event))?,
-            }
+        if is_new_enough(&event, since) {
+            print(invocation, &args, &event)?;
         }
         // The output may have blocked for long, and more past events may have arrived since.
         let min_deadline = Instant::now() + PAST_EVENT_TIMEOUT;
@@ -102,6 +111,35 @@ pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<
             timer.as_mut().reset(min_deadline);
         }
     }
+}
+
+/// Prints the events that the nodes have recorded. Returns the id after which the stream of new events continues.
+async fn print_past(
+    invocation: &Invocation,
+    args: &EventsArgs,
+    project: Option<&str>,
+    mut period: Period,
+) -> Result<u64, CliError> {
+    let (route, mut warned) =
+        (Route::new(&["history", "events"]).with_optional("project", project), Vec::new());
+    loop {
+        let page: EventPage = period.get(invocation, route.clone(), &mut warned).await?;
+        page.events.iter().try_for_each(|event| print(invocation, args, event))?;
+        match page.next_ms {
+            Some(next_ms) => period.since = Some(WallTime(next_ms)),
+            None => return Ok(page.last_id),
+        }
+    }
+}
+
+fn print(invocation: &Invocation, args: &EventsArgs, event: &Event) -> Result<(), CliError> {
+    match (args.json, event.kind == EventKind::Gap) {
+        _ if !args.matches(event) => {}
+        (true, _) => invocation.output.line(&event_json(event).to_string())?,
+        (false, true) => invocation.output.warn(&gap_text(event)),
+        (false, false) => invocation.output.line(&event_text(event))?,
+    }
+    Ok(())
 }
 
 /// Whether an event is not older than a time. A gap from a daemon of an earlier version has no time, and counts as new.
@@ -117,8 +155,7 @@ fn gap_text(event: &Event) -> String {
         at_ms => format!(" until {}", rfc3339_ms(at_ms)),
     };
     format!(
-        "events{until} are missing: a node keeps only recent events, and none from before it started; run `fizz ps -a` \
-         to see the current state"
+        "events{until} are missing from this stream; run `fizz events --since` to read them from the history"
     )
 }
 

@@ -1,4 +1,4 @@
-//! `fizz explain`: explains the placement of a service's replicas.
+//! `fizz explain`: explains the placement of a service's replicas, and why its earlier containers ended.
 //!
 //! A replica's `slot` is its number, from 1. Each node has a *verdict*, whose `objections` are the reasons why it
 //! cannot run one more replica.
@@ -7,12 +7,17 @@ use clap::Args;
 use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
-use fizz_wire::{Cron, Explanation, NodeVerdict, ReplicaPlace};
+use fizz_wire::{ContainerExit, Cron, Explanation, NodeVerdict, ReplicaPlace};
+use serde_json::json;
 
 use super::deployments;
 use crate::{
     error::CliError,
     invocation::Invocation,
+    monitoring::{
+        exits::exits_text,
+        period::{Period, lacks_history},
+    },
     networking::ingress,
     output::{ListFormat, Listing, format, table::columns},
 };
@@ -22,6 +27,15 @@ use crate::{
 pub(crate) struct ExplainArgs {
     /// Service name
     pub(crate) service: String,
+    /// Number of ended containers to show; at most 100
+    #[arg(long, value_name = "COUNT", default_value = "3", value_parser = clap::value_parser!(u8).range(..=100))]
+    pub(crate) last: u8,
+    /// Show containers that ended since a timestamp (2026-01-02T13:23:37Z) or a relative time (12h)
+    #[arg(long, value_name = "TIME")]
+    pub(crate) since: Option<String>,
+    /// Show containers that ended before a timestamp or a relative time
+    #[arg(long, value_name = "TIME")]
+    pub(crate) until: Option<String>,
     #[command(flatten)]
     pub(crate) listing: Listing,
 }
@@ -29,24 +43,43 @@ pub(crate) struct ExplainArgs {
 /// `fizz explain`.
 pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Result<(), CliError> {
     let project = invocation.project_name()?;
-    let explanation = match get_explanation(invocation, &project, &args.service).await {
-        Err(error) if error.is_not_found() => {
-            let services = [args.service];
-            deployments::get_with_services(&invocation.client, &project, &services).await?;
-            return Err(error);
-        }
+    let (output, count) = (&invocation.output, usize::from(args.last));
+    let period = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+    let explanation = get_explanation(invocation, &project, &args.service).await;
+    if explanation.as_ref().is_err_and(|error| !error.is_not_found()) {
+        return explanation.map(drop);
+    }
+    let route = Route::new(&["history", "exits"])
+        .with_param("project", &project)
+        .with_param("service", &args.service);
+    let exits: Vec<ContainerExit> = match period.get(invocation, route, &mut vec![]).await {
+        Err(error) if lacks_history(&error) => vec![],
         result => result?,
     };
-    match args.listing.format {
-        ListFormat::Json => invocation.output.json(&explanation),
-        ListFormat::Table => {
-            invocation.output.line(&explanation_text(&explanation, format::now()))?;
-            let service = format!("{project}/{}", explanation.service);
-            let conflicts = ingress::service_port_conflicts(invocation, &service).await;
-            conflicts.iter().for_each(|warning| invocation.output.warn(warning));
-            Ok(())
+    let explanation = match explanation {
+        Err(error) if exits.is_empty() => {
+            deployments::get_with_services(&invocation.client, &project, &[args.service]).await?;
+            return Err(error);
         }
+        result => result.ok(),
+    };
+    if args.listing.format == ListFormat::Json {
+        let mut document = explanation
+            .map_or_else(|| json!({"project": project, "service": args.service}), |it| json!(it));
+        document["exits"] = json!(exits[..exits.len().min(count)]);
+        return output.json(&document);
     }
+    let (now, service) = (format::now(), format!("{project}/{}", args.service));
+    output.line(&explanation.map_or_else(
+        || format!("{service} is no longer deployed."),
+        |it| explanation_text(&it, now),
+    ))?;
+    if !exits.is_empty() && 0 < count {
+        output.line(&format!("\n{}", exits_text(&exits, count, now)))?;
+    }
+    let conflicts = ingress::service_port_conflicts(invocation, &service).await;
+    conflicts.iter().for_each(|warning| output.warn(warning));
+    Ok(())
 }
 
 /// The explanation of the placement of a service's replicas.

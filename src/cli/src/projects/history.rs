@@ -13,6 +13,7 @@ use super::target::Target;
 use crate::{
     error::CliError,
     invocation::Invocation,
+    monitoring::audit::caller_text,
     output::{
         ListFormat, Listing,
         format::{ago, now},
@@ -33,7 +34,9 @@ pub(crate) struct HistoryArgs {
 /// `fizz history`.
 pub(crate) async fn history(invocation: &Invocation, args: HistoryArgs) -> Result<(), CliError> {
     let target = Target::find(invocation, args.target.as_deref()).await?;
-    let mut revisions = list_revisions(invocation, &target.project).await?;
+    let route =
+        Route::new(&["deployments", &target.project, "revisions"]).with_flag("callers", true);
+    let mut revisions: Vec<Revision> = invocation.client.get(&route).await?;
     if let Some(service) = &target.service {
         revisions = revisions_of_service(revisions, service);
     }
@@ -80,13 +83,22 @@ fn history_table(revisions: &[Revision], now: WallTime) -> String {
         [
             format!("{}{conflict}", revision.name),
             ago(now, revision.at_ms),
-            revision.by_name.clone(),
+            author(revision),
             origin(revision),
             changes(revision),
             runs(revision),
         ]
     });
     columns(["VERSION", "WHEN", "BY", "WHAT", "CHANGES", "RUNS"], rows)
+}
+
+/// Who applied a version, and on which node.
+fn author(revision: &Revision) -> String {
+    let node = &revision.by_name;
+    revision
+        .caller
+        .as_ref()
+        .map_or_else(|| node.clone(), |caller| format!("{} on {node}", caller_text(caller)))
 }
 
 /// What created a version: by `up`, or by a rollback to another version.

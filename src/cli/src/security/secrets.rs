@@ -142,17 +142,21 @@ pub(crate) async fn secret(
 
 async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let value = read_value(invocation, args.file.as_deref()).await?;
+    let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
     let request = CreateSecret { name: args.name, scope, value };
     let created: Secret = invocation.client.post(&Route::new(&["secrets"]), &request).await?;
     invocation.output.line(&created.name)
 }
 
 /// Reads the value from a file, standard input or a prompt. It is never an argument, which every process could read.
-async fn read_value(invocation: &Invocation, file: Option<&Path>) -> Result<SecretValue, CliError> {
+pub(crate) async fn read_value(
+    invocation: &Invocation,
+    prompt: &str,
+    file: Option<&Path>,
+) -> Result<SecretValue, CliError> {
     let file = file.filter(|file| file.as_os_str() != "-");
     if file.is_none() && io::stdin().is_terminal() {
-        let typed = terminal::ask_secret(&invocation.output, "Value: ").await?;
+        let typed = terminal::ask_secret(&invocation.output, prompt).await?;
         if terminal::discard_pending_input()? {
             let message = "the prompt accepts only one line, so nothing was changed; pass a multi-line value in a file";
             return Err(CliError::Usage(message.to_owned()));
@@ -239,7 +243,7 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
 /// the rollouts unless `--detach` is set.
 async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let value = read_value(invocation, args.file.as_deref()).await?;
+    let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
     let (client, output) = (&invocation.client, &invocation.output);
     let route = Route::new(&["secrets", &args.name, "rotate"]);
     let mut request = RotateSecret { scope, value, dry_run: true };

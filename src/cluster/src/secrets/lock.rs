@@ -90,6 +90,7 @@ pub fn secrets_lock_records(
         | SecretPath::External(..)
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
+        | SecretPath::Channel(_)
         | SecretPath::PastVersion(..) => None,
     })
 }

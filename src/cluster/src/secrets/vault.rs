@@ -104,6 +104,11 @@ enum Plaintext<'a> {
         cluster: &'a str,
         value: &'a [u8],
     },
+    Channel {
+        cluster: &'a str,
+        name: &'a str,
+        value: &'a [u8],
+    },
 }
 
 /// Seals values to one age identity, and opens them.
@@ -213,7 +218,8 @@ impl Vault {
             | Plaintext::ClusterKey { value, .. }
             | Plaintext::External { value, .. }
             | Plaintext::Certificate { value, .. }
-            | Plaintext::AcmeAccount { value, .. } => value,
+            | Plaintext::AcmeAccount { value, .. }
+            | Plaintext::Channel { value, .. } => value,
         };
         let expected = encode(&self.plaintext(path, value)?, decrypted.len())?;
         if *expected == *decrypted {
@@ -250,6 +256,7 @@ impl Vault {
                 Plaintext::Certificate { cluster, kind, name: key.name.as_str(), value }
             }
             SecretPath::AcmeAccount => Plaintext::AcmeAccount { cluster, value },
+            SecretPath::Channel(name) => Plaintext::Channel { cluster, name: name.as_str(), value },
             SecretPath::Lock(_) => return Err(VaultError::WrongPath),
             SecretPath::External(scope, name)
             | SecretPath::PastVersion(MountedSecret::External(scope, name), _) => {
@@ -312,7 +319,9 @@ impl Plaintext<'_> {
                 cluster.len() + project.len() + key.len()
             }
             Self::Registry { cluster, registry, .. } => cluster.len() + registry.len(),
-            Self::Certificate { cluster, name, .. } => cluster.len() + name.len(),
+            Self::Certificate { cluster, name, .. } | Self::Channel { cluster, name, .. } => {
+                cluster.len() + name.len()
+            }
             Self::JoinToken { cluster, .. }
             | Self::ClusterKey { cluster, .. }
             | Self::AcmeAccount { cluster, .. } => cluster.len(),

@@ -51,6 +51,10 @@ pub(super) enum RecordKeyEncoding {
     AcmeAccount,
     Volume(String),
     Data(String, u128),
+    Channel(String),
+    ChannelSecret(String),
+    Delivery(String, String),
+    Silence(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -112,6 +116,10 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
             RecordKey::Volume(name) => Self::Volume(name.clone()),
             RecordKey::Data(key) => Self::Data(key.name.clone(), key.node.0),
+            RecordKey::Channel(name) => Self::Channel(name.to_string()),
+            RecordKey::Secret(SecretPath::Channel(name)) => Self::ChannelSecret(name.to_string()),
+            RecordKey::Delivery(key) => Self::Delivery(key.channel.to_string(), key.alert.clone()),
+            RecordKey::Silence(subject) => Self::Silence(subject.clone()),
         }
     }
 }
@@ -167,6 +175,12 @@ impl RecordKeyEncoding {
             Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
             Self::Volume(name) => RecordKey::Volume(name),
             Self::Data(name, node) => RecordKey::Data(DataKey { name, node: NodeId(node) }),
+            Self::Channel(name) => RecordKey::Channel(name.parse()?),
+            Self::ChannelSecret(name) => RecordKey::Secret(SecretPath::Channel(name.parse()?)),
+            Self::Delivery(channel, alert) => {
+                RecordKey::Delivery(DeliveryKey { channel: channel.parse()?, alert })
+            }
+            Self::Silence(subject) => RecordKey::Silence(subject),
         })
     }
 }

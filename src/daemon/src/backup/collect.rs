@@ -8,15 +8,16 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz_cluster::{
     secrets::{Vault, WrappingKeys, unwrap_secret},
     state::{
-        Availability, ClusterState, DeploymentRecord, DesiredState, GrantRecord, MountedSecret,
-        NodeRecord, RevisionKey, RevisionRecord, SecretPath, ServiceRecord, Template,
+        Availability, ChannelRecord, ClusterState, DeploymentRecord, DesiredState, GrantRecord,
+        MountedSecret, NodeRecord, RevisionKey, RevisionRecord, SecretPath, ServiceRecord,
+        Template,
     },
 };
 use fizz_model::{ProjectName, WallTime};
 use fizz_wire::{
     BACKUP_VERSION, Backup, JsonText, NodeAvailability, RegistryCredentials, SavedCertificate,
-    SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService, SavedTemplate,
-    SecretValue, ServiceIntent,
+    SavedChannel, SavedGrant, SavedNode, SavedProject, SavedRevision, SavedSecret, SavedService,
+    SavedTemplate, SecretValue, ServiceIntent,
 };
 use zeroize::Zeroizing;
 
@@ -38,7 +39,7 @@ pub(crate) fn collect(
     origin: Origin,
 ) -> Result<Backup, String> {
     let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
-    let mut secrets = SecretValues::new();
+    let (mut secrets, mut channels) = (SecretValues::new(), BTreeMap::new());
     for (path, sealed) in state.secrets().iter() {
         let open_secret = |description: String| {
             let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
@@ -72,6 +73,11 @@ pub(crate) fn collect(
             SecretPath::AcmeAccount => {
                 acme_account = Some(SecretValue(open_secret("the ACME account".to_owned())?))
             }
+            SecretPath::Channel(name) => {
+                let Some(record) = state.channels().get(name) else { continue };
+                let secret = SecretValue(open_secret(format!("the channel `{name}`"))?);
+                channels.insert(name.to_string(), saved_channel(record, secret));
+            }
             // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
             SecretPath::JoinToken(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
@@ -99,6 +105,7 @@ pub(crate) fn collect(
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
         certificates,
         acme_account,
+        channels,
         data: super::data::collect(state),
     })
 }
@@ -155,6 +162,11 @@ fn saved_grant(record: &GrantRecord) -> SavedGrant {
         by: record.created_by.to_string(),
         expires_ms: record.expires.0,
     }
+}
+
+fn saved_channel(record: &ChannelRecord, secret: SecretValue) -> SavedChannel {
+    let (kind, host) = (record.kind.as_str().into(), record.host.clone());
+    SavedChannel { kind, host, created_ms: record.created.0, secret }
 }
 
 fn parse_login(json: &[u8]) -> Result<RegistryCredentials, String> {

@@ -14,18 +14,20 @@ use fizz_certificates::Bundle;
 use fizz_cluster::{
     secrets::Vault,
     state::{
-        Availability, CertificateId, CertificateRecord, Change, ClusterState, DeploymentRecord,
-        DesiredState, GrantRecord, MountedSecret, NodeRecord, NodeSettings, RevisionKey,
-        RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, StateUpdate, Template,
+        Availability, CertificateId, CertificateRecord, Change, ChannelRecord, ClusterState,
+        DeploymentRecord, DesiredState, GrantRecord, MountedSecret, NodeRecord, NodeSettings,
+        RevisionKey, RevisionRecord, Rollout, SecretPath, ServiceRecord, Stage, StateUpdate,
+        Template,
     },
 };
 use fizz_model::{
-    ImageId, NodeId, NodeState, ProjectName, ProjectPattern, ScheduledTime, ServiceKey,
-    ServiceName, WallTime, registry,
+    ChannelName, ImageId, NodeId, NodeState, ProjectName, ProjectPattern, ScheduledTime,
+    ServiceKey, ServiceName, WallTime, registry,
 };
 use fizz_wire::{
-    Backup, NodeAvailability, RegistryCredentials, SavedCertificate, SavedGrant, SavedNode,
-    SavedProject, SavedRevision, SavedService, SavedTemplate, SecretValue, ServiceIntent,
+    Backup, NodeAvailability, RegistryCredentials, SavedCertificate, SavedChannel, SavedGrant,
+    SavedNode, SavedProject, SavedRevision, SavedService, SavedTemplate, SecretValue,
+    ServiceIntent,
 };
 use zeroize::Zeroizing;
 
@@ -57,6 +59,9 @@ pub(crate) fn restore(
     }
     if let Some(account) = &backup.acme_account {
         cluster_changes.push(secret_change(SecretPath::AcmeAccount, &account.0, vault)?);
+    }
+    for (name, saved) in &backup.channels {
+        cluster_changes.extend(channel_changes(name, saved, vault)?);
     }
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
@@ -145,6 +150,19 @@ fn certificate_changes(saved: &SavedCertificate, vault: &Vault) -> Result<[Chang
     let record = CertificateRecord { issued: Some(bundle.info), ..CertificateRecord::default() };
     let secret = secret_change(SecretPath::Certificate(key.clone()), &saved.pem.0, vault)?;
     Ok([secret, Change::Certificate(key, Some(Arc::new(record)))])
+}
+
+fn channel_changes(name: &str, saved: &SavedChannel, vault: &Vault) -> Result<[Change; 2], String> {
+    let name: ChannelName = parse("channels", name)?;
+    let record = ChannelRecord {
+        kind: saved.kind.to_string(),
+        host: saved.host.clone(),
+        created: WallTime(saved.created_ms),
+        last_delivery: None,
+        failure: None,
+    };
+    let secret = secret_change(SecretPath::Channel(name.clone()), &saved.secret.0, vault)?;
+    Ok([secret, Change::Channel(name, Some(Arc::new(record)))])
 }
 
 fn login_change(login: &RegistryCredentials, vault: &Vault) -> Result<Change, String> {

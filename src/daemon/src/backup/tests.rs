@@ -146,6 +146,8 @@ fn cluster(vault: &Vault) -> ClusterState {
         ),
         Change::Grant("ci".parse().unwrap(), Some(Arc::new(grant()))),
         secret(SecretPath::AcmeAccount, b"{}"),
+        secret(SecretPath::Channel("ops".parse().unwrap()), b"https://example.com/topic"),
+        Change::Channel("ops".parse().unwrap(), Some(Arc::new(channel()))),
         secret(
             SecretPath::Certificate(CertificateId::managed(&host)),
             challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
@@ -155,6 +157,27 @@ fn cluster(vault: &Vault) -> ClusterState {
     let mut state = ClusterState::new(WriterId(1));
     drop(state.write_batch(changes, NOW));
     state
+}
+
+fn channel() -> fizz_cluster::state::ChannelRecord {
+    fizz_cluster::state::ChannelRecord {
+        kind: "ntfy".to_owned(),
+        host: "example.com".to_owned(),
+        created: NOW,
+        last_delivery: None,
+        failure: None,
+    }
+}
+
+#[test]
+fn a_restored_cluster_has_the_channels_with_their_urls() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "kitchen");
+    let name = "ops".parse().unwrap();
+    assert_eq!(**restored.channels().get(&name).unwrap(), channel());
+    let path = SecretPath::Channel(name);
+    let url = vault.open(&path, restored.secrets().get(&path).unwrap()).unwrap();
+    assert_eq!(*url, b"https://example.com/topic");
 }
 
 fn create_backup(state: &ClusterState, vault: &Vault) -> Backup {
@@ -208,7 +231,7 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
         restored_secret.fingerprint, original_secret.fingerprint,
         "otherwise `fizz up` would treat it as changed"
     );
-    assert_eq!(restored.secrets().iter().count(), 6, "tokens are not restored");
+    assert_eq!(restored.secrets().iter().count(), 7, "tokens are not restored");
     let (_, certificate) = restored.certificates().iter().next().unwrap();
     assert_eq!(certificate.issued.as_ref().unwrap().names[0].as_str(), "shop.example.com");
     let earlier =

@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_compose::units;
+use fizz_history::SIZE_MIN;
 use fizz_model::{Millis, NodeName};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Deserializer};
@@ -39,6 +41,8 @@ pub(super) struct ConfigFile {
     pub(super) runtime: RuntimeFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) images: ImagesFile,
+    #[serde(deserialize_with = "optional_section")]
+    pub(super) history: HistoryFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) devices: DevicesFile,
     #[serde(deserialize_with = "optional_section")]
@@ -105,6 +109,13 @@ pub(super) struct ImagesFile {
     pub(super) copies: Option<u8>,
     #[serde(deserialize_with = "parse_duration")]
     pub(super) keep: Option<Millis>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct HistoryFile {
+    #[serde(deserialize_with = "history_size")]
+    pub(super) max_size: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -198,6 +209,19 @@ fn address_range<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Ip
 
 fn file_mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     yaml::parse_optional(deserializer, parse_file_mode)
+}
+
+fn history_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    yaml::parse_optional(deserializer, |text| {
+        let bytes = units::parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
+        let problem = || {
+            format!(
+                "`{text}` is not a size of at least {}MiB; use a value like 256MiB or 2GiB",
+                SIZE_MIN >> 20
+            )
+        };
+        bytes.filter(|bytes| SIZE_MIN <= *bytes).ok_or_else(problem)
+    })
 }
 
 fn absolute_path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {

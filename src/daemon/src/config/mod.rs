@@ -36,6 +36,9 @@ pub use http::HttpSettings;
 pub use images::ImageSettings;
 pub use values::{DnsOrder, IngressDriver, LogFormat, LogLevel, NetworkDriver, RuntimeKind};
 
+/// The default of `history.max_size`.
+const HISTORY_BYTES_DEFAULT: u64 = 1 << 30;
+
 /// The path of the configuration file, if no other is given. It need not exist.
 pub const DEFAULT_PATH: &str = "/etc/fizz/config.yaml";
 
@@ -63,6 +66,8 @@ pub struct Config {
     pub runtime: RuntimeSettings,
     /// Images.
     pub images: ImageSettings,
+    /// The maximum size of the node's history.
+    pub history_bytes_max: u64,
     /// GPUs and other devices.
     pub devices: DeviceSettings,
     /// The API.
@@ -239,6 +244,7 @@ impl Config {
                 credential_helpers: file.runtime.credential_helpers.unwrap_or_default(),
             },
             images: ImageSettings::new(&file.images)?,
+            history_bytes_max: file.history.max_size.unwrap_or(HISTORY_BYTES_DEFAULT),
             devices: DeviceSettings::new(file.devices)?,
             api,
             http,

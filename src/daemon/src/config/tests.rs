@@ -40,6 +40,7 @@ fn the_example_has_every_key() {
         network,
         runtime,
         images,
+        history,
         devices,
         api,
         http,
@@ -97,7 +98,7 @@ fn the_example_has_every_key() {
     else {
         panic!("{http:?}")
     };
-    assert!(images.copies.is_some() && images.keep.is_some());
+    assert!(images.copies.is_some() && images.keep.is_some() && history.max_size.is_some());
     assert!(!format!("{devices:?}").contains("None"), "{devices:?}");
     let MetricsFile { listen: Some(_) } = metrics else { panic!("{metrics:?}") };
     let LoggingFile { level: Some(_), format: Some(_) } = logging else { panic!("{logging:?}") };

@@ -6,26 +6,21 @@ use fizz_model::{Millis, WallTime};
 use fizz_node::{ConfiguredBackup, NodeView};
 use fizz_storage::restic::restored_files::missing_capabilities;
 
-/// How long after its scheduled time a backup is overdue.
-const GRACE_PERIOD_MS: u64 = 6 * 60 * 60 * 1000;
-
 pub(super) fn facts(view: &NodeView, now: WallTime) -> FactResult<BackupFacts> {
     let age = |time: WallTime| Millis(now.0.saturating_sub(time.0));
     let mut volumes = Vec::new();
     for backup in ConfiguredBackup::all(view) {
         view.state.supports(DATA_RECORDS).map_err(|error| error.to_string())?;
-        let deployed = view.state.deployments().get(&backup.project.name).map(|d| d.updated);
         for node in &backup.source.holders(view) | &backup.source.lost_on(view) {
             let Some(record) = backup.source.record(view, node) else { continue };
             let status = &record.backup;
-            let since = status.last_success.or(deployed).unwrap_or(now);
             let failure = status.failure.as_ref();
             volumes.push(VolumeBackupFacts {
                 volume: backup.source.to_string(),
                 node: view.name_of(node),
                 age: status.last_success.map(age),
                 failure: failure.map(|(time, reason)| (age(*time), reason.to_string())),
-                is_overdue: backup.is_due(since, WallTime(now.0.saturating_sub(GRACE_PERIOD_MS))),
+                is_overdue: backup.is_overdue(view, record, now),
             });
         }
     }

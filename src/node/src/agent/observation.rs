@@ -22,7 +22,8 @@ use super::{
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
 };
 use crate::{
-    Effect, EventSubject, Failure, Now, Observation, deployments::lookup::removal_of, store::Store,
+    Effect, EventSubject, Failure, Now, OUT_OF_MEMORY, Observation,
+    deployments::lookup::removal_of, store::Store,
 };
 
 /// The end of a process, as reported by the runtime.
@@ -385,7 +386,7 @@ impl ContainerAgent {
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
         let (event, reason) = match (exceeded_timeout, exit.code) {
             (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
-            _ if exit.oom_killed => (ContainerEvent::Failed, "killed: out of memory".into()),
+            _ if exit.oom_killed => (ContainerEvent::Failed, OUT_OF_MEMORY.into()),
             (None, 0) => (ContainerEvent::Stopped, "completed".into()),
             (None, code) if is_expected => {
                 (ContainerEvent::Stopped, format!("stopped with status {code}"))

@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The reason for the rollback of an aborted rollout.
-const ABORTED: &str = "it was aborted";
+pub const ROLLOUT_ABORTED: &str = "it was aborted";
 
 /// Pauses, resumes, promotes or aborts rollouts.
 pub(crate) fn control_rollout(
@@ -73,7 +73,7 @@ pub(crate) fn control_rollout(
             RolloutVerb::Resume | RolloutVerb::Promote => {
                 record.rollout = Rollout { stage, last_failure: None };
             }
-            RolloutVerb::Abort => reconcile::roll_back(record, Some(ABORTED.into())),
+            RolloutVerb::Abort => reconcile::roll_back(record, Some(ROLLOUT_ABORTED.into())),
         });
         if verb == RolloutVerb::Abort {
             roll_back_init_containers(store, &key, now);

@@ -12,7 +12,9 @@ use fizz_cluster::state::{Change, Dot, NodeRecord};
 use fizz_model::{Millis, NodeId, NodeState, WallTime};
 
 use super::{GarbageCollector, compromised_key::is_key_exposed_to};
-use crate::{Now, agent::ContainerAgent, store::Store};
+use crate::{
+    Now, agent::ContainerAgent, notifications::delete_expired_notifications, store::Store,
+};
 
 /// The time for which a restored cluster keeps the records of nodes from its backup, in case the nodes join again.
 const BACKUP_RECORD_MAX: Millis = Millis::from_secs(30 * 24 * 3_600);
@@ -37,6 +39,9 @@ impl GarbageCollector {
         self.delete_containers_of_unknown_nodes(store, agent, now);
         self.delete_services_without_deployment(store, now);
         self.record_absences(store, now);
+        if store.cluster.has_lowest_live_id() {
+            delete_expired_notifications(store, now);
+        }
     }
 
     /// Handles writes that arrived out of order from a writer (a node's data directory) that is gone. The missing

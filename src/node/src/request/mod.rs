@@ -1,6 +1,7 @@
 //! The requests to a node, from users and from the daemon's own tasks.
 
 pub(super) mod certificate;
+pub(super) mod channel;
 pub(super) mod project;
 pub(super) mod upgrade;
 pub(super) mod volume;
@@ -21,9 +22,9 @@ use fizz_model::{
 use zeroize::Zeroizing;
 
 use super::{
-    CertificateRequest, DeployRequest, DownRequest, MigrateToOverlayRequest, Refusal,
-    RollbackRequest, RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest,
-    VolumeRequest,
+    CertificateRequest, ChannelAction, ChannelRequest, DeployRequest, DownRequest,
+    MigrateToOverlayRequest, Refusal, RollbackRequest, RolloutVerb, RotateSecretRequest,
+    RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 
 /// The id of a request, which the daemon assigns to match the response.
@@ -145,6 +146,12 @@ requests! {
     RevokeGrant(name: GrantName) => REVOCATION,
     /// Change the HTTP proxy's certificates, or report the progress of an ACME order.
     Certificate(request: Box<CertificateRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
+    /// Add or remove a notification channel, or report an attempt to send to it.
+    Channel(request: Box<ChannelRequest>) => match request.action {
+        ChannelAction::Add(..) => USER_CHANGE,
+        ChannelAction::Remove => REVOCATION,
+        ChannelAction::Delivered(_) | ChannelAction::Failed(_) => WRITE,
+    },
     /// Leave the cluster.
     Leave => WRITE,
 }

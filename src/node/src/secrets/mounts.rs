@@ -219,7 +219,8 @@ pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretSc
         | SecretPath::PastVersion(..)
         | SecretPath::Lock(_)
         | SecretPath::Certificate(_)
-        | SecretPath::AcmeAccount => None,
+        | SecretPath::AcmeAccount
+        | SecretPath::Channel(_) => None,
     })
 }
 

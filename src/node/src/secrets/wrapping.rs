@@ -86,7 +86,8 @@ pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
         | SecretPath::PastVersion(..)
         | SecretPath::Lock(_)
         | SecretPath::Certificate(_)
-        | SecretPath::AcmeAccount => true,
+        | SecretPath::AcmeAccount
+        | SecretPath::Channel(_) => true,
         SecretPath::ClusterKey(..) => false,
     }
 }

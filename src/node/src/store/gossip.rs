@@ -229,7 +229,8 @@ impl Store {
             | SecretPath::PastVersion(..)
             | SecretPath::Lock(_)
             | SecretPath::Certificate(_)
-            | SecretPath::AcmeAccount => None,
+            | SecretPath::AcmeAccount
+            | SecretPath::Channel(_) => None,
         });
         for epoch in epochs {
             self.pending_output.extend(self.cluster.unwrap_key(epoch, &self.state));

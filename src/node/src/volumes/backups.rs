@@ -192,6 +192,15 @@ impl<'a> ConfiguredBackup<'a> {
         let next = schedule.and_then(|schedule| schedule.next_after(&self.spec.time_zone, after));
         next.is_some_and(|tick| tick <= ScheduledTime::from_time(now))
     }
+
+    /// Whether a scheduled backup of this data should have succeeded more than six hours ago.
+    #[must_use]
+    pub fn is_overdue(&self, view: &NodeView, data: &DataRecord, now: WallTime) -> bool {
+        const GRACE_PERIOD_MS: u64 = 6 * 60 * 60 * 1000;
+        let deployment = view.state.deployments().get(&self.project.name);
+        let since = data.backup.last_success.or(deployment.map(|record| record.updated));
+        self.is_due(since.unwrap_or(now), WallTime(now.0.saturating_sub(GRACE_PERIOD_MS)))
+    }
 }
 
 /// The data of a project whose backup needs the secret `name` of `fizz secret create` for a selected credential, if

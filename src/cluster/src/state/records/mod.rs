@@ -12,6 +12,7 @@ mod data;
 mod deployment;
 mod grant;
 mod node;
+mod notification;
 mod secret;
 mod service;
 mod upgrade;
@@ -31,6 +32,9 @@ pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
 pub use fizz_model::CertificateKind;
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
+pub use notification::{
+    AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
+};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
@@ -44,6 +48,7 @@ pub(super) use {
     deployment::{DeploymentEncoding, RevisionEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
+    notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
     secret::SecretEncoding,
     service::ServiceEncoding,
     upgrade::UpgradeEncoding,
@@ -54,7 +59,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -144,6 +149,24 @@ macro_rules! record_kinds {
                 collection: pub(super) data_records as LwwMap, encoding: DataEncoding,
                 tag: 11, since: EncodingVersion(7), in_backups: true,
                 changed: Some(ChangedRecord::Data(key)),
+            }
+            /// Sets a notification channel, or removes it.
+            Channel(name: fizz_model::ChannelName) => ChannelRecord {
+                collection: pub channels as LwwMap, encoding: ChannelEncoding,
+                tag: 12, since: EncodingVersion(8), in_backups: true,
+                changed: None,
+            }
+            /// Sets what a channel was last told about an alert, or forgets it.
+            Delivery(key: DeliveryKey) => DeliveryRecord {
+                collection: pub deliveries as LwwMap, encoding: DeliveryEncoding,
+                tag: 13, since: EncodingVersion(8), in_backups: false,
+                changed: None,
+            }
+            /// Silences the alerts about a subject, or ends the silence.
+            Silence(subject: String) => SilenceRecord {
+                collection: pub silences as LwwMap, encoding: SilenceEncoding,
+                tag: 14, since: EncodingVersion(8), in_backups: false,
+                changed: None,
             }
         }
     };

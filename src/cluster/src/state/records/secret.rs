@@ -1,7 +1,8 @@
 //! The records of secrets.
 
 use fizz_model::{
-    NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId, TokenId,
+    ChannelName, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId,
+    TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,8 @@ pub enum SecretPath {
     Certificate(CertificateId),
     /// The cluster's account with an ACME authority.
     AcmeAccount,
+    /// The URL of a notification channel, and the key that signs its messages.
+    Channel(ChannelName),
 }
 
 /// A secret that services mount.
@@ -65,7 +68,8 @@ impl SecretPath {
             | Self::ClusterKey(..)
             | Self::Lock(_)
             | Self::Certificate(_)
-            | Self::AcmeAccount => None,
+            | Self::AcmeAccount
+            | Self::Channel(_) => None,
         }
     }
 
@@ -81,7 +85,8 @@ impl SecretPath {
             | Self::External(..)
             | Self::Lock(_)
             | Self::Certificate(_)
-            | Self::AcmeAccount => None,
+            | Self::AcmeAccount
+            | Self::Channel(_) => None,
         }
     }
 
@@ -98,7 +103,8 @@ impl SecretPath {
             | Self::PastVersion(MountedSecret::External(..), _)
             | Self::Lock(_)
             | Self::Certificate(_)
-            | Self::AcmeAccount => None,
+            | Self::AcmeAccount
+            | Self::Channel(_) => None,
         }
     }
 
@@ -111,6 +117,7 @@ impl SecretPath {
             Self::External(..) | Self::PastVersion(..) => EncodingVersion(3),
             Self::Lock(_) => EncodingVersion(4),
             Self::Certificate(_) | Self::AcmeAccount => EncodingVersion(5),
+            Self::Channel(_) => EncodingVersion(8),
         }
     }
 }

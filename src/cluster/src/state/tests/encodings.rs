@@ -228,8 +228,44 @@ fn sample_writes() -> Vec<Write> {
         Change::Volume("v".to_owned(), Some(Arc::new(volume()))),
         data(),
     ]
+    .into_iter()
+    .chain(notifications())
     .map(write)
-    .into()
+    .collect()
+}
+
+fn notifications() -> [Change; 4] {
+    use crate::state::{
+        AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
+    };
+    let name = || "o".parse().unwrap();
+    let channel = ChannelRecord {
+        kind: "k".to_owned(),
+        host: "h".to_owned(),
+        created: WallTime(1),
+        last_delivery: Some(WallTime(2)),
+        failure: Some(ChannelFailure { reason: "no".to_owned(), retry_at: Some(WallTime(3)) }),
+    };
+    let delivery = DeliveryRecord {
+        at: WallTime(1),
+        news: AlertNews::Resolved,
+        kind: "k".to_owned(),
+        subject: "s".to_owned(),
+        title: "t".to_owned(),
+        since: WallTime(3),
+        was_critical: true,
+        observer: Some(NodeId(4)),
+    };
+    let silence = SilenceRecord { expires: WallTime(5), comment: "c".to_owned() };
+    [
+        Change::Channel(name(), Some(Arc::new(channel))),
+        Change::Secret(SecretPath::Channel(name()), None),
+        Change::Delivery(
+            DeliveryKey { channel: name(), alert: "a".to_owned() },
+            Some(Arc::new(delivery)),
+        ),
+        Change::Silence("s".to_owned(), Some(Arc::new(silence))),
+    ]
 }
 
 #[test]
@@ -275,6 +311,10 @@ fn a_write_has_the_same_bytes_in_every_release() {
          26e6f0506070101700173010301080000",
         "070413017601820203e807010109040101700101730302022f640101012f01050901022f72013101\
          03000104026e6f",
+        "080314016f820203e8070101090401016b016801010201026e6f0103",
+        "080315016f820203e8070101090400",
+        "080516016f0161820203e80701010904010102016b0173017403010104",
+        "0803170173820203e8070101090401050163",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

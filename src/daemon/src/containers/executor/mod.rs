@@ -33,8 +33,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{container_inspector::ContainerInspector, pull_times::PullTimes};
 use crate::{
-    clock::Clock, members::MemberContext, mesh::MeshController, shared_vault::SharedVault,
-    tasks::Tasks,
+    clock::Clock, history::Recorder, members::MemberContext, mesh::MeshController,
+    shared_vault::SharedVault, tasks::Tasks,
 };
 use failure::{permanent_failure, runtime_failure};
 use files::MountFiles;
@@ -70,6 +70,8 @@ pub(crate) struct ExecutorContext {
     pub(crate) pull_times: Arc<PullTimes>,
     /// Receives the events of pulls and removals.
     pub(crate) log: Arc<EventLog>,
+    /// Saves the logs of containers before they are removed.
+    pub(crate) recorder: Arc<Recorder>,
     /// Sends events to the node.
     pub(crate) events: mpsc::Sender<Event>,
     /// The daemon's clock.
@@ -244,6 +246,9 @@ impl ExecutorState {
             }
             Operation::Remove { id, volumes } => {
                 self.report_data_of(container).await;
+                if let Some(id) = &id {
+                    self.context.recorder.before_removal(container, id, &self.tasks).await;
+                }
                 let result = self.remove_container(container, id, volumes).await;
                 let observation = result.is_ok().then(Observation::default);
                 return (result, observation);

@@ -1,0 +1,117 @@
+//! The problems of data: losses, backups and standby copies.
+
+use fizz_cluster::state::DataKind;
+use fizz_model::{Millis, WallTime};
+use fizz_node::{ConfiguredBackup, NodeView, describe_data, describe_loss, ways_out_of_loss};
+use fizz_wire::AlertKind;
+
+use crate::Condition;
+
+/// A standby copy is out of date after this many intervals, and after at least [`COPY_TIME_MAX`].
+const MISSED_COPIES_MAX: u64 = 3;
+
+/// How long a copy may take. The first one of a large volume takes longest.
+const COPY_TIME_MAX: Millis = Millis::from_secs(30 * 60);
+
+pub(super) fn problems(view: &NodeView, now: WallTime) -> Vec<Condition> {
+    let mut all = losses(view);
+    all.extend(failed_backups(view, now));
+    all.extend(stale_copies(view, now));
+    all
+}
+
+fn losses(view: &NodeView) -> Vec<Condition> {
+    let state = &view.state;
+    let awaited = state.all_data().filter(|(key, record)| {
+        record.kind != DataKind::StandbyCopies
+            && state.is_current_data(key)
+            && view.projects.contains_key(&record.project)
+    });
+    let losses = awaited.filter_map(|(key, record)| {
+        let (data, node) = (describe_data(&key.name, &record.kind), view.name_of(key.node));
+        let (title, cause, hint) = match state.data_loss(key) {
+            Some(loss) => {
+                let cause = describe_loss(state, key, record, loss);
+                (format!("{data} is lost"), cause, ways_out_of_loss(&key.name, &record.kind))
+            }
+            None if view.is_dead(key.node) && record.ties_to_node() => {
+                let hint = format!(
+                    "start {node} again; if it is gone for good, run `fizz node rm {node}`"
+                );
+                (format!("{data} is unavailable"), format!("it is on {node}, which is dead"), hint)
+            }
+            None => return None,
+        };
+        let problem = Condition::new(
+            AlertKind::DataLost,
+            format!("volume:{}", key.name),
+            &format!("data on {node}"),
+            title,
+        );
+        Some(problem.critical_if(true).in_project(&record.project).because(cause, hint))
+    });
+    losses.collect()
+}
+
+fn failed_backups(view: &NodeView, now: WallTime) -> Vec<Condition> {
+    let mut all = Vec::new();
+    for backup in ConfiguredBackup::all(view) {
+        let source = &backup.source;
+        for node in source.holders(view) {
+            let Some(record) = source.record(view, node) else { continue };
+            let node = view.name_of(node);
+            let (outcome, cause) = match &record.backup.failure {
+                Some((_, reason)) => ("failed", reason.to_string()),
+                None if backup.is_overdue(view, record, now) => {
+                    ("is overdue", "no scheduled backup has completed".to_owned())
+                }
+                None => continue,
+            };
+            let title = format!("the backup of {source} on {node} {outcome}");
+            let problem = Condition::new(
+                AlertKind::BackupFailed,
+                format!("volume:{source}"),
+                &format!("backup on {node}"),
+                title,
+            );
+            all.push(
+                problem
+                    .in_project(&backup.project.name)
+                    .because(cause, format!("fizz volume backup {source}")),
+            );
+        }
+    }
+    all
+}
+
+fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Condition> {
+    let volumes = view
+        .projects
+        .values()
+        .flat_map(|project| project.volumes.values().map(move |volume| (project, volume)));
+    volumes.filter_map(move |(project, volume)| {
+        let (spec, name) = (volume.x_fizz.standby?, &volume.name);
+        let record = view.state.volume(name).filter(|record| !view.is_dead(record.owner))?;
+        let age_max = Millis(spec.every.0.saturating_mul(MISSED_COPIES_MAX)).max(COPY_TIME_MAX);
+        let is_current = |time: WallTime| now < time + age_max;
+        let copies = record
+            .standby
+            .iter()
+            .filter(|(node, copy)| !view.is_dead(**node) && copy.is_some_and(is_current));
+        let (count, wanted) = (copies.count(), usize::from(spec.copies));
+        let deployed = view.state.deployments().get(&project.name)?.updated;
+        let has_first_copy = record.standby.values().any(Option::is_some);
+        let is_new = is_current(record.since) || (!has_first_copy && is_current(deployed));
+        let cause = match &record.standby_copy_failure {
+            Some(reason) => reason.to_string(),
+            None if count < wanted && !is_new => {
+                format!("{count} of {wanted} copies are on live nodes and newer than {age_max}")
+            }
+            None => return None,
+        };
+        let title = format!("the standby copies of volume {name} are out of date");
+        let problem =
+            Condition::new(AlertKind::StandbyStale, format!("volume:{name}"), "standby", title);
+        Some(problem.in_project(&project.name).because(cause, "fizz volume ls"))
+    })
+}

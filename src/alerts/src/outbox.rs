@@ -1,0 +1,283 @@
+//! Decides when this node sends which message to a channel.
+//!
+//! Something is *due* if the replicated log of the channel's deliveries lacks it. Each node waits [`TURN_TIME`] longer
+//! than the one before it, and by then has usually seen that node's entry in the log. So a message is sent at least
+//! once, and twice only if nodes can't reach each other.
+
+use std::collections::BTreeMap;
+
+use fizz_cluster::state::{AlertNews, ChannelFailure, ClusterState, DeliveryKey, DeliveryRecord};
+use fizz_model::{ChannelName, Millis, MonotonicTime, NodeId, Now, WallTime};
+use fizz_scheduler::Turn;
+use fizz_wire::{Alert, AlertSeverity};
+use ring::digest::{Context, SHA256};
+
+use crate::{Rejection, Tracker, sort_by_urgency, tracker::RESOLVE_TIME};
+
+/// How long each node has to deliver a message before the next one tries.
+const TURN_TIME: Millis = Millis::from_secs(15);
+
+/// The time between two messages. It suits ntfy's refill rate, and is below Slack's and Telegram's limits.
+const MESSAGE_INTERVAL: Millis = Millis::from_secs(5);
+
+const RETRY_DELAY_MAX: Millis = Millis::from_secs(60);
+
+/// The longest delay that a receiver can ask for.
+const RETRY_AFTER_MAX: Millis = Millis::from_secs(3_600);
+
+/// How often a problem that lasts is reported again.
+const REPEAT_INTERVAL: Millis = Millis::from_secs(4 * 3_600);
+
+/// A problem that returns this soon after its resolution is *recurring*.
+const RECURRENCE_WINDOW: Millis = Millis::from_secs(3_600);
+
+/// How long a recurring problem must be gone before its resolution is reported.
+const RECURRING_RESOLVE_TIME: Millis = Millis::from_secs(30 * 60);
+
+/// The most alerts in a message. Further ones follow in the next.
+const ALERTS_MAX: usize = 256;
+
+/// A message, and what it adds to the log once it is delivered.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Message {
+    /// It is the same for each attempt to send the same news, and usually also on different nodes.
+    pub id: String,
+    /// The problems that exist.
+    pub firing: Vec<Alert>,
+    /// The problems that are gone.
+    pub resolved: Vec<Alert>,
+    /// The entries for the log, by the ids of their alerts.
+    pub entries: Vec<(String, DeliveryRecord)>,
+}
+
+/// This node's part in the deliveries to one channel.
+#[derive(Debug)]
+pub struct Outbox {
+    channel: ChannelName,
+    me: NodeId,
+    /// Since when this node has seen each alert to be due.
+    due_since: BTreeMap<String, MonotonicTime>,
+    /// This node's deliveries that are not in the replicated log, as when its disk is full.
+    unlogged: BTreeMap<String, DeliveryRecord>,
+    not_before: MonotonicTime,
+    failures: u32,
+}
+
+/// News about an alert.
+struct Item {
+    alert: Alert,
+    entry: DeliveryRecord,
+    /// The time of the alert's previous entry.
+    previous: Option<WallTime>,
+    /// If not, it will be soon, and joins a message that is sent anyway.
+    is_due: bool,
+}
+
+impl Outbox {
+    /// The outbox of a node.
+    #[must_use]
+    pub fn new(channel: ChannelName, me: NodeId) -> Self {
+        let (due_since, unlogged) = (BTreeMap::new(), BTreeMap::new());
+        Self { channel, me, due_since, unlogged, not_before: MonotonicTime(0), failures: 0 }
+    }
+
+    /// The message to send now, if any. Call it every few seconds, and report the result with [`Self::delivered`] or
+    /// [`Self::failed`].
+    pub fn next_message(
+        &mut self,
+        tracker: &Tracker,
+        state: &ClusterState,
+        turn: Turn,
+        now: Now,
+    ) -> Option<Message> {
+        let channel = state.channels().get(&self.channel)?;
+        let is_within = |time: WallTime, span: Millis| now.wall < time && time <= now.wall + span;
+        if channel
+            .failure
+            .as_ref()
+            .and_then(|it| it.retry_at)
+            .is_some_and(|at| is_within(at, RETRY_AFTER_MAX))
+        {
+            // The turns begin anew afterwards, or all nodes would send at once.
+            self.due_since.clear();
+            return None;
+        }
+        let log = self.log(state, now.wall);
+        let mut items = self.firing(tracker, &log, state, now);
+        items.extend(self.resolved(tracker, &log, now));
+        let due = items.iter().filter(|item| item.is_due).map(|item| &item.alert.id);
+        let since = |id: &String| self.due_since.get(id).copied().unwrap_or(now.monotonic);
+        self.due_since = due.map(|id| (id.clone(), since(id))).collect();
+        let is_too_soon = channel
+            .last_delivery
+            .is_some_and(|last| is_within(last + MESSAGE_INTERVAL, MESSAGE_INTERVAL));
+        if is_too_soon || now.monotonic < self.not_before {
+            return None;
+        }
+        let has_waited = |item: &Item, delay: Millis| {
+            self.due_since.get(&item.alert.id).is_some_and(|since| delay <= now.monotonic - *since)
+        };
+        let is_own = |item: &Item| item.entry.observer.is_some();
+        if !items.iter().any(|item| !is_own(item) && has_waited(item, turn.delay(TURN_TIME))) {
+            items.retain(is_own);
+        }
+        items.sort_by_key(|item| !item.is_due);
+        items.truncate(ALERTS_MAX);
+        items.first().is_some_and(|item| item.is_due).then(|| self.message(items))
+    }
+
+    /// Records that the channel has accepted a message.
+    pub fn delivered(&mut self, message: &Message, now: Now) {
+        self.unlogged.extend(message.entries.iter().cloned());
+        (self.not_before, self.failures) = (now.monotonic + MESSAGE_INTERVAL, 0);
+    }
+
+    /// Records a failed attempt, and returns what the other nodes must know about it.
+    pub fn failed(&mut self, rejection: Rejection, now: Now) -> ChannelFailure {
+        let backoff = Millis(MESSAGE_INTERVAL.0 << self.failures.min(8)).min(RETRY_DELAY_MAX);
+        let requested = rejection.retry_after.map(|delay| delay.min(RETRY_AFTER_MAX));
+        self.not_before = now.monotonic + requested.unwrap_or(backoff).max(MESSAGE_INTERVAL);
+        self.failures = self.failures.saturating_add(1);
+        ChannelFailure {
+            reason: rejection.reason,
+            retry_at: requested.map(|delay| now.wall + delay),
+        }
+    }
+
+    /// The newest entry for each alert.
+    fn log(&mut self, state: &ClusterState, now: WallTime) -> BTreeMap<String, DeliveryRecord> {
+        let first = DeliveryKey { channel: self.channel.clone(), alert: String::new() };
+        let entries =
+            state.deliveries().from(first).take_while(|(key, _)| key.channel == self.channel);
+        let mut log: BTreeMap<_, _> =
+            entries.map(|(key, entry)| (key.alert.clone(), DeliveryRecord::clone(entry))).collect();
+        self.unlogged.retain(|id, own| {
+            let logged = log.get(id);
+            let is_over = own.news == AlertNews::Resolved
+                && logged.is_none()
+                && own.at + RECURRENCE_WINDOW < now;
+            !is_over && logged.is_none_or(|logged| logged.at < own.at)
+        });
+        log.extend(self.unlogged.clone());
+        log
+    }
+
+    fn firing(
+        &self,
+        tracker: &Tracker,
+        log: &BTreeMap<String, DeliveryRecord>,
+        state: &ClusterState,
+        now: Now,
+    ) -> Vec<Item> {
+        let own_subject = format!("channel:{}", self.channel);
+        let items = tracker.current().filter_map(|episode| {
+            let mut alert = episode.alert(state, now);
+            if alert.silenced_until_ms.is_some() || alert.subject == own_subject {
+                return None;
+            }
+            let is_critical = alert.severity == AlertSeverity::Critical;
+            let previous = log.get(&alert.id);
+            let age = Millis(previous.map_or(u64::MAX, |entry| now.wall.0.saturating_sub(entry.at.0)));
+            let open = previous.filter(|entry| entry.news != AlertNews::Resolved);
+            let (news, is_due, is_near) = match open {
+                Some(entry) => {
+                    let is_due = REPEAT_INTERVAL <= age || (is_critical && !entry.was_critical);
+                    (entry.news, is_due && episode.is_firing, REPEAT_INTERVAL.0 / 4 * 3 <= age.0)
+                }
+                None => {
+                    let half = Millis(episode.condition.pending_time.0 / 2);
+                    let is_near = episode.present_since.is_some_and(|since| half <= now.monotonic - since);
+                    let news = if age < RECURRENCE_WINDOW { AlertNews::Recurring } else { AlertNews::Firing };
+                    (news, episode.is_firing, is_near)
+                }
+            };
+            if news == AlertNews::Recurring && open.is_none() {
+                alert.cause.push_str(&format!("; it has come back, so its resolution is reported after {RECURRING_RESOLVE_TIME} without it"));
+            }
+            let entry = DeliveryRecord {
+                at: after(previous, now.wall),
+                news,
+                kind: alert.kind.to_string(),
+                subject: alert.subject.clone(),
+                title: alert.title.clone(),
+                since: open.map_or(WallTime(alert.since_ms), |entry| entry.since),
+                was_critical: is_critical || open.is_some_and(|entry| entry.was_critical),
+                observer: episode.condition.observer,
+            };
+            let alert = Alert { firing: true, ..alert };
+            (is_due || is_near).then(|| Item { alert, entry, previous: previous.map(|entry| entry.at), is_due })
+        });
+        items.collect()
+    }
+
+    fn resolved(
+        &self,
+        tracker: &Tracker,
+        log: &BTreeMap<String, DeliveryRecord>,
+        now: Now,
+    ) -> Vec<Item> {
+        let visible =
+            log.iter().filter(|(_, entry)| entry.observer.is_none_or(|node| node == self.me));
+        let items = visible.filter_map(|(id, previous)| {
+            let resolve_time = match previous.news {
+                AlertNews::Firing => RESOLVE_TIME,
+                AlertNews::Recurring => RECURRING_RESOLVE_TIME,
+                AlertNews::Resolved => return None,
+            };
+            // The sender may have seen the problem before this node does.
+            let age = Millis(now.wall.0.abs_diff(previous.at.0));
+            let absent_for = tracker.absent_for(id, now.monotonic)?.min(age);
+            let alert = Alert {
+                id: id.clone(),
+                kind: previous.kind.as_str().into(),
+                severity: if previous.was_critical {
+                    AlertSeverity::Critical
+                } else {
+                    AlertSeverity::Warning
+                },
+                subject: previous.subject.clone(),
+                title: previous.title.clone(),
+                since_ms: previous.since.0,
+                ..Alert::default()
+            };
+            let entry = DeliveryRecord {
+                at: after(Some(previous), now.wall),
+                news: AlertNews::Resolved,
+                ..previous.clone()
+            };
+            let item = Item {
+                alert,
+                entry,
+                previous: Some(previous.at),
+                is_due: resolve_time <= absent_for,
+            };
+            (resolve_time <= absent_for + Millis(RESOLVE_TIME.0 / 2)).then_some(item)
+        });
+        items.collect()
+    }
+
+    fn message(&self, items: Vec<Item>) -> Message {
+        let (mut message, mut hash) = (Message::default(), Context::new(&SHA256));
+        for Item { alert, entry, previous, .. } in items {
+            // Without a previous entry, the minute in which the problem began tells it from an earlier one.
+            let time = previous.map_or(alert.since_ms / 60_000, |time| time.0);
+            hash.update(format!("{} {} {time}\n", self.channel, alert.id).as_bytes());
+            let list = if entry.news == AlertNews::Resolved {
+                &mut message.resolved
+            } else {
+                &mut message.firing
+            };
+            message.entries.push((alert.id.clone(), entry));
+            list.push(alert);
+        }
+        sort_by_urgency(&mut message.firing);
+        sort_by_urgency(&mut message.resolved);
+        message.id = format!("msg_{}", hex::encode(&hash.finish().as_ref()[..16]));
+        message
+    }
+}
+
+/// The time of an entry. It is later than that of the previous one, even if another node's clock is ahead.
+fn after(previous: Option<&DeliveryRecord>, now: WallTime) -> WallTime {
+    previous.map_or(now, |entry| now.max(entry.at + Millis(1)))
+}

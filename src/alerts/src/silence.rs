@@ -1,0 +1,24 @@
+//! Which alerts a silence covers.
+
+use fizz_cluster::state::ClusterState;
+use fizz_model::WallTime;
+use fizz_wire::Alert;
+
+/// The subject of a silence that covers all alerts.
+pub const EVERYTHING: &str = "*";
+
+/// Whether a silence with this subject covers an alert.
+#[must_use]
+pub fn covers(subject: &str, alert: &Alert) -> bool {
+    subject == EVERYTHING || subject == alert.subject || alert.project.as_deref() == Some(subject)
+}
+
+/// The end of the last silence that covers an alert.
+pub(crate) fn silenced_until(
+    state: &ClusterState,
+    alert: &Alert,
+    now: WallTime,
+) -> Option<WallTime> {
+    let silences = state.silences().iter().filter(|(subject, _)| covers(subject, alert));
+    silences.map(|(_, silence)| silence.expires).filter(|end| now < *end).max()
+}

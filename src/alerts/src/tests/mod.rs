@@ -1,0 +1,4 @@
+//! Tests of the decisions about notifications, and of their requests.
+
+mod destinations;
+mod turns;

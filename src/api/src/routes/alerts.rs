@@ -1,0 +1,194 @@
+//! `/v1/status`: the problems of the cluster, which are also its alerts. `/v1/silences`: the periods in which they are
+//! not sent.
+
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, StatusCode},
+};
+use fizz_alerts::{EVERYTHING, covers, sort_by_urgency};
+use fizz_cluster::state::SilenceRecord;
+use fizz_model::{Millis, ServiceKey};
+use fizz_node::{NodeView, RecordRequest, Request};
+use fizz_wire::{self as wire, AlertKind};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::{
+    app::App,
+    extract::{self, QueryParams},
+    fan_out::{self, Scope},
+    problem::{ApiError, ApiResult},
+    render,
+    rights::{RouteScope::Filtered, deploy, read},
+    table::Route,
+};
+
+const STATUS_PATH: &str = "/v1/status";
+const SILENCES_PATH: &str = "/v1/silences";
+
+const SILENCE_MS_MAX: u64 = 30 * 24 * 3_600_000;
+const COMMENT_BYTES_MAX: usize = 500;
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(STATUS_PATH, read(Filtered), status)
+            .summary("Lists the problems of the whole cluster, each with its cause and what to do")
+            .response::<wire::Status>("200", "The status"),
+        Route::get(SILENCES_PATH, read(Filtered), silences)
+            .summary("Lists the silences that have not expired")
+            .list_response::<wire::Silence>("Silences"),
+        Route::post(SILENCES_PATH, deploy(Filtered), silence)
+            .summary("Holds back the notifications about a subject for a while")
+            .json_body::<wire::CreateSilence>()
+            .response::<wire::Silence>("201", "The silence"),
+        Route::delete(SILENCES_PATH, deploy(Filtered), unsilence)
+            .summary("Ends a silence")
+            .query::<SilenceQuery>()
+            .empty_response("204", "The silence has ended"),
+    ]
+}
+
+/// The silence to end.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+struct SilenceQuery {
+    /// Its subject.
+    subject: String,
+}
+
+async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
+    let view = app.backend.view();
+    // Only a node itself knows about its disks and its runtime.
+    let (others, mut warnings) = fan_out::fetch_documents::<wire::Status>(
+        &app,
+        scope.members_to_ask(&view),
+        STATUS_PATH,
+        &HeaderMap::new(),
+    )
+    .await;
+    let (view, mut problems) = (app.backend.view(), app.backend.alerts.current());
+    if scope == Scope::Node {
+        let subject = format!("node:{}", view.name_of(view.me));
+        problems.retain(|alert| alert.subject == subject);
+    }
+    for alert in others.into_iter().flat_map(|(_, status)| status.problems) {
+        if problems.iter().all(|known| known.id != alert.id) {
+            problems.push(alert);
+        }
+    }
+    problems.retain(|alert| match &alert.project {
+        Some(project) => app.is_visible(project),
+        None => {
+            app.projects.is_all()
+                || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
+        }
+    });
+    sort_by_urgency(&mut problems);
+    if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
+        warnings
+            .push("this node has just started, and may not know the current state yet".to_owned());
+    }
+    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let services =
+        || view.state.services().iter().filter(|(key, _)| app.projects.includes(&key.project));
+    Json(wire::Status {
+        nodes: count(view.state.members().count()),
+        nodes_up: count(view.state.members().filter(|(id, _)| !view.is_dead(*id)).count()),
+        services: count(services().count()),
+        services_ready: count(services().filter(|(key, _)| view.ready.contains(key)).count()),
+        problems,
+        warnings,
+    })
+}
+
+async fn silences(State(app): State<App>) -> Json<Vec<wire::Silence>> {
+    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let all =
+        view.state.silences().iter().filter(|(subject, record)| {
+            now < record.expires && require_right(&app, subject).is_ok()
+        });
+    Json(all.map(|(subject, record)| to_wire(subject, record)).collect())
+}
+
+fn to_wire(subject: &str, record: &SilenceRecord) -> wire::Silence {
+    wire::Silence {
+        subject: subject.to_owned(),
+        expires_ms: record.expires.0,
+        comment: record.comment.clone(),
+    }
+}
+
+/// A token for some projects may silence those, and their services.
+fn require_right(app: &App, subject: &str) -> ApiResult<()> {
+    let project = subject.split_once('/').map_or(subject, |(project, _)| project);
+    if app.is_visible(project) { Ok(()) } else { app.require_all_projects("this silence") }
+}
+
+async fn silence(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::CreateSilence>,
+) -> ApiResult<(StatusCode, Json<wire::Silence>)> {
+    let wire::CreateSilence { subject, ttl_ms, comment } = payload;
+    require_right(&app, &subject)?;
+    let mut problems = Vec::new();
+    if !(1..=SILENCE_MS_MAX).contains(&ttl_ms) {
+        problems.push(format!("ttl_ms: must be between 1 and {SILENCE_MS_MAX} (30 days)"));
+    }
+    if COMMENT_BYTES_MAX < comment.len() {
+        problems.push(format!("comment: must have at most {COMMENT_BYTES_MAX} bytes"));
+    }
+    if !problems.is_empty() {
+        return Err(ApiError::Invalid(problems));
+    }
+    if !exists(&app, &app.backend.view(), &subject)
+        && !app.backend.alerts.current().iter().any(|alert| covers(&subject, alert))
+    {
+        return Err(ApiError::NotFound { kind: "subject", name: subject });
+    }
+    let record = SilenceRecord { expires: (app.backend.clock)().wall + Millis(ttl_ms), comment };
+    let created = to_wire(&subject, &record);
+    super::channels::send(
+        &app,
+        Request::Record(Box::new(RecordRequest::silence(subject, Some(record)))),
+    )
+    .await?;
+    Ok((StatusCode::CREATED, Json(created)))
+}
+
+/// Whether a subject names something. A silence for a misspelled name would have no effect.
+fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
+    let state = &view.state;
+    match (subject.split_once(':'), subject.split_once('/')) {
+        (Some(("node", name)), _) => state.members().any(|(_, node)| node.name.as_str() == name),
+        (Some(("volume", name)), _) => state.all_data().any(|(key, _)| key.name == name),
+        (Some(("channel", name)), _) => {
+            state.channels().iter().any(|(channel, _)| channel.as_str() == name)
+        }
+        (Some(("certificate", name)), _) => {
+            render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
+        }
+        (Some(_), _) => false,
+        (None, Some((project, service))) => {
+            let key = project.parse().ok().zip(service.parse().ok());
+            key.is_some_and(|(project, service)| {
+                state.services().get(&ServiceKey { project, service }).is_some()
+            })
+        }
+        (None, None) => {
+            subject == EVERYTHING
+                || subject.parse().is_ok_and(|name| state.deployments().get(&name).is_some())
+        }
+    }
+}
+
+async fn unsilence(
+    State(app): State<App>,
+    QueryParams(SilenceQuery { subject }): QueryParams<SilenceQuery>,
+) -> ApiResult<StatusCode> {
+    require_right(&app, &subject)?;
+    super::channels::send(&app, Request::Record(Box::new(RecordRequest::silence(subject, None))))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,90 @@
+//! The audit trail.
+
+use axum::{Json, extract::State, http::HeaderMap};
+use fizz_history::Selection;
+use fizz_model::{ProjectName, WallTime};
+use fizz_wire::{AuditEntry, AuditPage, Revision};
+
+use super::query::{HistoryQuery, PAGE_LENGTH, gather, member_path};
+use crate::{
+    app::App,
+    extract::QueryParams,
+    fan_out::{self, Scope},
+    problem::ApiResult,
+};
+
+pub(super) const PATH: &str = "/v1/audit";
+
+/// How long before a version its request may have arrived.
+const REQUEST_TIME_MAX_MS: u64 = 5 * 60_000;
+
+pub(super) async fn list(
+    State(app): State<App>,
+    scope: Scope,
+    QueryParams(query): QueryParams<HistoryQuery>,
+) -> ApiResult<(HeaderMap, Json<AuditPage>)> {
+    let selection = query.selection(&app)?;
+    let own = async {
+        let page = app.backend.history.audit(selection.clone(), PAGE_LENGTH).await?;
+        Ok(AuditPage { entries: page.items, next_ms: page.next.map(|time| time.0) })
+    };
+    let (pages, warnings) = gather(&app, scope, &member_path(PATH, &selection), own).await?;
+    let next_ms = pages.iter().filter_map(|page| page.next_ms).min();
+    let is_selected = |entry: &AuditEntry| {
+        let is_of_project = |name: &String| {
+            entry.project.as_ref() == Some(name) || entry.versions.contains_key(name)
+        };
+        query.project.as_ref().is_none_or(is_of_project)
+            && next_ms.is_none_or(|next| entry.at_ms < next)
+    };
+    let mut entries: Vec<_> =
+        pages.into_iter().flat_map(|page| page.entries).filter(is_selected).collect();
+    entries.sort_by(|a, b| (a.at_ms, &a.id).cmp(&(b.at_ms, &b.id)));
+    entries.dedup_by(|a, b| a.id == b.id);
+    Ok((warnings, Json(AuditPage { entries, next_ms })))
+}
+
+/// Finds who has applied each version. Other nodes are asked only if this one lacks an entry.
+pub(in crate::routes) async fn add_callers(
+    app: &App,
+    scope: Scope,
+    project: &ProjectName,
+    revisions: &mut [Revision],
+) {
+    for revision in revisions.iter_mut() {
+        let since = WallTime(revision.at_ms.saturating_sub(REQUEST_TIME_MAX_MS));
+        let selection = Selection {
+            project: Some(project.clone()),
+            ..Selection::between(since, WallTime(revision.at_ms))
+        };
+        let Ok(page) = app.backend.history.audit(selection, usize::MAX).await else { break };
+        let entries = page.items.into_iter().filter(|entry| {
+            entry.node == revision.by_name
+                && entry.versions.get(project.as_str()) == Some(&revision.version)
+        });
+        let mut callers = entries.map(|entry| entry.caller);
+        // Of several callers whose requests overlapped, any may have applied it.
+        revision.caller = callers.next().filter(|first| callers.all(|other| other == *first));
+    }
+    if revisions.iter().any(|revision| revision.caller.is_none()) {
+        let view = app.backend.view();
+        let mut nodes = scope.members_to_ask(&view);
+        nodes.retain(|node| view.unreachable_state(*node).is_none());
+        let path = format!("/v1/deployments/{project}/revisions?callers=true");
+        let (lists, _) = fan_out::fetch_lists::<Revision>(app, nodes, &path).await;
+        for found in lists.into_iter().flat_map(|(_, list)| list) {
+            let is_same =
+                |it: &&mut Revision| (it.version, &it.content) == (found.version, &found.content);
+            if let Some(revision) =
+                revisions.iter_mut().find(is_same).filter(|it| it.caller.is_none())
+            {
+                revision.caller = found.caller;
+            }
+        }
+    }
+    // The address is for administrators, who can read the audit trail.
+    revisions
+        .iter_mut()
+        .filter_map(|revision| revision.caller.as_mut())
+        .for_each(|caller| caller.address = None);
+}

@@ -1,0 +1,105 @@
+//! `fizz alert`: lists alerts, and silences them.
+
+use clap::{Args, Subcommand};
+use fizz_client::Route;
+use fizz_model::{Millis, WallTime};
+use fizz_wire::{Alert, CreateSilence, Silence, Status};
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::tokens::parse_lifetime,
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        ListFormat, Listing,
+        format::{ago, now, relative_time},
+        table::columns,
+    },
+};
+
+/// `fizz alert`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum AlertCommand {
+    /// List alerts and silences
+    #[command(visible_alias = "list")]
+    Ls(Listing),
+    /// Hold back the notifications about a subject for a while
+    Silence(SilenceArgs),
+    /// End a silence
+    Unsilence {
+        /// Subject of the silence, as shown by `fizz alert ls`
+        subject: String,
+    },
+}
+
+/// `fizz alert silence`.
+#[derive(Args, Debug)]
+pub(crate) struct SilenceArgs {
+    /// PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, or '*' for everything
+    subject: String,
+    /// How long the silence lasts; at most 30d
+    #[arg(long, value_name = "SPAN", default_value = "2h", value_parser = parse_lifetime)]
+    ttl: Millis,
+    /// A note for other users
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+}
+
+/// `fizz alert`.
+pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Result<(), CliError> {
+    let (client, output, route) =
+        (&invocation.client, &invocation.output, Route::new(&["silences"]));
+    match command {
+        AlertCommand::Ls(listing) => ls(invocation, listing.format).await,
+        AlertCommand::Silence(SilenceArgs { subject, ttl, comment }) => {
+            let request =
+                CreateSilence { subject, ttl_ms: ttl.0, comment: comment.unwrap_or_default() };
+            let silence: Silence = client.post(&route, &request).await?;
+            output.line(&format!(
+                "Silenced {}; the silence ends {}.",
+                silence.subject,
+                relative_time(now(), silence.expires_ms)
+            ))
+        }
+        AlertCommand::Unsilence { subject } => {
+            client.delete::<Value>(&route.with_param("subject", &subject)).await?;
+            output.line(&subject)
+        }
+    }
+}
+
+async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError> {
+    let (client, output) = (&invocation.client, &invocation.output);
+    let status: Status = client.get(&Route::new(&["status"])).await?;
+    let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
+    status.warnings.iter().for_each(|warning| output.warn(warning));
+    match format {
+        ListFormat::Json => output.json(&json!({"alerts": status.problems, "silences": silences})),
+        ListFormat::Table => output.line(&tables(&status.problems, &silences, now())),
+    }
+}
+
+fn tables(alerts: &[Alert], silences: &[Silence], now: WallTime) -> String {
+    let rows = alerts.iter().map(|alert| {
+        let state = match (alert.silenced_until_ms, alert.firing) {
+            (Some(_), _) => "silenced",
+            (None, true) => "firing",
+            (None, false) => "pending",
+        };
+        [
+            alert.subject.clone(),
+            alert.severity.to_string(),
+            state.to_owned(),
+            ago(now, alert.since_ms),
+            alert.title.clone(),
+        ]
+    });
+    let mut text = columns(["SUBJECT", "SEVERITY", "STATE", "BEGAN", "PROBLEM"], rows);
+    if !silences.is_empty() {
+        let rows = silences
+            .iter()
+            .map(|it| [it.subject.clone(), relative_time(now, it.expires_ms), it.comment.clone()]);
+        text = format!("{text}\n\n{}", columns(["SILENCE", "ENDS", "COMMENT"], rows));
+    }
+    text
+}

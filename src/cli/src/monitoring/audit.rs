@@ -1,0 +1,113 @@
+//! `fizz audit`: who changed what, from where, and with which result.
+
+use clap::Args;
+use fizz_client::Route;
+use fizz_model::WallTime;
+use fizz_wire::{AuditEntry, AuditPage, Caller, CallerKind};
+
+use super::period::Period;
+use crate::{
+    error::CliError,
+    invocation::Invocation,
+    output::{ListFormat, Listing, format::rfc3339, table::columns},
+};
+
+/// `fizz audit`.
+#[derive(Args, Debug)]
+pub(crate) struct AuditArgs {
+    /// Only show requests about this project
+    project: Option<String>,
+    /// Show requests since a timestamp (2026-01-02T13:23:37Z) or a relative time (7d)
+    #[arg(long, value_name = "TIME", default_value = "7d")]
+    since: String,
+    /// Show requests before a timestamp or a relative time
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// `fizz audit`.
+pub(crate) async fn audit(invocation: &Invocation, args: AuditArgs) -> Result<(), CliError> {
+    let mut period = Period::parse(Some(&args.since), args.until.as_deref())?;
+    let project = args.project.as_ref().or(invocation.globals.project_name.as_ref());
+    let route = Route::new(&["audit"]).with_optional("project", project);
+    let (mut entries, mut warned) = (Vec::new(), Vec::new());
+    while period.since.is_some() {
+        let page: AuditPage = period.get(invocation, route.clone(), &mut warned).await?;
+        entries.extend(page.entries);
+        period.since = page.next_ms.map(WallTime);
+    }
+    match args.listing.format {
+        ListFormat::Json => invocation.output.json(&entries),
+        ListFormat::Table => {
+            let rows = entries.iter().map(|entry| {
+                let from = entry.caller.address.clone().unwrap_or_else(|| "-".to_owned());
+                [
+                    rfc3339(entry.at_ms / 1000, ""),
+                    caller_text(&entry.caller),
+                    from,
+                    entry.node.clone(),
+                    result(entry),
+                    request(entry),
+                ]
+            });
+            invocation
+                .output
+                .line(&columns(["TIME", "WHO", "FROM", "NODE", "RESULT", "REQUEST"], rows))
+        }
+    }
+}
+
+/// A caller without the address: `ops as root (ssh)`, `ci (token)`.
+pub(crate) fn caller_text(caller: &Caller) -> String {
+    let as_user = caller.as_user.as_ref().map(|user| format!(" as {user}")).unwrap_or_default();
+    match &caller.kind {
+        CallerKind::Anonymous => "no valid token".to_owned(),
+        CallerKind::Unix => format!("{}{as_user}", caller.name),
+        kind @ (CallerKind::Ssh | CallerKind::Token | CallerKind::Other(_)) => {
+            format!("{}{as_user} ({kind})", caller.name)
+        }
+    }
+}
+
+fn result(entry: &AuditEntry) -> String {
+    let result = match entry.status {
+        None => "interrupted".to_owned(),
+        Some(..=399) => "ok".to_owned(),
+        Some(401 | 403) => "refused".to_owned(),
+        Some(status) => format!("failed ({status})"),
+    };
+    entry
+        .omitted_refusals
+        .map_or_else(|| result.clone(), |count| format!("{result}, and {count} more before"))
+}
+
+/// The request, with names in place of ids: `POST /v1/containers/shop-db-1/exec`.
+fn request(entry: &AuditEntry) -> String {
+    let (mut details, mut segments) =
+        (entry.details.clone(), Vec::from_iter(entry.path.split('/').map(str::to_owned)));
+    if let Some(id) = segments.get_mut(3)
+        && let Some(name) = details.remove("container").or_else(|| details.remove("on_node"))
+    {
+        *id = name;
+    }
+    let mut words = vec![entry.method.clone(), segments.join("/")];
+    let is_implied = |project: &&String| {
+        entry.details.contains_key("container")
+            || segments.contains(project)
+            || entry.versions.contains_key(*project)
+    };
+    words.extend(
+        entry
+            .project
+            .iter()
+            .filter(|project| !is_implied(project))
+            .map(|project| format!("project={project}")),
+    );
+    words.extend(details.iter().map(|(name, value)| format!("{name}={value}")));
+    words.extend(
+        entry.versions.iter().map(|(project, version)| format!("({project} version {version})")),
+    );
+    words.join(" ")
+}

@@ -1,0 +1,115 @@
+//! `fizz status`: whether everything is all right. Its exit statuses are those of Nagios plugins.
+
+use clap::Args;
+use fizz_client::Route;
+use fizz_model::WallTime;
+use fizz_wire::{Alert, AlertSeverity, Status};
+
+use crate::{
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        FAINT, GREEN, ListFormat, Listing, RED, YELLOW,
+        format::{ago, now, relative_time},
+        styled,
+    },
+};
+
+const EXIT_WARNING: u8 = 1;
+const EXIT_CRITICAL: u8 = 2;
+const EXIT_UNKNOWN: u8 = 3;
+
+/// `fizz status`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Exit status: 0 if all is well, 1 for warnings, 2 for critical problems, 3 if the status is \
+                        unknown. Silenced problems do not count."
+)]
+pub(crate) struct StatusArgs {
+    /// Print nothing, and only set the exit status
+    #[arg(short, long)]
+    quiet: bool,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+/// `fizz status`.
+pub(crate) async fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), CliError> {
+    let output = &invocation.output;
+    let status =
+        invocation.client.get::<Status>(&Route::new(&["status"])).await.map_err(|error| {
+            output.error(&error);
+            CliError::Exit(EXIT_UNKNOWN)
+        })?;
+    match args.listing.format {
+        _ if args.quiet => {}
+        ListFormat::Json => output.json(&status)?,
+        ListFormat::Table => {
+            output.line(&status_text(&status, output.colour, now()))?;
+            status.warnings.iter().for_each(|warning| output.warn(warning));
+        }
+    }
+    exit_status(&status).map_or(Ok(()), |status| Err(CliError::Exit(status)))
+}
+
+fn exit_status(status: &Status) -> Option<u8> {
+    let problems = status.problems.iter().filter(|alert| alert.silenced_until_ms.is_none());
+    let worst =
+        problems
+            .map(|alert| {
+                if alert.severity == AlertSeverity::Critical { EXIT_CRITICAL } else { EXIT_WARNING }
+            })
+            .max();
+    worst.or((!status.warnings.is_empty()).then_some(EXIT_UNKNOWN))
+}
+
+fn status_text(status: &Status, colour: bool, now: WallTime) -> String {
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    let verdict = match status.problems.len() {
+        0 if status.warnings.is_empty() => styled(colour, GREEN, "Everything is all right."),
+        0 => "No problems were found, but the status is incomplete.".to_owned(),
+        count => format!("{count} problem{}.", plural(count)),
+    };
+    let Status { nodes, nodes_up, services, services_ready, .. } = *status;
+    let summary = format!(
+        "{verdict} {nodes_up} of {nodes} node{} up, {services_ready} of {services} service{} ready.",
+        plural(nodes as usize),
+        plural(services as usize)
+    );
+    let problems = status.problems.iter().map(|alert| problem_text(alert, colour, now));
+    [summary].into_iter().chain(problems).collect::<Vec<_>>().join("\n\n")
+}
+
+fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {
+    let style = if alert.severity == AlertSeverity::Critical { RED } else { YELLOW };
+    let mut notes = format!("began {}", ago(now, alert.since_ms).to_lowercase());
+    if let Some(end) = alert.silenced_until_ms {
+        notes.push_str(&format!("; its silence ends {}", relative_time(now, end)));
+    }
+    let [title, cause, hint] =
+        [&alert.title, &alert.cause, &alert.hint].map(|text| text.replace(char::is_control, " "));
+    let (severity, notes) = (
+        styled(colour, style, &format!("{:8}", alert.severity)),
+        styled(colour, FAINT, &format!("({notes})")),
+    );
+    format!("{severity}  {title} {notes}\n  cause:  {cause}\n  next:   {hint}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_exit_status_is_that_of_the_worst_problem_that_is_not_silenced() {
+        let alert =
+            |severity, silenced_until_ms| Alert { severity, silenced_until_ms, ..Alert::default() };
+        let exit =
+            |problems, warnings| exit_status(&Status { problems, warnings, ..Status::default() });
+        assert_eq!(exit(vec![], vec![]), None);
+        assert_eq!(exit(vec![alert(AlertSeverity::Critical, Some(1))], vec![]), None);
+        assert_eq!(exit(vec![alert(AlertSeverity::Warning, None)], vec![]), Some(1));
+        let both = vec![alert(AlertSeverity::Warning, None), alert(AlertSeverity::Critical, None)];
+        assert_eq!(exit(both, vec!["b did not respond".into()]), Some(2));
+        assert_eq!(exit(vec![], vec!["b did not respond".into()]), Some(3));
+    }
+}

@@ -1,0 +1,45 @@
+//! Measures the file systems of the daemon and of the runtime, every ten seconds.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use fizz_doctor::FileSystem;
+use fizz_runtime::Runtime;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    config::Config,
+    doctor,
+    tasks::{self, Tasks},
+};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The last measurement. A disk that hangs delays only the next one.
+pub(crate) type Disks = watch::Receiver<Vec<FileSystem>>;
+
+pub(crate) fn watch(config: &Config, runtime: Arc<dyn Runtime>, tasks: &Tasks) -> Disks {
+    let (config, (sender, disks)) = (Arc::new(config.clone()), watch::channel(Vec::new()));
+    tasks.spawn("disks", async move {
+        let mut info = None;
+        loop {
+            if info.is_none() {
+                info = timeout(RUNTIME_TIMEOUT, runtime.info()).await.ok().and_then(Result::ok);
+            }
+            let (config, root) = (
+                Arc::clone(&config),
+                info.as_ref()
+                    .map(|info| PathBuf::from(&info.root))
+                    .filter(|root| root.is_absolute()),
+            );
+            if let Ok(found) = tasks::blocking(move || doctor::file_systems(&config, &root)).await {
+                sender.send_replace(found.into_iter().flatten().collect());
+            }
+            sleep(INTERVAL).await;
+        }
+    });
+    disks
+}

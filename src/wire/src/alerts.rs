@@ -1,0 +1,196 @@
+//! The status of the cluster, its alerts, silences, and the channels that receive notifications.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{SecretValue, text_enum::text_enum};
+
+text_enum! {
+    /// The kind of an alert.
+    pub enum AlertKind {
+        /// A node is dead.
+        NodeDown = "node_down",
+        /// A node's container runtime does not respond.
+        RuntimeDown = "runtime_down",
+        /// A disk of a node is full, nearly full or read-only.
+        DiskFull = "disk_full",
+        /// A node's clock differs from those of the other nodes.
+        ClockWrong = "clock_wrong",
+        /// A node has no key for the cluster's locked secrets.
+        SecretsLocked = "secrets_locked",
+        /// A node can't record history, or has set a damaged history aside.
+        HistoryFailing = "history_failing",
+        /// A service has no working replica.
+        ServiceDown = "service_down",
+        /// Some replicas of a service are failing or lost.
+        ServiceDegraded = "service_degraded",
+        /// A container has just been restarted, or a service keeps failing and recovering.
+        ServiceRestarting = "service_restarting",
+        /// A service will not become ready without help, or a replica has been starting for ten minutes.
+        ServiceStuck = "service_stuck",
+        /// A rollout failed, and was paused or rolled back.
+        RolloutFailed = "rollout_failed",
+        /// A job, or the last run of a scheduled job, failed.
+        JobFailed = "job_failed",
+        /// Data is lost, or is on a dead node.
+        DataLost = "data_lost",
+        /// A backup failed or is overdue.
+        BackupFailed = "backup_failed",
+        /// The standby copies of a volume are missing or out of date.
+        StandbyStale = "standby_stale",
+        /// A certificate can't be obtained or renewed.
+        CertificateFailing = "certificate_failing",
+        /// A cluster upgrade failed.
+        UpgradeFailed = "upgrade_failed",
+        /// A notification channel does not accept messages.
+        ChannelFailing = "channel_failing",
+    }
+}
+
+text_enum! {
+    /// How urgent an alert is.
+    pub enum AlertSeverity {
+        /// Something needs attention.
+        Warning = "warning",
+        /// Something is down, or data is at risk.
+        Critical = "critical",
+    }
+}
+
+/// A problem of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Alert {
+    /// Identifies the problem on all nodes for as long as it lasts, even if its kind changes.
+    pub id: String,
+    /// Its kind.
+    pub kind: AlertKind,
+    /// Its severity.
+    pub severity: AlertSeverity,
+    /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST` or `channel:NAME`.
+    pub subject: String,
+    /// The project that it belongs to, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// The problem, in a few words.
+    pub title: String,
+    /// Its cause.
+    pub cause: String,
+    /// What to do about it.
+    pub hint: String,
+    /// When the responding node first noticed it.
+    pub since_ms: u64,
+    /// Whether it has lasted long enough for a notification.
+    pub firing: bool,
+    /// The end of the silence that holds back its notifications, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silenced_until_ms: Option<u64>,
+}
+
+/// Whether everything in the cluster is all right.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Status {
+    /// The number of nodes.
+    pub nodes: u32,
+    /// The number of nodes that are not dead.
+    pub nodes_up: u32,
+    /// The number of services.
+    pub services: u32,
+    /// The number of services that are in their desired state.
+    pub services_ready: u32,
+    /// The problems, the most urgent first.
+    pub problems: Vec<Alert>,
+    /// The nodes whose own problems are unknown, as they did not respond.
+    pub warnings: Vec<String>,
+}
+
+/// A period in which no notifications are sent about a subject.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Silence {
+    /// The subject of alerts, a project, or `*` for everything.
+    pub subject: String,
+    /// When it ends.
+    pub expires_ms: u64,
+    /// The user's note.
+    pub comment: String,
+}
+
+/// A request for a silence. It replaces an earlier one with the same subject.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateSilence {
+    /// The subject of alerts, a project, or `*` for everything.
+    pub subject: String,
+    /// How long it lasts; at most 30 days.
+    pub ttl_ms: u64,
+    /// A note for other users.
+    #[serde(default)]
+    pub comment: String,
+}
+
+text_enum! {
+    /// The type of a notification channel.
+    pub enum ChannelKind {
+        /// An incoming webhook of Slack.
+        Slack = "slack",
+        /// A webhook of Discord.
+        Discord = "discord",
+        /// The `sendMessage` method of a Telegram bot.
+        Telegram = "telegram",
+        /// A topic of ntfy.
+        Ntfy = "ntfy",
+        /// Any URL, which receives signed JSON.
+        Webhook = "webhook",
+        /// A URL that is requested every minute while the cluster runs.
+        Heartbeat = "heartbeat",
+    }
+}
+
+/// A destination of notifications, without its URL.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Channel {
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub kind: ChannelKind,
+    /// The host of its URL.
+    pub host: String,
+    /// When it was added.
+    pub created_ms: u64,
+    /// When it last accepted a message. Heartbeats are recorded every five minutes.
+    pub last_delivery_ms: Option<u64>,
+    /// Why the last attempt failed, if it did.
+    pub failure: Option<String>,
+}
+
+/// A request to add a channel.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddChannel {
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub kind: ChannelKind,
+    /// Its URL. It is stored as a secret, and can't be read again.
+    #[schema(value_type = String)]
+    pub url: SecretValue,
+}
+
+/// The response to the addition of a channel.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct NewChannel {
+    /// For a `webhook`: the secret that verifies its messages. It is shown only once.
+    pub signing_secret: Option<String>,
+}
+
+/// A message to a channel.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Notification {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The name of the node that sent it.
+    pub node: String,
+    /// The problems that are new, have become worse, or still exist after four hours.
+    pub firing: Vec<Alert>,
+    /// The problems that are gone. They have no project, cause or hint.
+    pub resolved: Vec<Alert>,
+}
