@@ -12,7 +12,8 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 CLIENTS = 4
@@ -35,9 +36,13 @@ class Lab:
 
     def up(self) -> None:
         self.boot("docker")
-        archive = self.image()
+        # Each import would give the image another id, so the other nodes load a copy.
+        saved = self.dir / "saved.tar"
+        self.on("a", "docker", "import", "--change", "ENV PATH=/bin", self.image(), "busy:1")
+        self.on("a", "docker", "save", "--output", saved, "busy:1")
         for node in self.names:
-            self.on(node, "docker", "import", "--change", "ENV PATH=/bin", archive, "busy:1")
+            if node != "a":
+                self.on(node, "docker", "load", "--input", saved)
 
     def down(self) -> None:
         self.lab("down")
@@ -52,16 +57,22 @@ class Lab:
             "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
             "deploy": {"replicas": self.nodes, "placement": {"max_replicas_per_node": 1}},
         }
-        file = self.dir / "compose.yaml"
-        file.write_text(json.dumps({"services": {"web": service | keys}}))
-        self.fizz("-p", PROJECT, "up", "-f", file, "--wait")
+        self.fizz("-p", PROJECT, "up", "-f", self.compose_file(PROJECT, {"web": service | keys}), "--wait")
+
+    def compose_file(self, project: str, services: dict, **sections: dict) -> Path:
+        file = self.dir / f"{project}.yaml"
+        file.write_text(json.dumps({"services": services} | sections))
+        return file
 
     def image(self) -> Path:
         root = self.dir / "image"
         for folder in ("bin", "tmp", "www"):
             (root / folder).mkdir(parents=True)
-        shutil.copy(shutil.which("busybox"), root / "bin")
-        for name in ("httpd", "true"):
+        busybox = shutil.which("busybox")
+        if busybox is None:
+            raise RuntimeError("busybox is missing: install busybox-static")
+        shutil.copy(busybox, root / "bin")
+        for name in ("date", "false", "httpd", "sh", "sleep", "tail", "test", "true"):
             (root / "bin" / name).symlink_to("busybox")
         (root / "www/index.html").write_text("served\n")
         archive = root.with_suffix(".tar")
@@ -76,6 +87,15 @@ class Lab:
 
     def fizz(self, *words: object) -> str:
         return self.on("a", self.cli, *words)
+
+    def attempt(self, *words: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        """Like `fizz`, but a failure is a result."""
+        command = [self.daemon, "lab", "exec", "--name", self.name, "a", "--", self.cli, *words]
+        return subprocess.run([str(word) for word in command], capture_output=True, text=True, input=stdin, check=False)
+
+    def machine(self, node: str) -> dict:
+        """A node's entry in `fizz lab status`, with its socket (`host`) and the process id of its `daemon`."""
+        return next(it for it in json.loads(self.lab("status", "-o", "json"))["nodes"] if it["name"] == node)
 
     def json(self, *words: object) -> list[dict]:
         return json.loads(self.fizz(*words, "-o", "json"))
@@ -99,18 +119,45 @@ class Lab:
         return self.upgrade_status()
 
 
+@contextmanager
+def running_lab(name: str, nodes: int, binary: Path, runtime: str = "docker") -> Iterator[Lab]:
+    """A lab that is removed at the end. With Docker, its nodes have the image."""
+    lab = Lab(name, nodes, binary, binary)
+    try:
+        if runtime == "docker":
+            lab.up()
+        else:
+            lab.boot(runtime)
+        yield lab
+    finally:
+        lab.down()
+
+
+def idle_service(keys: dict | None = None, script: str = "") -> dict:
+    """A service with these further keys that runs a script, and then sleeps until it is stopped."""
+    command = ["sh", "-c", f"trap 'exit 0' TERM; {script}\nsleep 1000000 & wait"]
+    return {"image": "busy:1", "command": command} | (keys or {})
+
+
+def report_figure(figure: str, goal: str, is_met: bool) -> bool:
+    """Prints a figure with its goal, and returns whether that is met."""
+    print(f"{figure} (goal: {goal}){'' if is_met else ' MISSED'}", flush=True)
+    return is_met
+
+
 class Clients:
     """Clients on node a that request the addresses in turn, with a new connection each time unless `keep_alive`."""
 
     def __init__(self, lab: Lab, port: int, addresses: list[str], keep_alive: bool = False) -> None:
-        words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve(), port]
-        words.append("keep-alive" if keep_alive else "close")
+        words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve()]
+        words += [port, "keep-alive" if keep_alive else "close"]
         self.process = subprocess.Popen(
             [*map(str, words), *addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
     def counts(self) -> dict:
         """`requests`, `connections`, `failures`, the first `reasons` of those, and the `slowest` request in seconds."""
+        assert self.process.stdout is not None
         print(file=self.process.stdin, flush=True)
         return json.loads(self.process.stdout.readline())
 
@@ -202,9 +249,10 @@ def wait_until(state: str, is_reached: Callable[[], bool]) -> None:
 
 
 def run(words: list[object]) -> str:
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    command = [str(word) for word in words]
+    done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
     if done.returncode:
-        raise RuntimeError(f"{' '.join(map(str, words))}: {done.stderr or done.stdout}")
+        raise RuntimeError(f"{' '.join(command)}: {done.stderr or done.stdout}")
     return done.stdout
 
 
