@@ -35,18 +35,12 @@ main() {
 # Prints the path of the root directory. Creates it if it is not in the cache.
 ensure_root() {
     local cache
-    cache=$(user_cache)/engines-$(sha256sum <<<"$SUITE ${ROOT_PACKAGES[*]}" | cut -c1-12)
-    if [[ ! -e $cache/done ]]; then
-        rm -rf "${cache%-*}"-*
-        mkdir -p "$cache"
-        echo "creating a root directory of Debian $SUITE, once, which takes minutes" >&2
-        bootstrap_debian "$SUITE" "$cache/root" --include="${ROOT_PACKAGES[*]}" >"$work/root.log" 2>&1 || {
-            tail -n 20 "$work/root.log" >&2
-            die "could not create the root directory; the end of the log is above"
-        }
-        touch "$cache/done"
-    fi
+    cache=$(cached engines "$SUITE ${ROOT_PACKAGES[*]}" "a root directory of Debian $SUITE" create_engines_root) || exit
     echo "$cache/root"
+}
+
+create_engines_root() {
+    bootstrap_debian "$SUITE" "$1/root" --include="${ROOT_PACKAGES[*]}"
 }
 
 # enter ROOT WORK PID COMMAND...: runs as the first process of new namespaces. Docker does not work under chroot(1).

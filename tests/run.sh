@@ -295,7 +295,8 @@ other_engines() {
             "$e2e" "${TIMES[@]}" --test-threads 1 "${alone[@]}"
         # These run separately: on containerd, the other tests restart the test process, which would leave these labs behind.
         [[ -z $all ]] || tests "labs on $engine" "${TIMED[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" \
-            cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets
+            cluster::devices:: cluster::network_volumes:: cluster::locked_secrets::locked_secrets \
+            cluster::monitoring::history::a_node
     done
 }
 

@@ -279,6 +279,11 @@ fn use_project(laptop: &Laptop) {
         &["`fizz leave` applies to a single node", "node1, node2"],
     );
     laptop.run("-f shop/compose.yaml down -v");
+    let audit = laptop.run(&format!("audit {name}"));
+    assert_contains_all(
+        &audit,
+        &["(ssh)   127.0.0.1", &format!("GET /v1/containers/{name}-web-1/archive path=/copy")],
+    );
 }
 
 #[test]

@@ -12,25 +12,15 @@ ensure_root() {
     local name=$1 suite=$2 cache
     shift 2
     # A change of this file creates new roots. Debian's updates are only in new roots.
-    cache=$(user_cache)/systems-$name-$(sha256sum - <<<"$(<"${BASH_SOURCE[0]}") $suite $*" | cut -c1-12)
-    if [[ ! -e $cache/done ]]; then
-        rm -rf "${cache%-*}"-*
-        mkdir -p "$cache"
-        echo "creating a root directory of Debian $suite, once, which takes minutes" >&2
-        create_fresh_root "$suite" "$work/root" "$@" >"$work/root.log" 2>&1 || {
-            tail -n 20 "$work/root.log" >&2
-            die "could not create the root directory; the end of the log is above"
-        }
-        mv "$work/root" "$cache/root"
-        touch "$cache/done"
-    fi
+    cache=$(cached "systems-$name" "$(<"${BASH_SOURCE[0]}") $suite $*" "a root directory of Debian $suite" \
+        create_fresh_root "$suite" "$*") || exit
     echo "$cache/root"
 }
 
-# create_fresh_root SUITE FOLDER PACKAGE...
+# create_fresh_root SUITE PACKAGES FOLDER
 create_fresh_root() {
-    local suite=$1 root=$2 packages=("${ROOT_PACKAGES[@]}" "${@:3}")
-    bootstrap_debian "$suite" "$root" --include="$(IFS=,; echo "${packages[*]}")" \
+    local suite=$1 root=$3/root
+    bootstrap_debian "$suite" "$root" --include="${ROOT_PACKAGES[*]} $2" \
         --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
         --customize-hook="mkdir -p '$root/srv/packages/partial'" \
         --customize-hook="chroot '$root' apt-get -q install -y --download-only \

@@ -22,20 +22,31 @@ IMAGE_MASKED_UNITS=(
 
 # Prints the folder with `root.ext4`, `vmlinuz` and `initrd`. Creates it if it is not in the user's cache.
 ensure_image() {
-    local suite cache
+    local suite
     suite=$(debian_suite) || exit
     # A change of this file creates a new image. Debian's updates are only in new images.
-    cache=$(user_cache)/machine-$suite-$(sha256sum <"${BASH_SOURCE[0]}" | cut -c1-12)
+    cached "machine-$suite" "$(<"${BASH_SOURCE[0]}")" "the disk image of the machines" create_image "$suite"
+}
+
+# create_image SUITE FOLDER
+create_image() {
+    create_root "$1" "$work/root" && create_disk "$work/root" "$2" && rm -rf "$work/root"
+}
+
+# cached NAME KEY DESCRIPTION COMMAND...: prints the path of a folder in the user's cache. If there is none for this KEY,
+# COMMAND fills a new one, which is its last argument.
+cached() {
+    local cache description=$3
+    cache=$(user_cache)/$1-$(sha256sum <<<"$2" | cut -c1-12)
+    shift 3
     if [[ ! -e $cache/done ]]; then
         rm -rf "${cache%-*}"-*
         mkdir -p "$cache"
-        echo "creating the disk image of the machines, once, which takes minutes" >&2
-        create_root "$suite" "$work/root" >"$work/image.log" 2>&1 || {
-            tail -n 20 "$work/image.log" >&2
-            die "could not create the disk image; the end of the log is above"
+        echo "creating $description, once, which takes minutes" >&2
+        "$@" "$cache" >"$work/cached.log" 2>&1 || {
+            tail -n 20 "$work/cached.log" >&2
+            die "could not create $description; the end of the log is above"
         }
-        create_disk "$work/root" "$cache"
-        rm -rf "$work/root"
         touch "$cache/done"
     fi
     echo "$cache"

@@ -50,6 +50,8 @@ pub(crate) struct Episode {
     /// The last times at which the service's containers began to fail.
     failures: VecDeque<MonotonicTime>,
     pub(crate) is_firing: bool,
+    /// The alert as it was when it began to fire.
+    announced: Option<Alert>,
 }
 
 impl Tracker {
@@ -68,15 +70,15 @@ impl Tracker {
         }
         let mut transitions = Vec::new();
         for (id, episode) in &mut self.episodes {
-            let was_firing = episode.is_firing;
             match present.remove(id) {
                 Some(condition) => episode.seen(condition, now),
                 None => episode.missed(state, now.monotonic),
             }
-            match (was_firing, episode.is_firing) {
-                (false, true) => transitions.push(Transition::Firing(episode.alert(state, now))),
-                (true, false) => transitions.push(Transition::Resolved(episode.alert(state, now))),
-                (false, false) | (true, true) => {}
+            if !episode.is_firing {
+                transitions.extend(episode.announced.take().map(Transition::Resolved));
+            } else if episode.announced.is_none() {
+                episode.announced = Some(episode.alert(state, now));
+                transitions.extend(episode.announced.clone().map(Transition::Firing));
             }
         }
         self.episodes.retain(|_, episode| now.monotonic - episode.last_seen < MEMORY);
@@ -108,7 +110,15 @@ impl Tracker {
 impl Episode {
     fn new(condition: Condition, now: Now) -> Self {
         let (last_seen, failures) = (now.monotonic, VecDeque::new());
-        Self { condition, began: now, present_since: None, last_seen, failures, is_firing: false }
+        Self {
+            condition,
+            began: now,
+            present_since: None,
+            last_seen,
+            failures,
+            is_firing: false,
+            announced: None,
+        }
     }
 
     fn seen(&mut self, condition: Condition, now: Now) {

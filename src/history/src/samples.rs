@@ -116,7 +116,7 @@ pub(crate) fn values(usage: Usage) -> Values {
     [
         usage.cpu_hundredths_percent,
         usage.memory_bytes,
-        usage.disk_bytes,
+        usage.disk_free_bytes,
         usage.read_bytes_per_second,
         usage.write_bytes_per_second,
         usage.rx_bytes_per_second,
@@ -130,7 +130,7 @@ pub(crate) fn usage([cpu, memory, disk, read, write, rx, tx, requests, errors]: 
     Usage {
         cpu_hundredths_percent: cpu,
         memory_bytes: memory,
-        disk_bytes: disk,
+        disk_free_bytes: disk,
         read_bytes_per_second: read,
         write_bytes_per_second: write,
         rx_bytes_per_second: rx,

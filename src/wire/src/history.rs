@@ -123,8 +123,8 @@ pub struct Usage {
     pub cpu_hundredths_percent: u64,
     /// Memory without the inactive page cache.
     pub memory_bytes: u64,
-    /// For a node: the used space on its disks for Fizz and the container runtime.
-    pub disk_bytes: u64,
+    /// For a node: the free space on the fullest disk of Fizz and the container runtime.
+    pub disk_free_bytes: u64,
     /// Reads from block devices.
     pub read_bytes_per_second: u64,
     /// Writes to block devices.

@@ -32,7 +32,7 @@ const METRICS: [Metric; 9] = [
         |value| format!("{}.{:02}%", value / 100, value % 100),
     ),
     Metric("Memory", |it| it.memory_bytes, binary_bytes),
-    Metric("Disk used", |it| it.disk_bytes, binary_bytes),
+    Metric("Disk free", |it| it.disk_free_bytes, binary_bytes),
     Metric("Disk read", |it| it.read_bytes_per_second, per_second),
     Metric("Disk write", |it| it.write_bytes_per_second, per_second),
     Metric("Net in", |it| it.rx_bytes_per_second, per_second),

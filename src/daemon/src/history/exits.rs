@@ -59,7 +59,8 @@ impl Recorder {
         let view = self.view();
         let record = view.state.container(event.container.as_ref()?.parse().ok()?)?;
         let exit = ContainerExit {
-            at_ms: event.at_ms,
+            // The entry for its removal will have the same time, unless it is restarted first.
+            at_ms: if record.state.has_ended() { record.state_since.0 } else { event.at_ms },
             reason: event.reason.clone(),
             exit_code: event.exit_code,
             ..self.exit_of(&view, record)

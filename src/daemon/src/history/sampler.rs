@@ -56,8 +56,7 @@ pub(super) async fn run(config: Config, backend: DaemonHandle, disks: Disks) {
         if let Some(mut sample) = sample {
             let disks =
                 disks.borrow().clone().into_iter().filter(|disk| disk.setting != Some("run_dir"));
-            sample.node.disk_bytes =
-                disks.map(|disk| disk.bytes.1.saturating_sub(disk.bytes.0)).sum();
+            sample.node.disk_free_bytes = disks.map(|disk| disk.bytes.0).min().unwrap_or(0);
             backend.history.record_sample(WallTime(now.wall.0 / interval * interval), &sample);
         }
         sleep(Duration::from_millis(interval - (backend.clock)().wall.0 % interval + 10)).await;

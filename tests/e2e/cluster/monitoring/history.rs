@@ -8,7 +8,10 @@ use super::{
     receiver::{Receiver, URL},
     status,
 };
-use crate::cluster::{TempFile, nodes::Nodes};
+use crate::{
+    cluster::{TempFile, nodes::Nodes},
+    harness::EngineKind,
+};
 
 /// `web` prints its secret. `hog` needs more memory than it may have. It exits later, as Docker can miss that a
 /// container ran out of memory if that ends it at once.
@@ -81,6 +84,7 @@ fn expect_history(nodes: &Nodes, node: &str) {
         assert!(web.contains(text), "{text}: {web}");
     }
     let hog = shop(nodes, node, &["explain", "hog"]);
+    assert_eq!(hog.matches(" ended ").count(), 1, "{hog}");
     assert!(hog.contains("out of memory (status 137)") && hog.contains("allocating"), "{hog}");
     assert!(memory_peak(nodes, node).is_some_and(|bytes| (1..64 << 20).contains(&bytes)));
     let audit = nodes.run(node, &["audit"]);
@@ -105,7 +109,7 @@ fn expect_logs(nodes: &Nodes, node: &str) {
 
 #[test]
 fn a_node_remembers_what_happened_before_a_power_cut() {
-    let nodes = Nodes::cluster(1, "docker");
+    let nodes = Nodes::cluster_on(1, EngineKind::from_env());
     nodes.load_busybox(&["a".into()]);
     assert_eq!(
         status(&nodes, "a"),
