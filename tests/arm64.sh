@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Cross-builds Fizz for arm64, and runs it in an emulated machine: sudo tests/arm64.sh [CRATE...]
 #
-# The machine has Debian's kernel and no container runtime. It runs a lab of three nodes, and then the unit tests of the
-# crates, such as fizz_network (default: all).
+# The machine has Debian's kernel and no container runtime. It runs a lab of three nodes, checks the AppArmor profile,
+# and then runs the unit tests of the crates, such as fizz_network (default: all).
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/vm/image.sh"
@@ -14,7 +14,7 @@ PACKAGES=(
 )
 ROOT_PACKAGES=(
     linux-image-arm64 busybox-static base-files dash bash coreutils util-linux mount kmod iproute2 nftables libgcc-s1
-    rsync restic git openssl ca-certificates python3
+    rsync restic git openssl ca-certificates python3 apparmor
 )
 
 running=

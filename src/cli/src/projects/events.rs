@@ -60,6 +60,10 @@ impl EventsArgs {
             });
         matches_service && (self.health_checks || !is_passed_check)
     }
+
+    fn line(&self, event: &Event) -> String {
+        if self.json { event_json(event).to_string() } else { event_text(event) }
+    }
 }
 
 /// `fizz events`.
@@ -67,7 +71,7 @@ pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<
     let project = if args.all { None } else { Some(invocation.project_name()?) };
     let Period { since, until } = Period::parse(args.since.as_deref(), args.until.as_deref())?;
     // `--until` in the past asks for past events, too.
-    let is_over = until.is_some_and(|until| until < now());
+    let is_over = until.is_some_and(|until| until <= now());
     let mut last_id = None;
     if since.is_some() || is_over {
         last_id = match print_past(invocation, &args, project.as_deref(), Period { since, until })
@@ -124,7 +128,12 @@ async fn print_past(
         (Route::new(&["history", "events"]).with_optional("project", project), Vec::new());
     loop {
         let page: EventPage = period.get(invocation, route.clone(), &mut warned).await?;
-        page.events.iter().try_for_each(|event| print(invocation, args, event))?;
+        // The history has no gaps. One write for each page is much faster than one for each event.
+        let events = page.events.iter().filter(|event| args.matches(event));
+        let lines = Vec::from_iter(events.map(|event| args.line(event)));
+        if !lines.is_empty() {
+            invocation.output.line(&lines.join("\n"))?;
+        }
         match page.next_ms {
             Some(next_ms) => period.since = Some(WallTime(next_ms)),
             None => return Ok(page.last_id),
@@ -133,11 +142,10 @@ async fn print_past(
 }
 
 fn print(invocation: &Invocation, args: &EventsArgs, event: &Event) -> Result<(), CliError> {
-    match (args.json, event.kind == EventKind::Gap) {
-        _ if !args.matches(event) => {}
-        (true, _) => invocation.output.line(&event_json(event).to_string())?,
-        (false, true) => invocation.output.warn(&gap_text(event)),
-        (false, false) => invocation.output.line(&event_text(event))?,
+    if event.kind == EventKind::Gap && !args.json {
+        invocation.output.warn(&gap_text(event));
+    } else if args.matches(event) {
+        invocation.output.line(&args.line(event))?;
     }
     Ok(())
 }

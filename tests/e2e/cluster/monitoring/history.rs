@@ -72,8 +72,14 @@ fn memory_peak(nodes: &Nodes, node: &str) -> Option<u64> {
         .max()
 }
 
+/// What an engine reports of a container that ran out of memory. Podman can only tell with cgroup v2.
+fn end_of_hog(engine: EngineKind) -> &'static str {
+    let has_v2 = fs::exists("/sys/fs/cgroup/cgroup.controllers").unwrap();
+    if engine == EngineKind::Podman && !has_v2 { "exited with status 137" } else { "out of memory" }
+}
+
 /// Checks what has copies on other nodes.
-fn expect_history(nodes: &Nodes, node: &str) {
+fn expect_history(nodes: &Nodes, node: &str, engine: EngineKind) {
     let events = shop(nodes, node, &["events", "--since", "1h", "--until", "0s"]);
     for version in ["1", "2"] {
         assert_eq!(events.matches(&format!("deployment.changed {version}")).count(), 1, "{events}");
@@ -85,7 +91,8 @@ fn expect_history(nodes: &Nodes, node: &str) {
     }
     let hog = shop(nodes, node, &["explain", "hog"]);
     assert_eq!(hog.matches(" ended ").count(), 1, "{hog}");
-    assert!(hog.contains("out of memory (status 137)") && hog.contains("allocating"), "{hog}");
+    assert!(hog.contains(end_of_hog(engine)) && hog.contains("allocating"), "{hog}");
+    assert!(hog.contains("status 137") && hog.contains("of memory"), "{hog}");
     assert!(memory_peak(nodes, node).is_some_and(|bytes| (1..64 << 20).contains(&bytes)));
     let audit = nodes.run(node, &["audit"]);
     assert!(
@@ -109,7 +116,8 @@ fn expect_logs(nodes: &Nodes, node: &str) {
 
 #[test]
 fn a_node_remembers_what_happened_before_a_power_cut() {
-    let nodes = Nodes::cluster_on(1, EngineKind::from_env());
+    let engine = EngineKind::from_env();
+    let nodes = Nodes::cluster_on(1, engine);
     nodes.load_busybox(&["a".into()]);
     assert_eq!(
         status(&nodes, "a"),
@@ -127,7 +135,7 @@ fn a_node_remembers_what_happened_before_a_power_cut() {
     make_history(&nodes, "a");
     let (code, text) = status(&nodes, "a");
     assert!(
-        code == 2 && text.contains("shop/hog is down") && text.contains("out of memory"),
+        code == 2 && text.contains("shop/hog is down") && text.contains(end_of_hog(engine)),
         "{code}: {text}"
     );
     nodes.run("a", &["alert", "silence", "shop/hog"]);
@@ -141,7 +149,7 @@ fn a_node_remembers_what_happened_before_a_power_cut() {
         assert!(!text.contains(SECRET) && !text.contains("hidden-path"), "{name}");
     }
     nodes.lab("start", &["a"]);
-    expect_history(&nodes, "a");
+    expect_history(&nodes, "a", engine);
     expect_logs(&nodes, "a");
     shop(&nodes, "a", &["down"]);
     assert!(shop(&nodes, "a", &["explain", "web"]).contains("its project was removed"));
@@ -166,12 +174,12 @@ fn three_nodes_remember_after_a_power_cut_the_death_of_one_and_damage() {
     nodes.lab("kill", &["a", "b", "c"]);
     nodes.lab("start", &["a", "b", "c"]);
     nodes.wait_for_members("b", &crate::cluster::THREE_ALIVE);
-    expect_history(&nodes, "b");
+    expect_history(&nodes, "b", EngineKind::Docker);
     expect_logs(&nodes, "b");
 
     nodes.lab("kill", &["c"]);
     nodes.wait_for_members("b", &[("a", "alive"), ("b", "alive"), ("c", "dead")]);
-    expect_history(&nodes, "b");
+    expect_history(&nodes, "b", EngineKind::Docker);
     let warnings = nodes.run_for_stderr("b", &["-p", "shop", "logs", "--since", "1h"]);
     assert!(
         warnings.contains("node c is dead, so the logs of its removed containers are missing"),
@@ -185,5 +193,5 @@ fn three_nodes_remember_after_a_power_cut_the_death_of_one_and_damage() {
         status(&nodes, "a").1.contains("node c: the history is incomplete")
     });
     nodes.wait_for_members("c", &crate::cluster::THREE_ALIVE);
-    expect_history(&nodes, "c");
+    expect_history(&nodes, "c", EngineKind::Docker);
 }

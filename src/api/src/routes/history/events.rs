@@ -1,6 +1,6 @@
 //! Past events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use axum::{Json, extract::State, http::HeaderMap};
 use fizz_history::Selection;
@@ -68,19 +68,21 @@ fn without_repetitions(mut events: Vec<Event>) -> Vec<Event> {
     events.sort_by(|a, b| (a.at_ms, &a.recorded_by, a.id).cmp(&(b.at_ms, &b.recorded_by, b.id)));
     events.dedup_by(|a, b| (a.at_ms, &a.recorded_by, a.id) == (b.at_ms, &b.recorded_by, b.id));
     // For each change: when it was first reported, and by which nodes.
-    let mut changes = BTreeMap::new();
-    events.retain(|event| {
-        let subject = [&event.project, &event.service, &event.container, &event.name, &event.state]
-            .map(Clone::clone);
-        let reports: &mut Vec<(u64, BTreeSet<_>)> =
-            changes.entry((event.kind.to_string(), subject)).or_default();
+    let mut changes: BTreeMap<_, Vec<(u64, Vec<_>)>> = BTreeMap::new();
+    let is_new = events.iter().map(|event| {
+        let subject = [&event.project, &event.service, &event.container, &event.name, &event.state];
+        let (reports, node) =
+            (changes.entry((event.kind.as_str(), subject)).or_default(), &event.recorded_by);
         reports.retain(|(at_ms, _)| event.at_ms - at_ms <= SAME_CHANGE_MS);
-        let is_new = !reports.iter_mut().any(|(_, nodes)| nodes.insert(event.recorded_by.clone()));
+        let earlier = reports.iter_mut().find(|(_, nodes)| !nodes.contains(&node));
+        let is_new = earlier.map(|(_, nodes)| nodes.push(node)).is_none();
         if is_new {
-            reports.push((event.at_ms, BTreeSet::from([event.recorded_by.clone()])));
+            reports.push((event.at_ms, vec![node]));
         }
         is_new
     });
+    let mut is_new = Vec::from_iter(is_new).into_iter();
+    events.retain(|_| is_new.next() == Some(true));
     events
 }
 
