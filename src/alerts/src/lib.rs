@@ -1,6 +1,6 @@
 //! Finds the problems of a cluster, and decides which node tells whom about them.
 //!
-//! - A [`Condition`] is a problem that exists now. [`conditions`] derives all of them from a node's view, for both
+//! - A [`Condition`] is a problem that exists now. [`conditions()`] derives all of them from a node's view, for both
 //!   `fizz status` and notifications.
 //! - The [`Tracker`] follows conditions over time. One that lasts, or keeps coming back, is *firing*.
 //! - An [`Outbox`] compares the tracker with the replicated log of what a channel was told, and returns the next
