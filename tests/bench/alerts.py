@@ -247,7 +247,8 @@ class ProjectFaults:
 
     def unplaceable(self) -> Fault:
         keys = {"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}} | pinned_to(self.node)
-        return self._break("replica that can't be placed", ("service_stuck",), keys)
+        # On a busy machine, the alert fires before the other replica has started. The service is then down.
+        return self._break("replica that can't be placed", ("service_stuck", "service_down"), keys)
 
     def deleted_volume(self) -> Fault:
         self._deploy_volume({})
