@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
 # Demonstrates Fizz on this machine. Needs Debian or Ubuntu with a Rust toolchain:
-# sudo examples/demo.sh
+# sudo examples/demo.sh [--console]
 #
 # Installs missing packages, builds Fizz, and creates a cluster of three nodes in network namespaces of this machine (see
 # docs/guide/lab.md), each with its own Docker engine. Deploys a shop of four services and inspects it, deploys a service
 # with three replicas, kills a node and shows how its replica moves, rolls out a new version, and rolls it back.
 # Serves a site by HTTPS, with a certificate from an ACME authority that runs on one of the nodes.
+# With --console, it then keeps the cluster running until Ctrl-C, and prints the address of its web console.
 # Removes everything at the end, also after Ctrl-C. Does not touch a Docker engine that runs on this machine.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../tests/machine.sh"
 
 DISK_GIB=4
 PACKAGES=(
-    cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev curl:curl nft:nftables
+    cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev curl:curl nft:nftables npm:npm
     protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io busybox:busybox-static iptables:iptables openssl:openssl pebble:pebble
 )
@@ -20,6 +21,11 @@ export FIZZ_LAB=demo
 NODES=(a b c)
 
 main() {
+    case "$*" in
+        '') shows_console='' ;;
+        --console) shows_console=yes ;;
+        *) die "takes --console or nothing, and got: $*" ;;
+    esac
     need_root
     need_disk "$DISK_GIB"
     need_packages "${PACKAGES[@]}"
@@ -30,13 +36,20 @@ main() {
 
     say "building fizz, which takes some minutes the first time"
     # The binary is built once and not debugged.
-    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 FIZZ_REQUIRE_CONSOLE=1
     run_in_group as_user cargo build --locked --quiet 2>"$work/build.log" || {
         cat "$work/build.log" >&2
         die "the build failed; see above"
     }
     PATH=$PWD/target/debug:$PATH
     run_in_group demonstrate
+    if [[ -n $shows_console ]]; then
+        say "the cluster keeps running until Ctrl-C; to see replicas move, run: sudo target/debug/fizz lab kill c --name $FIZZ_LAB"
+        # In the background, so that a signal interrupts the wait. `finish` ends it with all that uses $work.
+        ln -s "$PWD/target/debug/fizz" "$work/fizz"
+        "$work/fizz" --host "unix:///run/fizz-lab/$FIZZ_LAB/a/fizz.sock" console <&0 &
+        wait $!
+    fi
     echo
     echo "That was Fizz on three nodes. Nothing of it is left here but the packages and target/."
 }
@@ -99,6 +112,7 @@ demonstrate() {
     on "$db_node" fizz rollback hello
 
     serve_site
+    [[ -z $shows_console ]] || return 0
 
     say "and everything goes"
     on "$other_node" fizz -p site down
@@ -222,4 +236,4 @@ wait_for() {
     done
 }
 
-main
+main "$@"

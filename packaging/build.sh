@@ -22,8 +22,9 @@ GLIBC=2.28
 TOOLS=(strip:binutils:binutils readelf:binutils:binutils python3:python3:python3)
 BUILD_TOOLS=(
     cc:gcc:gcc clang:clang:clang /usr/include/stdio.h:libc6-dev:glibc-devel protoc:protobuf-compiler:protobuf-compiler
-    /usr/include/google/protobuf/any.proto:libprotobuf-dev:protobuf-devel
+    /usr/include/google/protobuf/any.proto:libprotobuf-dev:protobuf-devel npm:npm:nodejs-npm
 )
+export FIZZ_REQUIRE_CONSOLE=1
 # The names that Rust, RPM and QEMU have for Debian's architectures.
 declare -A CPUS=([amd64]=x86_64 [arm64]=aarch64)
 OUT=target/packages

@@ -9,6 +9,7 @@ pub mod entrypoint;
 pub use fizz_cli as cli;
 pub use fizz_client as client;
 pub use fizz_compose as compose;
+pub use fizz_console as console;
 pub use fizz_io::early_response;
 pub use fizz_model as model;
 

@@ -16,7 +16,7 @@ OLD_RSYNC=3.2.7
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
-    shellcheck:shellcheck
+    shellcheck:shellcheck npm:npm chromium:chromium
     protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
     podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
@@ -100,7 +100,7 @@ main() {
     trap stop EXIT
     trap 'exit 130' INT TERM HUP
     # A failure reports its own location. A hundred lines of backtrace would hide the next failure.
-    export CARGO_TERM_COLOR=never RUST_BACKTRACE=0 CARGO_PROFILE_DEV_DEBUG=0
+    export CARGO_TERM_COLOR=never RUST_BACKTRACE=0 CARGO_PROFILE_DEV_DEBUG=0 FIZZ_REQUIRE_CONSOLE=1
     # CI builds only once, so it needs no incremental cache.
     [[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=0
     for name in "${DEEP[@]}"; do not_deep+=(--skip "$name"); done
@@ -162,6 +162,7 @@ short_run() {
     begin_beside other_tests other_builds
     end_to_end
     other_engines
+    check "console" tests/console.sh
     end_beside
 }
 
@@ -176,6 +177,7 @@ full_run() {
     begin_beside deep_checks
     end_to_end
     deep_end_to_end
+    check "console" tests/console.sh
     end_beside
 }
 
@@ -433,7 +435,7 @@ tests() {
 # Runs ShellCheck on the files that end in .sh or begin with a shell's shebang.
 shell_scripts() {
     local scripts
-    mapfile -t scripts < <(find . \( -name target -o -name .git \) -prune -o -type f -exec awk \
+    mapfile -t scripts < <(find . \( -name target -o -name .git -o -name node_modules \) -prune -o -type f -exec awk \
         '{ if (FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba)?sh( |$)/) print FILENAME; nextfile }' {} +)
     shellcheck "${scripts[@]}"
 }

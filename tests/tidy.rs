@@ -309,7 +309,7 @@ fn checkout_paths() -> Vec<String> {
 /// All text files below a folder that people write.
 fn read_sources(folder: &Path) -> Vec<Source> {
     const EXTENSIONS: &[&str] =
-        &["rs", "sh", "md", "toml", "yaml", "yml", "py", "c", "h", "service"];
+        &["rs", "sh", "md", "toml", "yaml", "yml", "py", "c", "h", "service", "js", "ts", "tsx"];
     let mut files = vec![];
     find_files(folder, &mut files);
     files.sort();
@@ -331,7 +331,8 @@ fn find_files(folder: &Path, files: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap() {
         let entry = entry.unwrap();
         let file_type = entry.file_type().unwrap();
-        let is_skipped = entry.file_name() == "target" || entry.file_name() == ".git";
+        let is_skipped =
+            ["target", ".git", "node_modules"].iter().any(|name| entry.file_name() == *name);
         if file_type.is_dir() && !is_skipped {
             find_files(&entry.path(), files);
         } else if file_type.is_file() {

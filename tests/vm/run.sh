@@ -27,7 +27,7 @@ FILE_SERVER_PACKAGES=(
     ganesha.nfsd:nfs-ganesha /usr/lib/x86_64-linux-gnu/ganesha/libfsalvfs.so:nfs-ganesha-vfs smbd:samba
 )
 BUILD_PACKAGES=(
-    cc:gcc clang:clang protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
+    cc:gcc clang:clang npm:npm protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
 )
 DISK_GIB=6
 MODULES=(

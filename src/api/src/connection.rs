@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use fizz_cluster::state::GrantRecord;
+use fizz_cluster::{access::login_grant, state::GrantRecord};
 use fizz_model::{GrantName, NodeId, TokenId};
 use futures_util::future::BoxFuture;
 use tokio::{
@@ -97,9 +97,11 @@ impl TokenInUse {
             };
             // The latest snapshot of the replicated state.
             let view = views.borrow_and_update().clone();
-            let grant = view.state.grants().get(&name).filter(|grant| grant.token == id);
-            let remaining =
-                grant.and_then(|grant| grant.expires.0.checked_sub((backend.clock)().wall.0));
+            let now = (backend.clock)().wall;
+            let token = view.state.grants().get(&name).map(AsRef::as_ref);
+            let mut grants = token.into_iter().chain(login_grant(&view.state, &name, now));
+            let grant = grants.find(|grant| grant.token == id);
+            let remaining = grant.and_then(|grant| grant.expires.0.checked_sub(now.0));
             let Some(remaining) =
                 remaining.filter(|remaining| 0 < *remaining).map(Duration::from_millis)
             else {

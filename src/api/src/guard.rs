@@ -15,10 +15,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_cluster::{
-    access::{Target, authorize, find_grant},
+    access::{Target, authorize, check_console, find_grant, find_login},
     state::GrantRecord,
 };
-use fizz_model::{AccessToken, GrantName, ProjectName, ProjectSelector};
+use fizz_model::{AccessToken, GrantName, LoginCode, ProjectName, ProjectSelector};
 use fizz_node::NodeView;
 use fizz_wire as wire;
 use serde::Deserialize;
@@ -33,6 +33,15 @@ use super::{
 };
 
 const NO_TOKEN: &str = "the request has no access token";
+
+/// The verified credential of a remote client's request.
+#[derive(Clone)]
+pub(super) struct Authenticated {
+    pub(super) name: GrantName,
+    pub(super) grant: GrantRecord,
+    /// Whether it is a browser's login to the console, and not an access token.
+    pub(super) is_login: bool,
+}
 
 /// The middleware that passes on only authorized requests. Requests over the Unix socket have all rights.
 pub(super) async fn guard(State(app): State<App>, mut request: Request, next: Next) -> Response {
@@ -75,10 +84,9 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
         let why = "it does not know yet which access tokens were revoked while it was offline";
         return Err(ApiError::NotReady(vec![why.to_owned()]));
     }
-    let token = bearer_token(request.headers())?;
-    let (now, authority) = ((app.backend.clock)().wall, app.backend.authority.id());
-    let found = find_grant(&view.state, authority, &token, now);
-    let (name, grant) = found.map_err(|why| ApiError::Unauthenticated(why.to_string()))?;
+    let caller = authenticate(app, &view, request.headers())?;
+    let (name, grant) = (&caller.name, &caller.grant);
+    request.extensions_mut().insert(caller.clone());
     if let Some(in_use) = request.extensions().get::<TokenInUse>() {
         in_use.set(name, grant);
     }
@@ -97,8 +105,31 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
     Ok((check_right(app, &view, (name, grant), right, request).await?, name.clone()))
 }
 
-/// The access token in the `Authorization` header.
-fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
+fn authenticate(app: &App, view: &NodeView, headers: &HeaderMap) -> ApiResult<Authenticated> {
+    let (credential, now) = (bearer_token(headers)?, (app.backend.clock)().wall);
+    if let Some(code) = LoginCode::of_secret(credential) {
+        let (name, grant) = find_login(&view.state, &code, now).map_err(refused)?;
+        return Ok(Authenticated { name, grant: grant.clone(), is_login: true });
+    }
+    let token = parse_token(credential)?;
+    let found = find_grant(&view.state, app.backend.authority.id(), &token, now);
+    let (name, grant) = found.map_err(refused)?;
+    if headers.contains_key(wire::header::CONSOLE) {
+        check_console(&view.state, grant).map_err(refused)?;
+    }
+    Ok(Authenticated { name: name.clone(), grant: GrantRecord::clone(grant), is_login: false })
+}
+
+fn parse_token(text: &str) -> ApiResult<AccessToken> {
+    text.parse().map_err(refused)
+}
+
+fn refused(why: impl ToString) -> ApiError {
+    ApiError::Unauthenticated(why.to_string())
+}
+
+/// The credential in the `Authorization` header.
+fn bearer_token(headers: &HeaderMap) -> ApiResult<&str> {
     let no_token = || ApiError::Unauthenticated(NO_TOKEN.to_owned());
     let value = headers.get(header::AUTHORIZATION).ok_or_else(no_token)?;
     let (scheme, token) =
@@ -106,7 +137,7 @@ fn bearer_token(headers: &HeaderMap) -> ApiResult<AccessToken> {
     if !scheme.eq_ignore_ascii_case("bearer") {
         return Err(no_token());
     }
-    token.parse().map_err(|why| ApiError::Unauthenticated(format!("{why}")))
+    Ok(token)
 }
 
 /// Returns the request, if the grant has the role and covers the projects that its route needs. `view` is a snapshot of
@@ -257,7 +288,7 @@ mod tests {
             if let Some(value) = value {
                 headers.insert(header::AUTHORIZATION, HeaderValue::from_static(value));
             }
-            bearer_token(&headers).unwrap_err().to_string()
+            bearer_token(&headers).and_then(parse_token).unwrap_err().to_string()
         };
         for missing in [None, Some(""), Some("Basic YTpi"), Some("Bearer")] {
             assert_eq!(message(missing), NO_TOKEN);

@@ -104,6 +104,9 @@ pub(super) enum ApiError {
     /// The request needs the ACME account, and there is none.
     #[error("the cluster has no account with a certificate authority")]
     NoAcmeAccount,
+    /// The web console is not published.
+    #[error("the console is not published")]
+    NoConsole,
     /// The API has no such path.
     #[error("the API has no route `{0}`")]
     NoRoute(String),
@@ -263,13 +266,12 @@ impl ApiError {
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
-            Self::BackupFailed(_) | Self::History(_) => {
-                (S::CONFLICT, K::Conflict, "failed", FIX_PROBLEM.into())
-            }
-            Self::Notification(_) => (S::CONFLICT, K::Conflict, "failed", SEE_CHANNELS.into()),
+            Self::BackupFailed(_) | Self::History(_) => failed_problem(FIX_PROBLEM),
+            Self::Notification(_) => failed_problem(SEE_CHANNELS),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
             Self::Certificate(refusal) => problem_with_hint(refusal, SEE_CERTIFICATES),
+            Self::NoConsole => (S::NOT_FOUND, K::NotFound, "not found", PUBLISH_CONSOLE.into()),
             Self::NoAcmeAccount => (S::NOT_FOUND, K::NotFound, "not found", CREATE_ACCOUNT.into()),
             Self::NoRoute(_) => (S::NOT_FOUND, K::NoRoute, "no such path", SEE_DOCUMENT.into()),
             Self::WrongMethod { .. } => {
@@ -325,6 +327,7 @@ const FIX_PROBLEM: &str = "fix the problem and try again";
 const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
 const SEE_CHANNELS: &str = "check the channels with `fizz notify ls`";
 const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
+const PUBLISH_CONSOLE: &str = "publish it with `fizz console publish HOST`";
 const CREATE_ACCOUNT: &str = "create one with `fizz cert account --email ADDRESS`";
 const SEE_CLUSTER: &str = "check this node with `fizz cluster status`";
 const ENABLE_MESH: &str = "create a cluster with `fizz init`; in an existing cluster, remove `network.driver: bridge` \
@@ -369,6 +372,10 @@ fn disambiguation_hint(kind: &str) -> &'static str {
 /// The access token does not allow the request.
 fn denied_problem(hint: &str) -> ProblemType {
     (StatusCode::FORBIDDEN, K::Denied, "not allowed", hint.into())
+}
+
+fn failed_problem(hint: &str) -> ProblemType {
+    (StatusCode::CONFLICT, K::Conflict, "failed", hint.into())
 }
 
 /// The problem of another node is passed on with its status and its hint.

@@ -50,7 +50,7 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     ("Data", "volume volumes secret"),
     ("Websites", "http cert ingress dns network"),
     ("Cluster", "init join leave nodes node cluster token drain cordon uncordon rebalance doctor"),
-    ("Monitoring", "status alert notify audit"),
+    ("Monitoring", "status console alert notify audit"),
     ("Access", "context access"),
     ("Other", "daemon reset lab version completion"),
 ];

@@ -38,14 +38,16 @@ pub mod stream;
 pub mod tasks;
 mod upgrade;
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    io::Write as _, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration,
+};
 
 use fizz_api::{self as api, Limits, RemoteClient};
-use fizz_cluster::{access::Authority, state::ClusterState};
+use fizz_cluster::state::ClusterState;
 use nix::sys::prctl::set_dumpable;
 use tokio::{
     signal::unix::{SignalKind, signal},
-    sync::mpsc,
+    sync::{mpsc, watch},
 };
 use tracing::{info, warn};
 
@@ -266,7 +268,8 @@ async fn run_incarnation(
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("duplicates", members::duplicate::watch(config.clone(), Arc::clone(&admin)));
     }
-    tasks.spawn("http", http_loop.run(view.clone()));
+    let (console_sender, console_address) = watch::channel(None);
+    tasks.spawn("http", http_loop.run(view.clone(), console_address));
     if let Some(mesh) = mesh.clone() {
         tasks.spawn_graceful("mesh", mesh.run(view, events, tasks.clone(), tasks.stopping()));
     }
@@ -277,7 +280,7 @@ async fn run_incarnation(
     if let Some(address) = config.metrics.listen {
         tasks.spawn("metrics", listeners::metrics_listener::run(address, backend.clone()));
     }
-    let remote_clients = accept_remote_clients(config, &backend.authority, clock, &tasks);
+    let remote_clients = accept_remote_clients(config, &backend, console_sender, clock, &tasks);
     let (listener, shutdown) = (Arc::clone(&socket.listener), tasks.stopping().cancelled_owned());
     let api =
         api::serve(listener, member_streams, remote_clients, backend, Limits::default(), shutdown);
@@ -316,14 +319,19 @@ async fn run_incarnation(
     }
 }
 
-/// Accepts clients of the API from other machines, if the configuration has an address for them (`api.listen`).
+/// Accepts clients of the API from other machines: at `api.listen` if that is set, and through the published console.
 fn accept_remote_clients(
     config: &Config,
-    authority: &Arc<Authority>,
+    backend: &api::DaemonHandle,
+    console_address: watch::Sender<Option<SocketAddr>>,
     clock: Clock,
     tasks: &Tasks,
 ) -> mpsc::Receiver<RemoteClient> {
     let (client_sender, remote_clients) = mpsc::channel(CLIENTS_QUEUED_MAX);
+    let (authority, views) = (&backend.authority, backend.view.clone());
+    if config.http.enabled && !upgrade::is_trial() {
+        tasks.spawn("console", http::console::run(views, client_sender.clone(), console_address));
+    }
     if let Some(address) = config.api.listen {
         let source = match &config.api.tls {
             Some(files) => CertificateSource::Files(files.clone()),

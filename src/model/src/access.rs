@@ -121,6 +121,17 @@ impl ProjectSelector {
         self.0.iter().any(|pattern| pattern.matches(project))
     }
 
+    /// Whether it selects every project that another selector does.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|wanted| match wanted {
+            ProjectPattern::Name(name) => self.includes(name),
+            ProjectPattern::Prefix(wanted) => self.0.iter().any(
+                |own| matches!(own, ProjectPattern::Prefix(prefix) if wanted.starts_with(&**prefix)),
+            ),
+        })
+    }
+
     /// Its patterns, sorted.
     pub fn patterns(&self) -> impl Iterator<Item = &ProjectPattern> {
         self.0.iter()
@@ -189,5 +200,16 @@ mod tests {
             assert_eq!(role.to_string().parse(), Ok(role));
         }
         assert!("root".parse::<AccessRole>().unwrap_err().to_string().contains("`deploy`"));
+    }
+
+    #[test]
+    fn a_selector_covers_only_those_that_select_no_further_project() {
+        let covers = |own: &str, other: &str| {
+            own.parse::<ProjectSelector>().unwrap().covers(&other.parse().unwrap())
+        };
+        assert!(covers("*", "*") && covers("shop*,blog", "shop-*,shop,blog"));
+        assert!(
+            !covers("shop", "shop*") && !covers("shop*", "sh*") && !covers("shop", "shop,blog")
+        );
     }
 }

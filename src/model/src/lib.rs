@@ -2,6 +2,7 @@
 
 mod access;
 mod access_token;
+mod login_code;
 mod blob;
 mod causes;
 mod certificate;
@@ -39,6 +40,7 @@ pub use id::{
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
 pub use local_resource::{LocalResource, copied_data_name, copies_name, is_path};
+pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};

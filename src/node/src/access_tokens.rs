@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, ClusterState, EncodingVersion, Feature, GrantRecord};
+use fizz_cluster::{
+    access::login_grant,
+    state::{Change, ClusterState, EncodingVersion, Feature, GrantRecord},
+};
 use fizz_model::{GrantName, WallTime};
 
 use super::{RecordRequest, Refusal};
@@ -32,7 +35,7 @@ fn check_grant(state: &ClusterState, change: &Change, now: WallTime) -> Result<(
         let not_found = || Refusal::NotFound { what: "access token", name: name.to_string() };
         return current.map(|_| ()).ok_or_else(not_found);
     }
-    if current.is_some_and(|grant| now < grant.expires) {
+    if current.is_some_and(|grant| now < grant.expires) || login_grant(state, name, now).is_some() {
         return Err(Refusal::Conflict(format!(
             "access token `{name}` already exists: revoke it with `fizz access revoke {name}`, or choose another name"
         )));

@@ -9,6 +9,7 @@ mod agent;
 mod certificates;
 mod cluster;
 mod cluster_images;
+mod console;
 mod data;
 mod deployments;
 mod dispatch;

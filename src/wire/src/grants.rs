@@ -75,3 +75,18 @@ pub struct Grant {
     /// When it expires.
     pub expires_ms: u64,
 }
+
+/// The rights of the caller.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Access {
+    /// The name of its access token or login. A client of the Unix socket has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Its role.
+    pub role: AccessRole,
+    /// The projects that it covers: names, or patterns such as `shop-*`. `*` means all.
+    pub projects: Vec<String>,
+    /// When its access ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+}

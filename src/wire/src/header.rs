@@ -4,6 +4,9 @@
 /// `WRITER:SEQUENCE,...`.
 pub const AFTER: &str = "fizz-after";
 
+/// From the published console to the API: the request is a browser's, so the console's limits apply to its token.
+pub const CONSOLE: &str = "fizz-console";
+
 /// With `POST /v1/images/build`: the credentials for base images, as a JSON list of
 /// [`super::RegistryCredentials`] in base64.
 pub const CREDENTIALS: &str = "fizz-credentials";

@@ -12,6 +12,7 @@ mod backup;
 mod certificates;
 mod cluster;
 mod cluster_images;
+mod console;
 mod compose_projects;
 mod containers;
 mod credentials;
@@ -66,6 +67,7 @@ pub use cluster::{
 };
 pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImage};
 pub use compose_projects::{ComposeContainer, RestoreComposeContainer};
+pub use console::{ApproveLogin, Console, PublishConsole};
 pub use containers::{
     Container, ContainerState, Created, Ended, Exec, HealthResult, Port, Protocol, RunOneOff,
     Stats, Top,
@@ -82,7 +84,7 @@ pub use doctor::{
     PeerCheckQuery,
 };
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
-pub use grants::{AccessRole, CreateGrant, Grant, NewGrant};
+pub use grants::{Access, AccessRole, CreateGrant, Grant, NewGrant};
 pub use history::{
     AuditEntry, AuditPage, Caller, CallerKind, ContainerExit, EventPage, Usage, UsageHistory,
     UsagePoint, UsageSeries,
@@ -97,7 +99,7 @@ pub use ingress::{
 };
 pub use logs::{LogLine, LogStream};
 pub use mesh::{MeshDriver, NameAnswer, NameOutcome, NameRecord, NodeMesh, RecordType};
-pub use nodes::{Admission, Availability, Node, NodeAvailability, NodeState};
+pub use nodes::{Admission, Availability, Link, Node, NodeAvailability, NodeState};
 pub use operation::{Operation, OperationKind};
 pub use problem::{Problem, ProblemKind};
 pub use rollouts::{

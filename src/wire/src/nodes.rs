@@ -136,3 +136,17 @@ pub struct Availability {
     /// Which containers the node accepts.
     pub availability: NodeAvailability,
 }
+
+/// What one node observes of another.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Link {
+    /// The name of the observing node.
+    pub from: String,
+    /// The name of the other node.
+    pub to: String,
+    /// The other node's state, as the first sees it.
+    pub state: NodeState,
+    /// The round-trip time of its probes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_trip_ms: Option<u64>,
+}

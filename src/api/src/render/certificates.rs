@@ -6,15 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{CertificateId, CertificateKind, CertificateRecord, OrderProblem};
-use fizz_model::{ServiceKey, WallTime};
+use fizz_cluster::state::{
+    CONSOLE_SERVICE, CertificateId, CertificateKind, CertificateRecord, OrderProblem,
+};
+use fizz_model::WallTime;
 use fizz_node::{CertificateSource, Issuer, NodeView, ORDER_TIME_MAX};
 use fizz_wire::{self as wire, CertificateState};
 
 /// What routes need of a certificate.
 #[derive(Default)]
 struct CertificateUsage {
-    services: BTreeSet<ServiceKey>,
+    services: BTreeSet<String>,
     /// For the managed certificate of a host that routes have: where the next one comes from.
     source: Option<CertificateSource>,
 }
@@ -26,14 +28,17 @@ pub fn certificates(view: &NodeView, now: WallTime) -> Vec<wire::Certificate> {
     let mut uses: BTreeMap<CertificateId, CertificateUsage> =
         stored.map(|(key, _)| (key.clone(), CertificateUsage::default())).collect();
     for (host, need) in view.certificate_needs(now) {
+        let console = view.state.console().filter(|console| console.host == host);
+        let services = need.services.iter().map(ToString::to_string);
+        let services = Vec::from_iter(services.chain(console.map(|_| CONSOLE_SERVICE.to_owned())));
         if let CertificateSource::Covered(key)
         | CertificateSource::Ordered(Issuer::Authority(key)) = &need.source
         {
-            uses.entry(key.clone()).or_default().services.extend(need.services.iter().cloned());
+            uses.entry(key.clone()).or_default().services.extend(services.iter().cloned());
         }
         if !matches!(need.source, CertificateSource::Covered(_)) {
             let managed = uses.entry(CertificateId::managed(&host)).or_default();
-            managed.services.extend(need.services);
+            managed.services.extend(services);
             managed.source = Some(need.source);
         }
     }
@@ -88,7 +93,7 @@ fn certificate(
             || vec![key.name.to_string()],
             |issued| issued.names.iter().map(ToString::to_string).collect(),
         ),
-        services: used.services.iter().map(ToString::to_string).collect(),
+        services: used.services.iter().cloned().collect(),
         issuer: issued.map(|issued| issued.issuer.clone()),
         not_before_ms: issued.map(|issued| issued.not_before.0),
         not_after_ms: issued.map(|issued| issued.not_after.0),

@@ -32,7 +32,32 @@ pub(crate) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute
         certificate: deployed.route.certificate_host().and_then(|host| states.get(host)).cloned(),
         ..wire_route(&deployed)
     };
-    deployed_routes(&view.projects).into_iter().map(with_state).collect()
+    let console = view.state.console().map(|console| wire::HttpRoute {
+        certificate: states.get(&console.host).cloned(),
+        ..console_route(view, console.host.as_str())
+    });
+    deployed_routes(&view.projects).into_iter().map(with_state).chain(console).collect()
+}
+
+/// The route of the published console, which every live node serves.
+fn console_route(view: &NodeView, host: &str) -> wire::HttpRoute {
+    let live = view.state.members().filter(|(id, _)| view.unreachable_state(*id).is_none());
+    wire::HttpRoute {
+        name: host.to_owned(),
+        host: Some(host.to_owned()),
+        path: "/".to_owned(),
+        path_match: wire::PathMatch::Segments,
+        tls: wire::RouteTls::Redirect,
+        service: fizz_cluster::state::CONSOLE_SERVICE.to_owned(),
+        port: 0,
+        replicas: u32::try_from(live.count()).unwrap_or(u32::MAX),
+        certificate: None,
+        from: None,
+        shadowed_by: None,
+        denied: None,
+        login: true,
+        allow: vec![],
+    }
 }
 
 /// The routes of a planned project that can forward requests, and are new or have other access restrictions than before.

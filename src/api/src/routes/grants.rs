@@ -3,12 +3,15 @@
 //! the CA certificate by which clients authenticate the nodes.
 
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use fizz_cluster::state::GrantRecord;
+use fizz_cluster::{
+    access::{login_grant, valid_logins},
+    state::GrantRecord,
+};
 use fizz_model::{
     AccessRole, AccessToken, GrantName, ProjectPattern, ProjectSelector, TokenId, WallTime,
 };
@@ -20,6 +23,7 @@ use zeroize::Zeroizing;
 use crate::{
     app::App,
     extract::{self, PathParams},
+    guard::Authenticated,
     problem::{ApiError, ApiResult},
 };
 
@@ -32,10 +36,25 @@ const TTL_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Grant>> {
     let view = app.backend.view();
-    Json(view.state.grants().iter().map(|(name, record)| grant(&view, name, record)).collect())
+    let tokens = view.state.grants().iter().map(|(name, record)| (name, &**record));
+    let all = tokens.chain(valid_logins(&view.state, (app.backend.clock)().wall));
+    Json(all.map(|(name, record)| grant(&view, name, record)).collect())
 }
 
-fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
+pub(super) async fn own(
+    State(app): State<App>,
+    caller: Option<Extension<Authenticated>>,
+) -> Json<wire::Access> {
+    let caller = caller.as_deref();
+    Json(wire::Access {
+        name: caller.map(|caller| caller.name.to_string()),
+        role: caller.map_or(AccessRole::Admin, |caller| caller.grant.role).into(),
+        projects: app.projects.patterns().map(ToString::to_string).collect(),
+        expires_ms: caller.map(|caller| caller.grant.expires.0),
+    })
+}
+
+pub(super) fn grant(view: &NodeView, name: &GrantName, record: &GrantRecord) -> wire::Grant {
     wire::Grant {
         name: name.to_string(),
         role: record.role.into(),
@@ -122,7 +141,12 @@ pub(super) async fn revoke(
     PathParams(name): PathParams<String>,
 ) -> ApiResult<StatusCode> {
     let name = name.parse().map_err(|why| ApiError::Query(format!("{why}")))?;
-    app.send_change(Request::Record(Box::new(RecordRequest::grant(name, None)))).await?;
+    let view = app.backend.view();
+    let request = match login_grant(&view.state, &name, (app.backend.clock)().wall) {
+        Some(_) => RecordRequest::login(name, None),
+        None => RecordRequest::grant(name, None),
+    };
+    app.send_change(Request::Record(Box::new(request))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

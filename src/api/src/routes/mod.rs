@@ -15,6 +15,7 @@ mod cluster;
 mod cluster_images;
 mod compose_checks;
 mod compose_projects;
+mod console;
 mod containers;
 mod data;
 mod deployments;
@@ -65,6 +66,7 @@ use super::{
 pub(super) fn table() -> Vec<Route> {
     let mut table = cluster();
     table.extend(grants());
+    table.extend(console::routes());
     table.extend(nodes());
     table.push(firewall::route());
     table.extend(deployments());
@@ -141,6 +143,9 @@ fn grants() -> Vec<Route> {
         Route::delete("/v1/grants/{name}", ADMIN, grants::revoke)
             .summary("Revokes an access token")
             .empty_response("204", "The token is revoked"),
+        Route::get("/v1/access", read(Common), grants::own)
+            .summary("Shows the caller's own role and projects")
+            .response::<wire::Access>("200", "The caller's rights"),
         Route::get("/v1/authority", read(Common), grants::authority)
             .summary(
                 "Returns the certificate of the cluster's CA, which signs the nodes' certificates",
@@ -155,6 +160,9 @@ fn nodes() -> Vec<Route> {
             .summary("Lists nodes as this node sees them")
             .query::<nodes::NodesQuery>()
             .list_response::<wire::Node>("Nodes"),
+        Route::get("/v1/links", read(Common), nodes::links)
+            .summary("Lists how each reachable node sees the others, with the round-trip times")
+            .list_response::<wire::Link>("Links"),
         Route::get("/v1/nodes/{id}", read(Common), nodes::get_one)
             .summary("Shows a node, by id, name or id prefix")
             .response::<wire::Node>("200", "The node"),

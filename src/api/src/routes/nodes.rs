@@ -1,6 +1,10 @@
 //! `/v1/nodes`: lists and removes nodes, and sets their labels and availability.
 
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, StatusCode},
+};
 use fizz_cluster::state::Availability;
 use fizz_model::{NodeId, check_label};
 use fizz_node::{NodeView, Request};
@@ -11,6 +15,7 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::{self, PathParams, QueryParams},
+    fan_out::{self, Scope},
     lookup,
     problem::{ApiError, ApiResult},
     render,
@@ -30,6 +35,28 @@ pub(super) async fn list(
     QueryParams(query): QueryParams<NodesQuery>,
 ) -> Json<Vec<wire::Node>> {
     Json(render::nodes(&app.backend.view(), query.all, (app.backend.clock)().wall))
+}
+
+pub(super) async fn links(
+    State(app): State<App>,
+    scope: Scope,
+) -> (HeaderMap, Json<Vec<wire::Link>>) {
+    let view = app.backend.view();
+    let mut members = scope.members_to_ask(&view);
+    members.retain(|node| view.unreachable_state(*node).is_none());
+    let (mut lists, warnings) =
+        fan_out::fetch_lists::<wire::Node>(&app, members, "/v1/nodes").await;
+    lists.push((view.me, render::nodes(&view, false, (app.backend.clock)().wall)));
+    let links = lists.into_iter().flat_map(|(from, nodes)| {
+        let from = view.name_of(from);
+        nodes.into_iter().filter(|node| !node.is_self).map(move |node| wire::Link {
+            from: from.clone(),
+            to: node.name,
+            state: node.state,
+            round_trip_ms: node.round_trip_ms,
+        })
+    });
+    (fan_out::warning_headers(&warnings), Json(links.collect()))
 }
 
 pub(super) async fn get_one(

@@ -3,6 +3,7 @@
 mod alert;
 pub(crate) mod audit;
 pub(crate) mod charts;
+mod console;
 pub(crate) mod exits;
 mod notify;
 pub(crate) mod period;
@@ -16,6 +17,8 @@ use crate::{error::CliError, invocation::Invocation};
 pub(crate) enum MonitoringCommand {
     /// Show whether everything in the cluster is all right, and what is not
     Status(status::StatusArgs),
+    /// Open the web console, or publish it
+    Console(console::ConsoleArgs),
     /// List and silence alerts
     #[command(subcommand, visible_alias = "alerts")]
     Alert(alert::AlertCommand),
@@ -32,6 +35,7 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     match command {
         MonitoringCommand::Status(args) => status::status(invocation, args).await,
+        MonitoringCommand::Console(args) => console::console(invocation, args).await,
         MonitoringCommand::Alert(command) => alert::alert(invocation, command).await,
         MonitoringCommand::Notify(command) => notify::notify(invocation, command).await,
         MonitoringCommand::Audit(args) => audit::audit(invocation, args).await,

@@ -31,7 +31,7 @@ pub struct HttpResponse {
     pub status: StatusCode,
     /// The `Content-Type` header, or an empty string.
     pub content_type: String,
-    response: hyper::Response<ResponseBody>,
+    pub(super) response: hyper::Response<ResponseBody>,
     daemon: Daemon,
 }
 

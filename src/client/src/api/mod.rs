@@ -163,6 +163,16 @@ impl Client {
         self.read_json(response).await
     }
 
+    /// Sends a PUT request.
+    pub async fn put<T: DeserializeOwned>(
+        &self,
+        route: &Route,
+        body: &impl Serialize,
+    ) -> Result<T, Error> {
+        let response = self.send(Method::PUT, route, "application/json", json_body(body)?).await?;
+        self.read_json(response).await
+    }
+
     /// Sends a POST request without a body, which several nodes carry out. Also returns a warning for each node that
     /// did not.
     pub async fn post_with_warnings<T: DeserializeOwned>(
@@ -243,6 +253,15 @@ impl Client {
     /// Sends a GET request whose response is a stream of bytes.
     pub async fn download(&self, route: &Route) -> Result<HttpResponse, Error> {
         self.send(Method::GET, route, "", full_body("")).await
+    }
+
+    /// Sends a request of another program with this client's credentials, and returns the response whatever its status.
+    pub async fn relay(
+        &self,
+        request: Request<RequestBody>,
+    ) -> Result<hyper::Response<fizz_io::http_client::ResponseBody>, Error> {
+        let stream = self.daemon.connect().await?;
+        Ok(connection::exchange(&self.daemon, stream, request).await?.response)
     }
 
     /// Streams the events after the one with the id `last_id`, or from now on.

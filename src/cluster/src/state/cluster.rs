@@ -364,6 +364,12 @@ impl ClusterState {
         self.upgrades().get(&())
     }
 
+    /// Where the web console is published, if it is.
+    #[must_use]
+    pub fn console(&self) -> Option<&Arc<super::ConsoleRecord>> {
+        self.consoles().get(&())
+    }
+
     /// The services of a project.
     pub fn services_of<'a>(
         &'a self,

@@ -55,6 +55,8 @@ pub(super) enum RecordKeyEncoding {
     ChannelSecret(String),
     Delivery(String, String),
     Silence(String),
+    Console,
+    Login(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -120,6 +122,8 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Secret(SecretPath::Channel(name)) => Self::ChannelSecret(name.to_string()),
             RecordKey::Delivery(key) => Self::Delivery(key.channel.to_string(), key.alert.clone()),
             RecordKey::Silence(subject) => Self::Silence(subject.clone()),
+            RecordKey::Console => Self::Console,
+            RecordKey::Login(name) => Self::Login(name.to_string()),
         }
     }
 }
@@ -181,6 +185,8 @@ impl RecordKeyEncoding {
                 RecordKey::Delivery(DeliveryKey { channel: channel.parse()?, alert })
             }
             Self::Silence(subject) => RecordKey::Silence(subject),
+            Self::Console => RecordKey::Console,
+            Self::Login(name) => RecordKey::Login(name.parse()?),
         })
     }
 }

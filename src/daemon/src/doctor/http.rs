@@ -31,7 +31,8 @@ pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime)
         routes: deployed_routes(&view.projects)
             .iter()
             .filter(|deployed| deployed.route.forwards())
-            .count(),
+            .count()
+            + usize::from(view.state.console().is_some()),
         unreachable_services: status.unreachable_services.clone(),
         error: status.error.clone(),
         unbound: unbound.iter().map(|listener| listener.summary()).collect(),

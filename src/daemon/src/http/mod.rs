@@ -3,6 +3,7 @@
 //!
 //! It is level-triggered. A proxy runs only while there are routes, and keeps serving while no daemon runs.
 
+pub(crate) mod console;
 mod listeners;
 mod routes;
 mod served_certificates;
@@ -11,6 +12,7 @@ mod status;
 use std::{
     collections::BTreeSet,
     io,
+    net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -135,15 +137,20 @@ pub(super) struct HttpLoop {
 }
 
 impl HttpLoop {
-    /// Runs until the daemon stops.
-    pub(super) async fn run(mut self, mut views: watch::Receiver<Arc<NodeView>>) {
+    /// Runs until the daemon stops. `console` is the address at which it serves the published console.
+    pub(super) async fn run(
+        mut self,
+        mut views: watch::Receiver<Arc<NodeView>>,
+        mut console: watch::Receiver<Option<SocketAddr>>,
+    ) {
         let mut last: Option<Arc<NodeView>> = None;
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let has_changed = last.as_ref().is_none_or(|last| !has_same_inputs(last, &view));
             if has_changed {
-                self.routes = routes::desired(&view, &self.inner.settings);
+                self.routes =
+                    routes::desired(&view, &self.inner.settings, *console.borrow_and_update());
             }
             if has_changed || next_check.is_elapsed() {
                 let state = self.apply(&view).await;
@@ -161,6 +168,7 @@ impl HttpLoop {
                     Ok(()) => sleep(DEBOUNCE).await,
                     Err(_) => return,
                 },
+                Ok(()) = console.changed() => last = None,
                 () = &mut next_check, if !is_idle => {}
             }
         }

@@ -3,23 +3,33 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use fizz_cluster::{
-    state::DesiredState,
+    state::{CONSOLE_SERVICE, DesiredState},
     topology::{DeployedRoute, HttpBackends, Pool, TopologyView, deployed_routes},
 };
 use fizz_model::{
-    NodeId, ServiceKey,
-    spec::{ForwardAuth, ServiceSpec},
+    HostName, NodeId, ServiceKey,
+    spec::{ForwardAuth, HttpRoute, ServiceSpec},
 };
 use fizz_node::NodeView;
 use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
 
 use crate::config::HttpSettings;
 
-/// The routes of this node's proxy. There are none if it is disabled, or would only deny requests.
-pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
+/// The routes of this node's proxy. There are none if it is disabled, or would only deny requests. `console_address` is
+/// where this daemon serves the published console.
+pub(super) fn desired(
+    view: &NodeView,
+    settings: &HttpSettings,
+    console_address: Option<SocketAddr>,
+) -> Routes {
+    let console_host = view.state.console().map(|console| &console.host);
     let mut deployed = deployed_routes(&view.projects);
     deployed.retain(|deployed| deployed.shadowed_by.is_none());
-    if !deployed.iter().any(|deployed| deployed.route.forwards()) || !settings.enabled {
+    // A project's pages there could read the console's secrets. It may have been deployed during a partition.
+    deployed
+        .retain(|deployed| console_host.is_none() || deployed.route.host.as_ref() != console_host);
+    let forwards = console_host.is_some() || deployed.iter().any(|it| it.route.forwards());
+    if !forwards || !settings.enabled {
         return Routes::default();
     }
     let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
@@ -30,11 +40,20 @@ pub(super) fn desired(view: &NodeView, settings: &HttpSettings) -> Routes {
         HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
     let routes = deployed.iter().map(|deployed| route(deployed, &backends, view));
     Routes {
-        routes: routes.collect(),
+        routes: routes
+            .chain(console_host.map(|host| console_route(host, console_address)))
+            .collect(),
         https_port: settings.redirect_port,
         trusted_proxies: settings.trusted_proxies.iter().map(ToString::to_string).collect(),
         proxy_protocol: settings.proxy_protocol,
         health_path: settings.health_path.clone(),
+    }
+}
+
+fn console_route(host: &HostName, address: Option<SocketAddr>) -> Route {
+    Route {
+        backends: Vec::from_iter(address.map(|address| Backend { address, weight: 1 })),
+        ..Route::new(CONSOLE_SERVICE.to_owned(), &HttpRoute::new(Some(host.clone()), 0))
     }
 }
 

@@ -41,9 +41,10 @@ impl ClaimRequest {
         let record = view.state.certificates().get(&CertificateId::managed(&host));
         record.and_then(|record| record.attempt).map(encode_attempt) == Some(self.attempt)
             && account_version(view) == self.account
-            && deployed_routes(&view.projects)
-                .iter()
-                .any(|deployed| deployed.route.host.as_ref() == Some(&host))
+            && (view.state.console().is_some_and(|console| console.host == host)
+                || deployed_routes(&view.projects)
+                    .iter()
+                    .any(|deployed| deployed.route.host.as_ref() == Some(&host)))
     }
 }
 

@@ -154,7 +154,7 @@ pub(super) fn is_order_due(
 }
 
 impl NodeView {
-    /// The hosts that routes serve by HTTPS.
+    /// The hosts that routes and the published console serve by HTTPS.
     #[must_use]
     pub fn certificate_needs(&self, now: WallTime) -> BTreeMap<HostName, HttpsHost> {
         let mut hosts: BTreeMap<HostName, (BTreeSet<ServiceKey>, Option<ServiceKey>)> =
@@ -167,6 +167,9 @@ impl NodeView {
             let own_hook = route.dns_hook.clone().map(|service| ServiceKey { project, service });
             *dns_hook = dns_hook.take().or(own_hook);
             services.insert(deployed.service);
+        }
+        if let Some(console) = self.state.console() {
+            hosts.entry(console.host.clone()).or_default();
         }
         let added = added_certificates(&self.state, now);
         let mut needs: BTreeMap<HostName, HttpsHost> = BTreeMap::new();

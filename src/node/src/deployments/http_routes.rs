@@ -30,7 +30,7 @@ pub(super) fn route_errors(
     selected: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
     let services = selected.iter().filter_map(|service| project.services.get(service));
-    let mut errors = vec![];
+    let mut errors = console_host_errors(store, project, selected);
     for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
         let has_filters =
             service.x_fizz.http.iter().any(|route| route.filters != RouteFilters::default());
@@ -45,6 +45,22 @@ pub(super) fn route_errors(
         errors.extend(written.map(|(_, _, error)| error));
     }
     errors
+}
+
+/// Errors for routes at the host of the published console.
+pub(super) fn console_host_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let Some(host) = store.state.console().map(|console| &console.host) else { return vec![] };
+    let services = selected.iter().filter_map(|service| project.services.get(service));
+    let routed =
+        services.filter(|it| it.x_fizz.http.iter().any(|route| route.host.as_ref() == Some(host)));
+    let message = format!(
+        "the console is published at {host}, and no project may have a route there; choose another host"
+    );
+    routed.map(|service| route_error(service, message.clone())).collect()
 }
 
 /// The routes of a service that match the same requests as a route of another project, as tuples of the service's

@@ -135,6 +135,7 @@ pub(crate) fn roll_back(
     let replicas = replicas.collect();
     let mut errors = conflicts(store, &target_spec, &applied, &replicas, deployment.overlay);
     errors.extend(lost_secret_errors(&store.state, &target_spec, &applied));
+    errors.extend(super::http_routes::console_host_errors(store, &target_spec, &applied));
     preflight::refuse_errors(&errors)?;
     let plan = DeploymentPlan {
         version_before: deployment.version,

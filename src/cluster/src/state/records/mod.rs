@@ -7,6 +7,7 @@
 
 mod address;
 mod certificate;
+mod console;
 mod container;
 mod data;
 mod deployment;
@@ -23,6 +24,7 @@ pub use certificate::{
     CertificateId, CertificateInfo, CertificateRecord, OrderAttempt, OrderError, OrderFailure,
     OrderProblem,
 };
+pub use console::{CONSOLE_SERVICE, ConsoleRecord, LoginRecord};
 pub use container::{AppliedStarts, ContainerRecord, OneOff};
 pub use data::{
     BackupRepository, BackupStatus, DataCondition, DataFinding, DataIdentity, DataKey, DataKind,
@@ -43,6 +45,7 @@ pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
 pub(super) use {
     address::AllocatedEncoding,
     certificate::CertificateEncoding,
+    console::{ConsoleEncoding, LoginEncoding},
     container::ContainerEncoding,
     data::DataEncoding,
     deployment::{DeploymentEncoding, RevisionEncoding},
@@ -59,7 +62,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -166,6 +169,18 @@ macro_rules! record_kinds {
             Silence(subject: String) => SilenceRecord {
                 collection: pub silences as LwwMap, encoding: SilenceEncoding,
                 tag: 14, since: EncodingVersion(8), in_backups: false,
+                changed: None,
+            }
+            /// Publishes the web console, or stops publishing it.
+            Console => ConsoleRecord {
+                collection: pub(super) consoles as LwwMap, encoding: ConsoleEncoding,
+                tag: 15, since: EncodingVersion(9), in_backups: false,
+                changed: None,
+            }
+            /// Approves the login of a browser, or ends it.
+            Login(name: fizz_model::GrantName) => LoginRecord {
+                collection: pub logins as LwwMap, encoding: LoginEncoding,
+                tag: 16, since: EncodingVersion(9), in_backups: false,
                 changed: None,
             }
         }

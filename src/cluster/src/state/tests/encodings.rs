@@ -230,8 +230,19 @@ fn sample_writes() -> Vec<Write> {
     ]
     .into_iter()
     .chain(notifications())
+    .chain(console())
     .map(write)
     .collect()
+}
+
+fn console() -> [Change; 2] {
+    use crate::state::{ConsoleRecord, LoginRecord};
+    let console = ConsoleRecord { host: "a.b".parse().unwrap(), allows_deploy: true };
+    let login = LoginRecord { grant: grant(), approver: Some(fizz_model::TokenId(2)) };
+    [
+        Change::Console(Some(Arc::new(console))),
+        Change::Login("ci".parse().unwrap(), Some(Arc::new(login))),
+    ]
 }
 
 fn notifications() -> [Change; 4] {
@@ -315,6 +326,10 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "080315016f820203e8070101090400",
         "080516016f0161820203e80701010904010102016b0173017403010104",
         "0803170173820203e8070101090401050163",
+        "090118820203e807010109040103612e6201",
+        "090419026369820203e8070101090401070909090909090909090909090909090909090909090909\
+         090909090909090909010106\
+         73686f702d2a0503ac02010102",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

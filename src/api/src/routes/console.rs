@@ -1,0 +1,182 @@
+//! `/v1/console`: publishes the web console, and approves the logins of browsers.
+
+use axum::{Extension, Json, extract::State, http::StatusCode};
+use fizz_cluster::{
+    access::{Target, authorize},
+    state::{ConsoleRecord, GrantRecord, LoginRecord},
+    topology::deployed_routes,
+};
+use fizz_model::{
+    AccessRole, HostName, LoginCode, Millis, ProjectPattern, ProjectSelector, WallTime,
+};
+use fizz_node::{RecordRequest, Refusal, Request};
+use fizz_wire as wire;
+
+use super::grants;
+use crate::{
+    app::App,
+    extract,
+    guard::Authenticated,
+    problem::{ApiError, ApiResult},
+    rights::{ADMIN, RouteScope::Common, read},
+    table::Route,
+};
+
+const PATH: &str = "/v1/console";
+
+const LOGIN_MS_MAX: u64 = 30 * 24 * 3_600_000;
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, read(Common), show)
+            .summary("Shows where the web console is published")
+            .response::<wire::Console>("200", "The published console"),
+        Route::put(PATH, ADMIN, publish)
+            .summary("Publishes the web console at a host of the HTTP proxies")
+            .json_body::<wire::PublishConsole>()
+            .response::<wire::Console>("200", "The published console"),
+        Route::delete(PATH, ADMIN, unpublish)
+            .summary("Stops publishing the web console, and ends all logins")
+            .empty_response("204", "The console is no longer published"),
+        Route::post("/v1/console/logins", read(Common), approve)
+            .summary("Approves the login of a browser, with at most the caller's rights")
+            .json_body::<wire::ApproveLogin>()
+            .response::<wire::Grant>("201", "The login"),
+        Route::post("/v1/console/logout", read(Common), log_out)
+            .summary("Ends the caller's login; an access token stays valid")
+            .empty_response("204", "The caller has no login"),
+    ]
+}
+
+async fn show(State(app): State<App>) -> ApiResult<Json<wire::Console>> {
+    let view = app.backend.view();
+    let console = view.state.console().ok_or(ApiError::NoConsole)?;
+    Ok(Json(wire::Console { host: console.host.to_string(), max_role: console.role_max().into() }))
+}
+
+async fn publish(
+    State(app): State<App>,
+    extract::Json(payload): extract::Json<wire::PublishConsole>,
+) -> ApiResult<Json<wire::Console>> {
+    let host: HostName = payload.host.parse().map_err(|why| invalid(format!("host: {why}")))?;
+    if host.as_str().starts_with('*') {
+        return Err(invalid("host: must not be a wildcard".to_owned()));
+    }
+    let allows_deploy = payload.max_role == wire::AccessRole::Deploy;
+    if !allows_deploy && payload.max_role != wire::AccessRole::Read {
+        let why = "max_role: use `read` or `deploy`; administrators run `fizz console` on their own machine";
+        return Err(invalid(why.to_owned()));
+    }
+    let view = app.backend.view();
+    // A page that a project has served there could have left a service worker in browsers.
+    let routes = deployed_routes(&view.projects);
+    if let Some(deployed) =
+        routes.iter().find(|it| it.route.host.iter().any(|own| own.covers(host.as_str())))
+    {
+        return Err(ApiError::Refused(Refusal::Conflict(format!(
+            "{} has a route for {host}, and the console needs a host of its own: choose another",
+            deployed.service
+        ))));
+    }
+    // Browsers keep their secrets at the old host, which any project may then take.
+    if view.state.console().is_none_or(|console| console.host != host) {
+        delete_logins(&app).await?;
+    }
+    write(&app, RecordRequest::console(Some(ConsoleRecord { host, allows_deploy }))).await?;
+    show(State(app)).await
+}
+
+async fn unpublish(State(app): State<App>) -> ApiResult<StatusCode> {
+    write(&app, RecordRequest::console(None)).await?;
+    delete_logins(&app).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn delete_logins(app: &App) -> ApiResult<()> {
+    let view = app.backend.view();
+    for (name, _) in view.state.logins().iter() {
+        write(app, RecordRequest::login(name.clone(), None)).await?;
+    }
+    Ok(())
+}
+
+async fn approve(
+    State(app): State<App>,
+    approver: Option<Extension<Authenticated>>,
+    extract::Json(payload): extract::Json<wire::ApproveLogin>,
+) -> ApiResult<(StatusCode, Json<wire::Grant>)> {
+    let code: LoginCode = payload.code.parse().map_err(|why| invalid(format!("code: {why}")))?;
+    let name = code.name().map_err(|why| invalid(format!("code: {why}")))?;
+    let role: AccessRole =
+        payload.role.as_str().parse().map_err(|why| invalid(format!("role: {why}")))?;
+    let patterns = payload.projects.iter().map(|text| text.parse::<ProjectPattern>());
+    let projects = match patterns.collect::<Result<ProjectSelector, _>>() {
+        Ok(_) if payload.projects.is_empty() => app.projects.clone(),
+        Ok(projects) => projects,
+        Err(why) => return Err(invalid(format!("projects: {why}"))),
+    };
+    if !(1..=LOGIN_MS_MAX).contains(&payload.ttl_ms) {
+        return Err(invalid(format!("ttl_ms: must be between 1 and {LOGIN_MS_MAX} (30 days)")));
+    }
+    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let mut grant = GrantRecord {
+        token: code.id(),
+        verifier: code.verifier(),
+        role,
+        projects,
+        trusted: false,
+        created: now,
+        created_by: view.me,
+        expires: now + Millis(payload.ttl_ms),
+    };
+    if let Some(Extension(approver)) = &approver {
+        limit_to(approver, &mut grant)?;
+    }
+    let approved = grants::grant(&view, &name, &grant);
+    let login = LoginRecord { grant, approver: approver.map(|approver| approver.grant.token) };
+    write(&app, RecordRequest::login(name, Some(login))).await?;
+    Ok((StatusCode::CREATED, Json(approved)))
+}
+
+/// Ensures that a login neither exceeds nor outlives the rights of its approver.
+fn limit_to(approver: &Authenticated, login: &mut GrantRecord) -> ApiResult<()> {
+    let Authenticated { name, grant, is_login } = approver;
+    if *is_login {
+        return Err(invalid("a login can't approve other logins; use an access token".to_owned()));
+    }
+    let denied = |why| ApiError::Denied { token: name.clone(), why };
+    authorize(grant, login.role, Target::Common).map_err(denied)?;
+    if !grant.projects.covers(&login.projects) {
+        let granted = &grant.projects;
+        return Err(invalid(format!(
+            "projects: the access token `{name}` is only for `{granted}`"
+        )));
+    }
+    login.expires = login.expires.min(grant.expires);
+    Ok(())
+}
+
+async fn log_out(
+    State(app): State<App>,
+    caller: Option<Extension<Authenticated>>,
+) -> ApiResult<StatusCode> {
+    let view = app.backend.view();
+    if let Some(Extension(Authenticated { name, is_login: true, .. })) = caller
+        && let Some(login) = view.state.logins().get(&name)
+    {
+        // The record counts towards its approver's limit until it is deleted, so that no token can write without end.
+        let mut ended = LoginRecord::clone(login);
+        ended.grant.expires = WallTime(0);
+        write(&app, RecordRequest::login(name, Some(ended))).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn write(app: &App, request: RecordRequest) -> ApiResult<()> {
+    app.send_change(Request::Record(Box::new(request))).await.map(drop)
+}
+
+fn invalid(problem: String) -> ApiError {
+    ApiError::Invalid(vec![problem])
+}

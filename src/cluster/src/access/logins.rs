@@ -1,0 +1,77 @@
+//! The rules of the published web console. The HTTP proxy can read every credential that a browser sends, so the console
+//! accepts only those with limited rights.
+
+use fizz_model::{AccessRole, GrantName, LoginCode, TokenId, WallTime};
+
+use crate::state::{ClusterState, GrantRecord, LoginRecord};
+
+/// Why the console refuses a credential.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RefusedByConsole {
+    /// There is no console.
+    #[error("the console is not published")]
+    Unpublished,
+    /// The browser has no valid login.
+    #[error("the login is not approved, or has ended")]
+    NoLogin,
+    /// The role is too powerful.
+    #[error("the published console accepts no role above `{role_max}`, and this one is `{role}`")]
+    Role {
+        /// The credential's role.
+        role: AccessRole,
+        /// The console's limit.
+        role_max: AccessRole,
+    },
+    /// The token gives access to the nodes.
+    #[error("the published console accepts no token that was created with `--trusted`")]
+    Trusted,
+}
+
+/// Checks that the published console accepts a grant.
+pub fn check_console(state: &ClusterState, grant: &GrantRecord) -> Result<(), RefusedByConsole> {
+    let role_max = state.console().ok_or(RefusedByConsole::Unpublished)?.role_max();
+    if role_max < grant.role {
+        return Err(RefusedByConsole::Role { role: grant.role, role_max });
+    }
+    if grant.trusted { Err(RefusedByConsole::Trusted) } else { Ok(()) }
+}
+
+/// Whether a login gives access. It ends with its approver's token, and while the console does not accept its role.
+#[must_use]
+pub fn is_login_valid(state: &ClusterState, login: &LoginRecord, now: WallTime) -> bool {
+    let exists = |id: TokenId| state.grants().iter().any(|(_, grant)| grant.token == id);
+    now < login.grant.expires
+        && login.approver.is_none_or(exists)
+        && check_console(state, &login.grant).is_ok()
+}
+
+/// The valid logins, as grants.
+pub fn valid_logins(
+    state: &ClusterState,
+    now: WallTime,
+) -> impl Iterator<Item = (&GrantName, &GrantRecord)> {
+    let valid = state.logins().iter().filter(move |(_, login)| is_login_valid(state, login, now));
+    valid.map(|(name, login)| (name, &login.grant))
+}
+
+/// The grant of a valid login.
+#[must_use]
+pub fn login_grant<'a>(
+    state: &'a ClusterState,
+    name: &GrantName,
+    now: WallTime,
+) -> Option<&'a GrantRecord> {
+    let login = state.logins().get(name)?;
+    is_login_valid(state, login, now).then_some(&login.grant)
+}
+
+/// Authenticates a browser by the code of its secret.
+pub fn find_login<'a>(
+    state: &'a ClusterState,
+    code: &LoginCode,
+    now: WallTime,
+) -> Result<(GrantName, &'a GrantRecord), RefusedByConsole> {
+    let name = code.name().map_err(|_| RefusedByConsole::NoLogin)?;
+    let grant = login_grant(state, &name, now).filter(|grant| grant.verifier == code.verifier());
+    Ok((name, grant.ok_or(RefusedByConsole::NoLogin)?))
+}

@@ -1,0 +1,10 @@
+// The entry point.
+
+import { render } from "preact";
+import { App } from "./app";
+import "./styles/theme.css";
+import "./styles/layout.css";
+import "./styles/components.css";
+import "./styles/views.css";
+
+render(<App />, document.body);

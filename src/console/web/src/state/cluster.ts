@@ -1,0 +1,53 @@
+// The lists that all views share, and the caller's rights.
+
+import { signal } from "@preact/signals";
+import type { Access, AccessRole, ApiEvent, ApiNode, Cluster, Container, Service, Status } from "../api/types";
+import { Resource, kinds } from "./resource";
+
+export const changesReplicas = kinds("container.state", "container.removed", "service.", "deployment.", "node.");
+
+/** The cluster as the answering node sees it. */
+export const cluster = signal<Cluster | undefined>(undefined);
+
+export const access = new Resource<Access>("/v1/access", { everyMs: 60_000 });
+export const nodes = new Resource<ApiNode[]>("/v1/nodes", { on: kinds("node.", "runtime.") });
+export const services = new Resource<Service[]>("/v1/services", { on: changesReplicas });
+export const containers = new Resource<Container[]>("/v1/containers?all=true", {
+  on: (event) => changesReplicas(event) || event.kind === "container.doing",
+});
+export const status = new Resource<Status>("/v1/status", {
+  on: (event) => changesReplicas(event) || event.kind === "alert.state",
+  everyMs: 4000,
+  pauseMs: 1000,
+});
+
+/** Shows a container's new state without waiting for the list. */
+export function applyEvent(event: ApiEvent): void {
+  if (event.kind !== "container.state") return;
+  const change = { state: event.state as Container["state"], reason: event.reason, since_ms: event.at_ms };
+  containers.data.value = containers.data.value?.map((it) => (it.id === event.container ? { ...it, ...change } : it));
+}
+
+const ROLES: AccessRole[] = ["read", "deploy", "admin"];
+
+/** Whether to offer what needs a role. The node decides whether it is allowed. */
+export function hasRole(role: AccessRole): boolean {
+  return ROLES.indexOf(access.data.value?.role ?? "read") >= ROLES.indexOf(role);
+}
+
+export function hasAllProjects(): boolean {
+  return access.data.value?.projects.includes("*") ?? false;
+}
+
+export function isReachable(node: ApiNode): boolean {
+  return node.state === "alive" || node.state === "joining";
+}
+
+export function replicasOf(service: Service): Container[] {
+  const all = containers.data.value ?? [];
+  return all.filter((it) => it.project === service.project && it.service === service.name && !it.one_off);
+}
+
+export function isUp(container: Container): boolean {
+  return !container.node_state && ["running", "healthy", "unhealthy"].includes(container.state);
+}

@@ -1,0 +1,38 @@
+// The current URL, which holds all that is needed to show a view again.
+
+import { signal } from "@preact/signals";
+import { url, withQuery } from "../api/http";
+
+export const current = signal(new URL(location.href));
+
+function update(): void {
+  current.value = new URL(location.href);
+}
+
+export function parameter(name: string): string {
+  return current.value.searchParams.get(name) ?? "";
+}
+
+/** Changes parameters of the current view. An empty value removes one. */
+export function setParameters(changes: Record<string, string>): void {
+  const query = { ...Object.fromEntries(current.value.searchParams), ...changes };
+  history.replaceState(null, "", withQuery(location.pathname, query));
+  update();
+}
+
+export function projectPath(project: string, service?: string): string {
+  return service === undefined ? url`/projects/${project}` : url`/projects/${project}/${service}`;
+}
+
+addEventListener("popstate", update);
+
+addEventListener("click", (event) => {
+  const link = event.target instanceof Element ? event.target.closest("a") : null;
+  const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+  if (!isPlain || link?.origin !== location.origin || link.target || link.hash) return;
+  event.preventDefault();
+  history.pushState(null, "", link.href);
+  update();
+  scrollTo(0, 0);
+  document.querySelector("main")?.focus({ preventScroll: true });
+});

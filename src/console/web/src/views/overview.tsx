@@ -1,0 +1,73 @@
+// Whether everything is all right, a picture of the cluster, and what happened last.
+
+import type { JSX } from "preact";
+import type { Status } from "../api/types";
+import { nodes, status } from "../state/cluster";
+import { isNotable, useEvents } from "../state/history";
+import { EventRow } from "../ui/events";
+import { count } from "../ui/format";
+import { Icon } from "../ui/icon";
+import { Page, Section } from "../ui/page";
+import { Empty, Loaded, Warning } from "../ui/states";
+import { Links } from "./links";
+import { Placement } from "./placement";
+import { Problems } from "./problems";
+
+const EVENTS_MAX = 6;
+
+function Summary({ status }: { status: Status }): JSX.Element {
+  const open = status.problems.filter((it) => !it.silenced_until_ms);
+  const isCritical = open.some((it) => it.severity === "critical");
+  const isCertain = !status.warnings.length;
+  const title = open.length
+    ? count(open.length, "problem")
+    : isCertain
+      ? "Everything is all right"
+      : "No known problems";
+  return (
+    <>
+      <div class="summary">
+        <Icon name={isCritical ? "bad" : open.length || !isCertain ? "warning" : "good"} />
+        <h2>{title}</h2>
+        <p>
+          {status.nodes_up} of {count(status.nodes, "node")} up · {status.services_ready} of{" "}
+          {count(status.services, "service")} ready
+        </p>
+      </div>
+      {status.warnings.map((warning) => (
+        <Warning text={warning} />
+      ))}
+      <Problems problems={status.problems} />
+    </>
+  );
+}
+
+export function Overview(): JSX.Element {
+  const events = useEvents({ period: "24h" });
+  return (
+    <Page title="Overview">
+      <Loaded from={status}>{(status) => <Summary status={status} />}</Loaded>
+      <Section title="Cluster">
+        <Loaded from={nodes}>{(nodes) => <Placement nodes={nodes} />}</Loaded>
+      </Section>
+      <div class="beside">
+        <Section title="Last 24 hours" aside={<a href="/timeline?period=24h">Timeline</a>}>
+          <Loaded from={events} quiet>
+            {(all) => {
+              const last = all.filter(isNotable).slice(0, EVENTS_MAX);
+              if (!last.length) return <Empty title="Nothing has happened" />;
+              return (
+                <div class="card events">
+                  {last.map((event) => (
+                    <EventRow event={event} />
+                  ))}
+                </div>
+              );
+            }}
+          </Loaded>
+        </Section>
+        <Links />
+      </div>
+    </Page>
+  );
+}

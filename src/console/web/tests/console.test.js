@@ -1,0 +1,307 @@
+// Drives the console against a lab. The tests run in order, and later ones build on the state of earlier ones.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import { after, before, describe, it } from "node:test";
+import { DESKTOP, PHONE, choose, confirm, launch, newPage, openConsole, violations, visit } from "./browser.js";
+import { HOST, MARKUP, createToken, file, fizz, json, lab, machines, prepare } from "./lab.js";
+import { run, service, shop, startConsole, up, waitUntil } from "./lab.js";
+
+const VIEWS = "/ /projects /projects/shop /projects/shop/web /containers /logs /timeline /nodes /routes /data".split(
+  " ",
+);
+
+/** `tests/run.sh --all` sets it. */
+const isDeep = Boolean(process.env.FIZZ_TEST_ALL);
+
+const shows = (page, text) => page.getByText(text).first().waitFor();
+const replicas = () => json("-p", "shop", "ps", "web");
+
+async function statusOf(url, method, headers) {
+  const [response] = await once(request(url, { method, headers, agent: false }).end(), "response");
+  response.destroy();
+  return response.statusCode;
+}
+
+describe("the console", () => {
+  let browser, server, page;
+
+  before(async () => {
+    await prepare();
+    await up("shop", shop("one"), "--wait");
+    await up("blog", { services: { site: service({}, "echo private words") } }, "--wait");
+    await fizz("node", "label", "b", "note=<img src=x onerror=alert(1)>");
+    server = await startConsole(await createToken("laptop", "--role", "admin"));
+    browser = await launch();
+    page = await openConsole(browser, server);
+  });
+
+  after(async () => {
+    await browser?.close();
+    server?.stop();
+  });
+
+  /** Opens the published console, and returns the page with the code that it shows. */
+  async function openPublished() {
+    const guest = await newPage(browser);
+    await waitUntil("the console is served", async () =>
+      (await guest.goto(`https://${HOST}/`).catch(() => null))?.ok(),
+    );
+    return [guest, (await guest.locator(".command code").textContent()).split(" ").at(-1)];
+  }
+
+  it("takes a link only once, and keeps it out of the address", async () => {
+    const [link, first, second] = [await server.newLink(), await newPage(browser), await newPage(browser)];
+    await first.goto(link);
+    await shows(first, "Everything is all right");
+    assert.equal(first.url(), `${server.origin}/`);
+    await second.goto(link);
+    await shows(second, "The link was already used");
+    assert.deepEqual(await violations(second), []);
+    await Promise.all([first.close(), second.close()]);
+  });
+
+  it("gives a foreign origin nothing, even with the secret", async () => {
+    const secret = await page.evaluate(() => localStorage.getItem("fizz-credential"));
+    const headers = { authorization: `Bearer ${secret}` };
+    const { paths } = await (await fetch(`${server.origin}/v1/openapi.json`, { headers })).json();
+    const routes = Object.entries(paths).flatMap(([path, methods]) =>
+      Object.keys(methods).map((method) => [method, path]),
+    );
+    assert.ok(routes.length > 100);
+    for (const [method, path] of [...routes, ["get", "/"], ["post", "/console/session"], ["options", "/v1/nodes"]]) {
+      for (const foreign of [{ origin: "http://127.0.0.1:1" }, { host: "example.test" }]) {
+        assert.equal(
+          await statusOf(server.origin + path, method, { ...headers, ...foreign }),
+          403,
+          `${method} ${path}`,
+        );
+      }
+    }
+    assert.equal(await statusOf(`${server.origin}/v1/nodes`, "get", {}), 401);
+
+    const site = createServer((_, response) => response.end("another site")).listen(0, "127.0.0.1");
+    await once(site, "listening");
+    const foreign = await newPage(browser);
+    await foreign.goto(`http://127.0.0.1:${site.address().port}/`);
+    const outcomes = await foreign.evaluate(
+      async ([origin, headers]) => {
+        const socket = new WebSocket(`${origin.replace("http", "ws")}/console/stream`);
+        const opened = new Promise((resolve) => (socket.onopen = socket.onerror = (event) => resolve(event.type)));
+        const frame = Object.assign(document.createElement("iframe"), { src: origin });
+        await new Promise((resolve) => (document.body.appendChild(frame).onload = resolve));
+        return [
+          await opened,
+          await fetch(`${origin}/v1/nodes`, { headers }).then(
+            () => "read",
+            () => "error",
+          ),
+        ];
+      },
+      [server.origin, headers],
+    );
+    assert.deepEqual(outcomes, ["error", "error"]);
+    assert.match(foreign.frames()[1].url(), /^chrome-error:/);
+    await foreign.close();
+    site.close();
+  });
+
+  it("shows markup and escape sequences as text", async () => {
+    await visit(page, "/logs?project=shop&q=%3Cscript%3E");
+    await shows(page, "3 lines");
+    assert.equal(await page.locator(".line > span").first().textContent(), `${MARKUP} ␛]0;title␇ red`);
+    await visit(page, "/nodes");
+    await shows(page, "note=<img src=x onerror=alert(1)>");
+    assert.equal(await page.locator("main img, main script").count(), 0);
+  });
+
+  it("runs a command in a terminal", async () => {
+    await visit(page, "/projects/shop/web");
+    await page.getByRole("link", { name: "Terminal in shop-web-2" }).click();
+    await page.locator(".xterm-rows", { hasText: "#" }).waitFor();
+    await page.keyboard.type("echo $RELEASE-$((6 * 7)); exit 3\n");
+    await shows(page, "one-42");
+    await shows(page, "The shell exited with status 3");
+    assert.deepEqual(await violations(page), []);
+  });
+
+  it("promotes a canary by a click, and finds the logs of the removed containers", async () => {
+    await visit(page, "/projects/shop/web");
+    await up("shop", shop("two"), "-d");
+    await shows(page, "The new version runs in 1 of 3 replicas");
+    const dialog = await choose(page, "Promote the update of web");
+    assert.match(
+      await dialog.textContent(),
+      /replaces 2 replicas with the new version.*fizz -p shop rollout promote web/,
+    );
+    assert.deepEqual(await violations(page), []);
+    await confirm(dialog);
+    await page.locator(".heading").getByText("Ready", { exact: true }).waitFor();
+    await waitUntil(
+      "all are updated",
+      async () => (await replicas()).map((it) => it.outdated).join() === "false,false,false",
+    );
+    await visit(page, "/logs?project=shop&service=web&period=1h&q=RELEASE+one");
+    await shows(page, "3 lines");
+  });
+
+  it("shows the plan of a rollback, and refuses it after another change", async () => {
+    await visit(page, "/projects/shop");
+    const dialog = await choose(page, "Roll back shop to version 1");
+    assert.match(await dialog.textContent(), /environment\.RELEASE.*"two".*"one"/);
+    const changed = shop("two");
+    changed.services.db.restart = "always";
+    await up("shop", changed, "-d");
+    await dialog.locator("button.primary").click();
+    await dialog.getByRole("alert").waitFor();
+    assert.equal((await json("history", "shop"))[0].version, 3);
+  });
+
+  it("scales a service with the keyboard", async () => {
+    await visit(page, "/projects/blog/site");
+    await page.getByRole("button", { name: "Scale site" }).press("Enter");
+    await page.locator("dialog input:focus").press("ArrowUp");
+    await shows(page, "fizz -p blog scale site=2");
+    await shows(page, "starts 1 replica");
+    await page.keyboard.press("Enter");
+    await page.getByRole("link", { name: "Terminal in blog-site-2" }).waitFor();
+  });
+
+  if (isDeep) {
+    it("backs up and moves a volume, and drains a node", async () => {
+      await visit(page, "/data");
+      await confirm(await choose(page, "Back up shop_data"));
+      assert.equal((await json("volume", "backups", "shop_data")).length, 1);
+      const location = async () => (await json("-p", "shop", "ps", "db"))[0]?.node_name;
+      const target = (await location()) === "b" ? "c" : "b";
+      const dialog = await choose(page, "Move shop_data");
+      await dialog.getByRole("combobox").selectOption(target);
+      await confirm(dialog);
+      await waitUntil("the database has moved", async () => (await location()) === target);
+      await visit(page, "/nodes");
+      await confirm(await choose(page, "Drain node a"));
+      await page.getByRole("row", { name: /^a Draining 0 containers/ }).waitFor();
+      await confirm(await choose(page, "Uncordon node a"));
+      await fizz("rebalance");
+    });
+  }
+
+  it("has no serious violation of accessibility, and fits on a phone", async () => {
+    const forms = [
+      [DESKTOP, "light"],
+      [PHONE, "dark"],
+      ...(isDeep
+        ? [
+            [DESKTOP, "dark"],
+            [PHONE, "light"],
+          ]
+        : []),
+    ];
+    for (const path of isDeep ? VIEWS : ["/", "/projects/shop/web", "/logs"]) {
+      await visit(page, path);
+      for (const [viewport, colorScheme] of forms) {
+        await page.setViewportSize(viewport);
+        await page.emulateMedia({ colorScheme });
+        await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+        assert.deepEqual(await violations(page), [], `${path} ${viewport.width} ${colorScheme}`);
+        assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} is too wide`);
+      }
+    }
+    await page.setViewportSize(DESKTOP);
+  });
+
+  it("is published only at a host of its own, and never for administrators", async () => {
+    await assert.rejects(fizz("console", "publish", "shop.example.test"), /shop\/web has a route/);
+    await fizz("console", "publish", HOST);
+    const squatter = service({ "x-fizz": { http: [{ host: HOST, path: "/v1", port: 80 }] } });
+    await assert.rejects(up("other", { services: { squatter } }, "-d"), /the console is published at/);
+    const [guest, code] = await openPublished();
+    await assert.rejects(fizz("console", "login", code, "--role", "deploy"), /no role above `read`/);
+    await guest.getByLabel("Or use an access token").fill(await createToken("root", "--role", "admin"));
+    await guest.getByRole("button", { name: "Sign in" }).click();
+    await shows(guest, "accepts no role above");
+    assert.deepEqual(await violations(guest), []);
+
+    await guest.getByLabel("Or use an access token").fill(await createToken("viewer", "--role", "read"));
+    await guest.getByRole("button", { name: "Sign in" }).click();
+    await shows(guest, "viewer · read");
+    for (const path of ["/projects/shop/web", "/containers", "/nodes", "/data"]) {
+      await visit(guest, path);
+      await shows(guest, "viewer · read");
+      assert.equal(await guest.locator("main button:not(.plain), main a[href$=terminal]").count(), 0, path);
+    }
+    await fizz("access", "revoke", "viewer");
+    await shows(guest, "The access token was revoked");
+    await guest.close();
+  });
+
+  it("gives an approved code at most the approver's rights, and only while the approver has them", async () => {
+    await fizz("console", "publish", HOST, "--max-role", "deploy");
+    const token = file("team", await createToken("team", "--role", "deploy", "--project", "shop", "--ttl", "1h"));
+    const asTeam = (...words) =>
+      run("env", `FIZZ_TOKEN_FILE=${token}`, "fizz", "--host", `https://${machines[2].address}`, ...words);
+    const [guest, code] = await openPublished();
+    await assert.rejects(asTeam("console", "login", code, "--project", "sh*"), /only for `shop`/);
+    await asTeam("console", "login", code, "--role", "deploy");
+    const [approver, login] = await json("access", "ls").then((all) =>
+      [/^team/, /^console-/].map((name) => all.find((it) => name.test(it.name))),
+    );
+    assert.deepEqual([login.projects, login.expires_ms], [["shop"], approver.expires_ms]);
+    await shows(guest, `${login.name} · deploy`);
+    for (const path of ["/", "/projects", "/containers", "/logs", "/timeline?all=true"]) {
+      await visit(guest, path);
+      await guest.locator("main").getByText("shop").locator("visible=true").first().waitFor();
+      assert.doesNotMatch(await guest.locator("main").textContent(), /blog|private words/, path);
+    }
+    await visit(guest, "/projects/shop/db");
+    await confirm(await choose(guest, "Restart db"));
+    await waitUntil("the audit trail has the restart", async () =>
+      new RegExp(`${login.name}.*action=restart`).test(await fizz("audit")),
+    );
+    await fizz("access", "revoke", "team");
+    await shows(guest, "The login is not approved, or has ended");
+    assert.deepEqual(guest.errors, []);
+    await guest.close();
+  });
+
+  it("ends a login at sign-out, and when the console moves to another host", async () => {
+    const logins = async () => (await fizz("access", "ls", "-q")).match(/^console-/gm) ?? [];
+    const [guest] = await openPublished();
+    const logIn = async () => {
+      await fizz(...(await guest.getByText("fizz console login").textContent()).split(" ").slice(1));
+      await shows(guest, "Live from");
+      assert.equal((await logins()).length, 1);
+    };
+    await logIn();
+    await guest.getByRole("button", { name: "Sign out" }).click();
+    await waitUntil("the login has ended", async () => (await logins()).length === 0);
+    await shows(guest, "Sign in to Fizz");
+    await logIn();
+    assert.match(await fizz("http", "ls"), /console\.example\.test.*_fizz\/console/);
+    await fizz("console", "publish", "other.example.test");
+    assert.deepEqual(await logins(), []);
+    await guest.close();
+    await fizz("console", "unpublish");
+  });
+
+  it("continues from another node when the serving one is killed", async () => {
+    await visit(page, "/");
+    await shows(page, "Live from a");
+    await page
+      .getByRole("article", { name: "Node a" })
+      .getByRole("link", { name: /^shop.*web/ })
+      .first()
+      .waitFor();
+    await page.evaluate(() => (window.isSamePage = true));
+    await lab("kill", "a");
+    await shows(page, "No node is responding");
+    await shows(page, "Live from b");
+    await shows(page, "It can't reach a");
+    await page.locator(".node.alive [data-slot^='shop/web/']", { hasText: "Healthy" }).nth(2).waitFor();
+    assert.ok(await page.evaluate(() => window.isSamePage));
+    assert.deepEqual(await violations(page), []);
+  });
+
+  it("has thrown no exception, and violated no policy", () => assert.deepEqual(page.errors, []));
+});
