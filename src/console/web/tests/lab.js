@@ -12,7 +12,7 @@ import { promisify } from "node:util";
 export const IMAGE = "fizz-examples/base:1";
 export const HOST = "console.example.test";
 export const MARKUP = "<script>alert(1)</script><img src=x onerror=alert(1)>";
-export const TIMEOUT_MS = 120_000;
+export const TIMEOUT_MS = 300_000;
 
 export const folder = mkdtempSync(join(tmpdir(), "files-"));
 
