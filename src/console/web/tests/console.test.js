@@ -153,6 +153,7 @@ describe("the console", () => {
     const changed = shop("two");
     changed.services.db.restart = "always";
     await up("shop", changed, "-d");
+    await page.locator("td", { hasText: "3 current" }).waitFor();
     await dialog.locator("button.primary").click();
     await dialog.getByRole("alert").waitFor();
     assert.equal((await json("history", "shop"))[0].version, 3);
@@ -294,8 +295,7 @@ describe("the console", () => {
       .first()
       .waitFor();
     await page.evaluate(() => (window.isSamePage = true));
-    await lab("kill", "a");
-    await shows(page, "No node is responding");
+    await Promise.all([shows(page, "No node is responding"), lab("kill", "a")]);
     await shows(page, "Live from b");
     await shows(page, "It can't reach a");
     await page.locator(".node.alive [data-slot^='shop/web/']", { hasText: "Healthy" }).nth(2).waitFor();

@@ -81,7 +81,12 @@ export function createMany() {
 }
 
 export async function createToken(name, ...options) {
-  return await fizz("access", "create", name, ...options);
+  const token = await fizz("access", "create", name, ...options);
+  for (const { host } of machines) {
+    const names = async () => (await run("fizz", "--host", host, "access", "ls", "-q")).split("\n");
+    await waitUntil("all nodes know the token", async () => (await names()).includes(name));
+  }
+  return token;
 }
 
 /** Starts `fizz console` with a context of all nodes, of which a is the first. */
