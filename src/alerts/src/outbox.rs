@@ -98,7 +98,7 @@ impl Outbox {
             .and_then(|it| it.retry_at)
             .is_some_and(|at| is_within(at, RETRY_AFTER_MAX))
         {
-            // The turns begin anew afterwards, or all nodes would send at once.
+            // The turns start again afterwards, or all nodes would send at once.
             self.due_since.clear();
             return None;
         }

@@ -1,4 +1,4 @@
-//! Passes a browser's calls to the API. All of them go through [`Gateway::call`], which builds the request anew.
+//! Passes a browser's calls to the API. All of them go through [`Gateway::call`], which builds a new request.
 
 use std::net::IpAddr;
 

@@ -22,7 +22,7 @@ const EXIT_UNKNOWN: u8 = 3;
 /// `fizz status`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit status: 0 if all is well, 1 for warnings, 2 for critical problems, 3 if the status is \
+    after_help = "Exit status: 0 for no problems, 1 for warnings, 2 for critical problems, 3 if the status is \
                         unknown. Silenced problems do not count."
 )]
 pub(crate) struct StatusArgs {
