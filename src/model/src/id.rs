@@ -124,6 +124,13 @@ impl ContainerName {
     }
 }
 
+impl GrantName {
+    /// The name of a login, from letters and digits of its code.
+    pub(crate) fn of_login(groups: &str) -> Self {
+        Self(format!("console-{}", groups.to_ascii_lowercase()).into())
+    }
+}
+
 /// Declares a 128-bit identifier written as 32 hexadecimal digits.
 macro_rules! hex_id {
     ($(#[$doc:meta])* $type:ident, $expected:literal) => {

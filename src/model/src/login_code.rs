@@ -52,9 +52,9 @@ impl LoginCode {
     }
 
     /// The name of the login among the access tokens. It has the first two groups of the code.
-    pub fn name(&self) -> Result<GrantName, InvalidLoginCode> {
-        let groups = self.0[..CHARACTERS / 2].to_ascii_lowercase();
-        format!("console-{groups}").parse().map_err(|_| InvalidLoginCode)
+    #[must_use]
+    pub fn name(&self) -> GrantName {
+        GrantName::of_login(&self.0[..CHARACTERS / 2])
     }
 }
 

@@ -51,7 +51,11 @@ fn check_publication(state: &ClusterState, change: &Change, _: WallTime) -> Resu
 fn check_login(state: &ClusterState, change: &Change, now: WallTime) -> Result<(), Refusal> {
     let Change::Login(name, Some(login)) = change else { return Ok(()) };
     let current = state.logins().get(name);
-    if current.is_some() && login.grant.expires <= now {
+    // The name is public. Only someone who knows the whole code and has approved it may end the login.
+    let is_own = current.is_some_and(|current| {
+        current.grant.verifier == login.grant.verifier && current.approver == login.approver
+    });
+    if is_own && login.grant.expires <= now {
         return Ok(());
     }
     check_console(state, &login.grant).map_err(|why| {

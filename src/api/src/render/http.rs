@@ -6,7 +6,7 @@ use std::{
 };
 
 use fizz_cluster::{
-    state::CertificateId,
+    state::{CONSOLE_SERVICE, CertificateId},
     topology::{DeployedRoute, deployed_routes},
 };
 use fizz_model::{
@@ -48,7 +48,7 @@ fn console_route(view: &NodeView, host: &str) -> wire::HttpRoute {
         path: "/".to_owned(),
         path_match: wire::PathMatch::Segments,
         tls: wire::RouteTls::Redirect,
-        service: fizz_cluster::state::CONSOLE_SERVICE.to_owned(),
+        service: CONSOLE_SERVICE.to_owned(),
         port: 0,
         replicas: u32::try_from(live.count()).unwrap_or(u32::MAX),
         certificate: None,

@@ -81,21 +81,26 @@ async fn publish(
     }
     // Browsers keep their secrets at the old host, which any project may then take.
     if view.state.console().is_none_or(|console| console.host != host) {
-        delete_logins(&app).await?;
+        delete_logins(&app, |_| true).await?;
     }
-    write(&app, RecordRequest::console(Some(ConsoleRecord { host, allows_deploy }))).await?;
+    let console = ConsoleRecord { host, allows_deploy };
+    let role_max = console.role_max();
+    write(&app, RecordRequest::console(Some(console))).await?;
+    // These are no longer listed, so they must not return when the limit is raised again.
+    delete_logins(&app, |login| role_max < login.grant.role).await?;
     show(State(app)).await
 }
 
 async fn unpublish(State(app): State<App>) -> ApiResult<StatusCode> {
     write(&app, RecordRequest::console(None)).await?;
-    delete_logins(&app).await?;
+    delete_logins(&app, |_| true).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn delete_logins(app: &App) -> ApiResult<()> {
+async fn delete_logins(app: &App, is_selected: impl Fn(&LoginRecord) -> bool) -> ApiResult<()> {
     let view = app.backend.view();
-    for (name, _) in view.state.logins().iter() {
+    let selected = view.state.logins().iter().filter(|(_, login)| is_selected(login));
+    for name in selected.map(|(name, _)| name).collect::<Vec<_>>() {
         write(app, RecordRequest::login(name.clone(), None)).await?;
     }
     Ok(())
@@ -107,7 +112,7 @@ async fn approve(
     extract::Json(payload): extract::Json<wire::ApproveLogin>,
 ) -> ApiResult<(StatusCode, Json<wire::Grant>)> {
     let code: LoginCode = payload.code.parse().map_err(|why| invalid(format!("code: {why}")))?;
-    let name = code.name().map_err(|why| invalid(format!("code: {why}")))?;
+    let name = code.name();
     let role: AccessRole =
         payload.role.as_str().parse().map_err(|why| invalid(format!("role: {why}")))?;
     let patterns = payload.projects.iter().map(|text| text.parse::<ProjectPattern>());

@@ -71,7 +71,7 @@ pub fn find_login<'a>(
     code: &LoginCode,
     now: WallTime,
 ) -> Result<(GrantName, &'a GrantRecord), RefusedByConsole> {
-    let name = code.name().map_err(|_| RefusedByConsole::NoLogin)?;
+    let name = code.name();
     let grant = login_grant(state, &name, now).filter(|grant| grant.verifier == code.verifier());
     Ok((name, grant.ok_or(RefusedByConsole::NoLogin)?))
 }

@@ -22,6 +22,7 @@ use super::{
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     failed_versions::{failed_template, is_other_version},
+    http_routes::console_host_errors,
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
     planned_services::{planned_service, planned_services},
@@ -135,7 +136,7 @@ pub(crate) fn roll_back(
     let replicas = replicas.collect();
     let mut errors = conflicts(store, &target_spec, &applied, &replicas, deployment.overlay);
     errors.extend(lost_secret_errors(&store.state, &target_spec, &applied));
-    errors.extend(super::http_routes::console_host_errors(store, &target_spec, &applied));
+    errors.extend(console_host_errors(store, &target_spec, &applied));
     preflight::refuse_errors(&errors)?;
     let plan = DeploymentPlan {
         version_before: deployment.version,

@@ -10,6 +10,7 @@ mod deployments;
 mod init;
 mod jobs;
 mod keys;
+mod logins;
 mod late_reports;
 mod crashes;
 mod overlay;
