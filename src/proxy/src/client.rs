@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
+use fizz_subprocess::Channel;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -9,7 +10,7 @@ use futures_util::{
 use tokio::time::sleep;
 
 use super::{
-    control::{Channel, LogPage, Request},
+    control::{LogPage, Request},
     limits::LOG_ENTRIES_MAX,
     report::{LogEntry, Stats},
 };

@@ -3,7 +3,7 @@
 //! | Module | Runs in | Content |
 //! |---|---|---|
 //! | `config`, `report`, `control` | both | What the daemon and the proxy tell each other, and how |
-//! | `supervisor`, `listener`, `client` | the daemon | Binds the ports; starts, replaces and queries the process |
+//! | `supervisor`, `client` | the daemon | Binds the ports; starts, replaces and queries the process |
 //! | `process` | the proxy | Drops privileges, starts threads, accepts connections, drains |
 //! | `server` | the proxy | The path of a request |
 //!
@@ -16,7 +16,6 @@ mod limits;
 mod sync;
 mod tcp;
 
-mod listener;
 mod client;
 mod supervisor;
 

@@ -9,8 +9,6 @@ use std::time::Duration;
 pub(super) const WORKERS_MAX: usize = 8;
 /// The open connections of clients, if the limit on descriptors allows two for each.
 pub(super) const CONNECTIONS_MAX: u32 = 30_000;
-/// The listening sockets. One control message carries them all.
-pub(super) const LISTENERS_MAX: usize = 64;
 /// How long a draining proxy waits for its last requests and tunnels (upgraded connections, such as WebSockets).
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a draining proxy keeps an idle HTTP/1 connection. If it closed it at once, a request on its way would fail.

@@ -1,52 +1,21 @@
 //! The HTTP proxy's process, from the daemon's side: starts, adopts, configures, replaces and stops it.
-//!
-//! A new proxy starts with its own control socket, and is configured before it gets the listening sockets. Then its
-//! control socket is renamed over its predecessor's. A proxy whose control socket is gone drains by itself. So if the
-//! daemon dies between any two steps, it leaves no orphaned proxy.
 
-use std::{
-    borrow::Cow,
-    fs::{self, DirBuilder, OpenOptions},
-    io,
-    os::{
-        fd::RawFd,
-        unix::fs::{DirBuilderExt, OpenOptionsExt},
-    },
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
+use std::{borrow::Cow, io, os::fd::RawFd, path::PathBuf};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
-use tokio::{
-    process::{Child, Command},
-    time::{sleep, timeout},
-};
+use fizz_subprocess::{Build, Launcher, Listeners, Subprocess};
 
 use super::{
     client::Client,
     config::{Certificates, Listen, Routes},
-    control::{Build, Channel, PROXY_ARGUMENTS, Request},
-    listener::Listeners,
+    control::{PROXY, Request},
+    limits::CLIENT_SILENCE_TIMEOUT,
+    tcp,
 };
-
-/// The control sockets of the current proxy and of one that is starting, and the file for a proxy's fatal error.
-const CONTROL_SOCKET: &str = "control.sock";
-const NEXT_SOCKET: &str = "next.sock";
-const ERROR_LOG: &str = "proxy.log";
-
-/// How long a process may take to start, and the interval of the checks whether it has.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Keeps a proxy running. If it is dropped, the proxy continues, and the next supervisor of the directory adopts it.
 #[derive(Debug)]
 pub struct Supervisor {
-    program: PathBuf,
-    directory: PathBuf,
+    launcher: Launcher,
     listeners: Listeners,
     /// The certificates that were given last. A restarted proxy gets them even if the daemon can no longer decrypt them
     /// by then.
@@ -69,9 +38,8 @@ impl Supervisor {
     #[must_use]
     pub fn new(program: impl Into<PathBuf>, directory: impl Into<PathBuf>) -> Self {
         Self {
-            program: program.into(),
-            directory: directory.into(),
-            listeners: Listeners::default(),
+            launcher: Launcher::new(&PROXY, program.into(), directory.into()),
+            listeners: Listeners::new(|socket| tcp::configure(socket, CLIENT_SILENCE_TIMEOUT)),
             certificates: None,
             proxy: None,
         }
@@ -80,7 +48,7 @@ impl Supervisor {
     /// A handle for queries to whichever proxy is current.
     #[must_use]
     pub fn client(&self) -> Client {
-        Client::new(self.directory.join(CONTROL_SOCKET))
+        Client::new(self.launcher.control_socket())
     }
 
     /// Makes a proxy of this build (the same binary file) listen at exactly these addresses, with these routes. Without
@@ -101,27 +69,33 @@ impl Supervisor {
         }
         let mut predecessor = None;
         if current.is_none() {
-            let build = Build::of_program(&self.program)?;
+            let build = self.launcher.build()?;
             match self.adopt().await? {
                 Some((proxy, its_build)) if its_build == build => current = Some(proxy),
                 other => predecessor = other.map(|(proxy, _)| proxy),
             }
         }
-        let bindings = self.listeners.reconcile(listen);
+        let addresses: Vec<_> = listen.iter().map(|listen| listen.address).collect();
+        let (mut bound, mut unbound) = (vec![], vec![]);
+        for (listen, socket) in listen.iter().zip(self.listeners.reconcile(&addresses)) {
+            match socket {
+                Ok(socket) => bound.push((*listen, socket)),
+                Err(error) => unbound.push((*listen, error)),
+            }
+        }
         if let Some(proxy) = &mut current
-            && let Err(error) =
-                proxy.update(&bindings.bound, routes, self.certificates.as_ref()).await
+            && let Err(error) = proxy.update(&bound, routes, self.certificates.as_ref()).await
         {
-            proxy.kill_if_hung(&error).await;
+            proxy.process.kill_if_hung(&error).await;
             current = None;
         }
         let proxy = match current {
             Some(proxy) => proxy,
-            None => self.take_over(predecessor, &bindings.bound, routes).await?,
+            None => self.take_over(predecessor, &bound, routes).await?,
         };
-        let process = proxy.process.as_raw().unsigned_abs();
+        let process = proxy.process.id();
         self.proxy = Some(proxy);
-        Ok(Applied { process, unbound: bindings.unbound })
+        Ok(Applied { process, unbound })
     }
 
     /// Closes the listening sockets. The proxy, also one of an earlier daemon, finishes its requests and exits.
@@ -135,22 +109,21 @@ impl Supervisor {
         if let Some(proxy) = proxy {
             proxy.drain().await;
         }
-        remove_if_exists(&self.directory.join(NEXT_SOCKET))?;
-        remove_if_exists(&self.directory.join(CONTROL_SOCKET))
+        self.launcher.remove_sockets()
     }
 
     /// Connects to the running proxy, if one answers, and takes copies of its listening sockets.
     async fn adopt(&mut self) -> io::Result<Option<(Proxy, Build)>> {
-        let Some(mut proxy) = Proxy::connect(&self.directory.join(CONTROL_SOCKET)).await? else {
+        let Some(mut proxy) = self.launcher.connect().await?.map(Proxy::new) else {
             return Ok(None);
         };
-        match proxy.channel.call_with_sockets(&Request::Identify, &[]).await {
+        match proxy.process.channel.call_with_sockets(&Request::Identify, &[]).await {
             Ok((build, sockets)) => {
                 self.listeners.adopt(sockets);
                 Ok(Some((proxy, build)))
             }
             Err(error) => {
-                proxy.kill_if_hung(&error).await;
+                proxy.process.kill_if_hung(&error).await;
                 Ok(None)
             }
         }
@@ -164,69 +137,33 @@ impl Supervisor {
         routes: &Routes,
     ) -> io::Result<Proxy> {
         if let (Some(predecessor), None) = (&mut predecessor, &self.certificates) {
-            let json = predecessor.channel.call::<String>(&Request::ExportCertificates).await;
+            let json =
+                predecessor.process.channel.call::<String>(&Request::ExportCertificates).await;
             self.certificates = json.ok().and_then(|json| serde_json::from_str(&json).ok());
         }
-        let next = self.directory.join(NEXT_SOCKET);
-        let mut child = self.spawn(&next)?;
-        let start = async {
-            let mut proxy =
-                timeout(START_TIMEOUT, wait_until_listening(&mut child, &next)).await??;
-            proxy.update(sockets, routes, self.certificates.as_ref()).await?;
-            fs::rename(&next, self.directory.join(CONTROL_SOCKET))?;
-            Ok(proxy)
-        };
-        // tokio reaps a dropped child when it exits.
-        let proxy = start.await.map_err(|error| {
-            let _ = child.start_kill();
-            self.explain_failed_start(&error)
-        })?;
+        let (process, candidate) = self.launcher.start().await?;
+        let mut proxy = Proxy::new(process);
+        let configured = proxy.update(sockets, routes, self.certificates.as_ref()).await;
+        self.launcher.promote(candidate, configured)?;
         if let Some(predecessor) = predecessor {
             predecessor.drain().await;
         }
         Ok(proxy)
-    }
-
-    fn spawn(&self, control: &Path) -> io::Result<Child> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-        remove_if_exists(control)?;
-        let mut options = OpenOptions::new();
-        options.create(true).write(true).truncate(true).mode(0o600);
-        let log = options.open(self.directory.join(ERROR_LOG))?;
-        let mut command = Command::new(&self.program);
-        command.arg0("fizz").args(PROXY_ARGUMENTS).arg(std::path::absolute(control)?);
-        command.env_clear().current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        command.spawn()
-    }
-
-    fn explain_failed_start(&self, error: &io::Error) -> io::Error {
-        let log = fs::read_to_string(self.directory.join(ERROR_LOG)).unwrap_or_default();
-        let reason = log.lines().next_back().map_or_else(|| error.to_string(), str::to_owned);
-        io::Error::new(error.kind(), format!("the HTTP proxy did not start: {reason}"))
     }
 }
 
 /// A running proxy, and what it was sent on this channel.
 #[derive(Debug)]
 struct Proxy {
-    channel: Channel,
-    process: Pid,
+    process: Subprocess,
     listen: Option<Vec<Listen>>,
     routes: Option<Routes>,
     has_certificates: bool,
 }
 
 impl Proxy {
-    /// Returns `None` if no process listens at the path.
-    async fn connect(control: &Path) -> io::Result<Option<Self>> {
-        use io::ErrorKind::{ConnectionRefused, NotFound};
-        let channel = match Channel::connect(control).await {
-            Ok(channel) => channel,
-            Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let process = channel.peer()?;
-        Ok(Some(Self { channel, process, listen: None, routes: None, has_certificates: false }))
+    fn new(process: Subprocess) -> Self {
+        Self { process, listen: None, routes: None, has_certificates: false }
     }
 
     /// Sends what has changed. The sockets are last, so that a new proxy accepts no request that it cannot route yet.
@@ -237,52 +174,28 @@ impl Proxy {
         certificates: Option<&Certificates>,
     ) -> io::Result<()> {
         if let Some(certificates) = certificates.filter(|_| !self.has_certificates) {
-            self.channel.call::<()>(&Request::SetCertificates(Cow::Borrowed(certificates))).await?;
+            self.process
+                .channel
+                .call::<()>(&Request::SetCertificates(Cow::Borrowed(certificates)))
+                .await?;
             self.has_certificates = true;
         }
         if self.routes.as_ref() != Some(routes) {
-            self.channel.call::<()>(&Request::SetRoutes(Cow::Borrowed(routes))).await?;
+            self.process.channel.call::<()>(&Request::SetRoutes(Cow::Borrowed(routes))).await?;
             self.routes = Some(routes.clone());
         }
         let (listen, descriptors): (Vec<Listen>, Vec<RawFd>) = sockets.iter().copied().unzip();
         if self.listen.as_ref() != Some(&listen) {
             let request = Request::Listen(listen.iter().map(|listen| listen.scheme).collect());
-            self.channel.call_with_sockets::<()>(&request, &descriptors).await?;
+            self.process.channel.call_with_sockets::<()>(&request, &descriptors).await?;
             self.listen = Some(listen);
         }
-        self.channel.call(&Request::Ping).await
+        self.process.channel.call(&Request::Ping).await
     }
 
     async fn drain(mut self) {
-        if let Err(error) = self.channel.call::<()>(&Request::Drain).await {
-            self.kill_if_hung(&error).await;
+        if let Err(error) = self.process.channel.call::<()>(&Request::Drain).await {
+            self.process.kill_if_hung(&error).await;
         }
-    }
-
-    /// Kills the process if a call timed out. After other errors it has exited or drains, and its PID may be reused.
-    async fn kill_if_hung(&mut self, error: &io::Error) {
-        if error.kind() == io::ErrorKind::TimedOut && kill(self.process, Signal::SIGKILL).is_ok() {
-            // Waits for the exit: the call fails once the process has closed its sockets.
-            let _ = self.channel.call::<()>(&Request::Drain).await;
-        }
-    }
-}
-
-async fn wait_until_listening(child: &mut Child, control: &Path) -> io::Result<Proxy> {
-    loop {
-        if let Some(proxy) = Proxy::connect(control).await? {
-            return Ok(proxy);
-        }
-        if let Some(status) = child.try_wait()? {
-            return Err(io::Error::other(status.to_string()));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-fn remove_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
     }
 }

@@ -1,35 +1,20 @@
 //! The proxy's process. Its main thread answers the control socket, so that no request waits while a configuration is
 //! prepared.
 
-mod sandbox;
 mod workers;
 
 use std::{
     ffi::OsString,
-    fs::{File, OpenOptions},
     io::{self, Write},
     num::NonZero,
-    os::{
-        fd::OwnedFd,
-        unix::{
-            self,
-            fs::{MetadataExt, OpenOptionsExt},
-        },
-    },
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
     process::ExitCode,
     thread,
     time::Duration,
 };
 
-use nix::{
-    libc,
-    sys::{
-        resource::{Resource, getrlimit, setrlimit},
-        stat::{Mode, umask},
-    },
-    unistd::setsid,
-};
+use fizz_subprocess::{Channel, Sandbox};
 use tokio::{
     net::UnixListener,
     runtime,
@@ -42,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::workers::{Acceptors, Workers};
 use super::{
-    control::{Build, Channel, PROXY_ARGUMENTS, Request},
+    control::{PROXY, Request},
     limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, WORKERS_MAX},
     server::Server,
 };
@@ -50,14 +35,9 @@ use super::{
 /// How often idle connections to backends are closed, and the control socket's file is checked.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The descriptors that are kept for listeners, event loops and control connections.
-const RESERVED_DESCRIPTORS: u64 = 256;
-
 /// The path of the control socket, if these arguments of the program ask for the proxy.
 pub fn control_socket(arguments: impl Iterator<Item = OsString>) -> Option<PathBuf> {
-    let arguments: Vec<OsString> = arguments.collect();
-    let (path, command) = arguments.split_last()?;
-    (command == PROXY_ARGUMENTS).then(|| path.into())
+    PROXY.control_socket(arguments)
 }
 
 /// Runs the proxy until it has drained. It drains when the daemon says so, on `SIGTERM`, and when the file of its
@@ -76,41 +56,26 @@ pub fn serve(control: &Path) -> ExitCode {
 }
 
 fn run(control: &Path) -> io::Result<()> {
-    sandbox::close_inherited_descriptors()?;
-    // Leave the daemon's process group, to avoid its signals. This fails if the proxy is a group leader already.
-    let _ = setsid();
-    umask(Mode::S_IRWXG | Mode::S_IRWXO);
-    let build = Build::of_program(Path::new("/proc/self/exe"))?;
     let threads = thread::available_parallelism().map_or(1, NonZero::get).min(WORKERS_MAX);
-    let connections_max = raise_descriptor_limit()?;
-    let listener = unix::net::UnixListener::bind(control)?;
-    listener.set_nonblocking(true)?;
-    // Unlike a descriptor of the directory, this one is no way out of the chroot.
-    let socket_file = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(control)?;
-    sandbox::enter(&control.with_file_name("empty"))?;
+    let (sandbox, listener) = Sandbox::enter(&PROXY, control)?;
+    // Each client may have a connection to a backend.
+    let clients = u32::try_from(sandbox.descriptors / 2).unwrap_or(u32::MAX);
+    let connections_max = clients.clamp(1, CONNECTIONS_MAX);
 
     // These live as long as the process. References spare each request the shared counters of an `Arc`.
     let server = &*Box::leak(Box::new(Server::new(threads)?));
     let workers = &*Box::leak(Box::new(Workers::start(server, connections_max)?));
     let (acceptors, stop) = (Mutex::default(), CancellationToken::new());
-    let process = &*Box::leak(Box::new(Process { build, server, workers, acceptors, stop }));
+    let process = &*Box::leak(Box::new(Process { sandbox, server, workers, acceptors, stop }));
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        process.serve_control(UnixListener::from_std(listener)?, &socket_file).await?;
+        process.serve_control(UnixListener::from_std(listener)?).await?;
         process.drain().await;
         Ok(())
     })
 }
 
-/// Raises the limit on open files. Returns how many clients it allows, each with a connection to a backend.
-fn raise_descriptor_limit() -> io::Result<u32> {
-    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
-    let clients = hard.saturating_sub(RESERVED_DESCRIPTORS) / 2;
-    Ok(u32::try_from(clients).unwrap_or(u32::MAX).clamp(1, CONNECTIONS_MAX))
-}
-
 struct Process {
-    build: Build,
+    sandbox: Sandbox,
     server: &'static Server,
     workers: &'static Workers,
     acceptors: Mutex<Acceptors>,
@@ -121,7 +86,7 @@ struct Process {
 impl Process {
     /// Answers the daemon until it is time to drain. Then it closes all control connections, so the daemon starts a
     /// successor.
-    async fn serve_control(&'static self, listener: UnixListener, file: &File) -> io::Result<()> {
+    async fn serve_control(&'static self, listener: UnixListener) -> io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut sessions = JoinSet::new();
         let accept = async {
@@ -134,7 +99,7 @@ impl Process {
             }
         };
         let maintain_until_deleted = async {
-            while file.metadata().is_ok_and(|file| 0 < file.nlink()) {
+            while !self.sandbox.is_orphaned() {
                 self.server.close_expired_connections();
                 sleep(MAINTENANCE_INTERVAL).await;
             }
@@ -165,7 +130,7 @@ impl Process {
         match request {
             Request::Identify => {
                 let acceptors = self.acceptors.lock().await;
-                return channel.send(&self.build, &acceptors.descriptors()).await;
+                return channel.send(&self.sandbox.build, &acceptors.descriptors()).await;
             }
             Request::ExportCertificates => {
                 return channel.send(&self.server.export_certificates()?, &[]).await;

@@ -1,6 +1,7 @@
-//! Drops the privileges of the proxy's process. It parses untrusted input, so it is the most exposed part of Fizz.
+//! Drops the privileges of a subprocess. It parses untrusted input, so it is the most exposed part of Fizz.
 
 use std::{
+    ffi::CStr,
     fs::{self, DirBuilder},
     io,
     os::{fd::RawFd, unix::fs::DirBuilderExt},
@@ -35,7 +36,7 @@ pub(super) fn close_inherited_descriptors() -> io::Result<()> {
 /// Drops all privileges for good. Root is also confined to the directory `empty`, and becomes `nobody`.
 ///
 /// Capabilities belong to a thread, so the process must have only one.
-pub(super) fn enter(empty: &Path) -> io::Result<()> {
+pub(super) fn drop_all(empty: &Path, process_name: &CStr) -> io::Result<()> {
     let failed = |step| move |errno| io::Error::other(format!("cannot {step}: {errno}"));
     if Uid::effective().is_root() {
         DirBuilder::new().recursive(true).mode(0o500).create(empty)?;
@@ -46,7 +47,7 @@ pub(super) fn enter(empty: &Path) -> io::Result<()> {
         ))?;
     }
     // The process was started as `/proc/self/exe`, and `top` would show it as `exe`.
-    prctl::set_name(c"fizz-http-proxy").map_err(failed("set the process name"))?;
+    prctl::set_name(process_name).map_err(failed("set the process name"))?;
     clear_capabilities().map_err(failed("drop capabilities"))?;
     prctl::set_no_new_privs().map_err(failed("set no_new_privs"))?;
     // Other processes of the same user must not read the private keys.
