@@ -177,6 +177,13 @@ http:
   # --http-health-path, FIZZ_HTTP_HEALTH_PATH
   #health_path: /fizz-health
 
+# Links to other clusters (`fizz federation`).
+federation:
+  # The TCP address and port on which the node accepts the clusters that this one has invited. It is open only while
+  # there are such clusters and the node is a gateway. Use the same port on all nodes.
+  # --federation-listen, FIZZ_FEDERATION_LISTEN
+  listen: "[::]:7783"
+
 # Prometheus metrics. They are also available through the API.
 metrics:
   # The TCP address and port on which the node serves only its metrics, over plain HTTP. Anyone who can connect sees the

@@ -8,7 +8,7 @@ use crate::{
     cli::{self, MainAction},
     daemon::{self, args::DaemonArgs},
     network::wireguard,
-    proxy, runtime,
+    proxy, relay, runtime,
     storage::rsync,
 };
 
@@ -26,9 +26,12 @@ pub fn run() -> ExitCode {
     {
         return code;
     }
-    // The proxy runs for long, and would keep the memory that parsing the command line takes.
+    // The proxy and the relay run for long, and would keep the memory that parsing the command line takes.
     if let Some(control) = proxy::control_socket(std::env::args_os().skip(1)) {
         return proxy::serve(&control);
+    }
+    if let Some(control) = relay::control_socket(std::env::args_os().skip(1)) {
+        return relay::serve(&control);
     }
     match cli::invoke::<DaemonArgs>(std::env::args_os(), daemon::doctor::examine_without_daemon) {
         MainAction::Done(code) => code,

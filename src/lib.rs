@@ -18,7 +18,7 @@ pub use fizz_model as model;
 pub use {
     fizz_alerts as alerts,
     fizz_cluster::{access, gossip, secrets, state, swim, topology},
-    fizz_doctor as doctor,
+    fizz_doctor as doctor, fizz_federation as federation,
     fizz_node::{self as node, health},
     fizz_reconcile as reconcile, fizz_scheduler as scheduler,
 };
@@ -28,5 +28,6 @@ pub use {
 pub use {
     fizz_api as api, fizz_certificates as certificates, fizz_daemon as daemon,
     fizz_history as history, fizz_network as network, fizz_proxy as proxy,
-    fizz_registry as registry, fizz_runtime as runtime, fizz_storage as storage,
+    fizz_registry as registry, fizz_relay as relay, fizz_runtime as runtime,
+    fizz_storage as storage,
 };

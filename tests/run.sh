@@ -44,6 +44,8 @@ DEEP=(
     cluster::backup_faults::a_schedule cluster::backup_faults::an_append_only
     # cluster::backup_faults::two_commands restores all lost data, too.
     cluster::backup_faults::replicas
+    # The other test of cluster::federation:: shares a service, too, and fizz_federation and fizz_relay have the faults.
+    cluster::federation::postgresql cluster::federation::an_invitation
     # The simulator has more faults, and more of them at once.
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, and cluster::meshed::ingress:: has traffic between nodes.

@@ -123,6 +123,7 @@ impl Harness {
             doctor: Arc::new(NoCluster),
             ingress: Arc::new(NoCluster),
             http: Arc::new(NoCluster),
+            federation: Arc::new(NoCluster),
             acme: Arc::new(NoCluster),
             host: Arc::new(NoCluster),
             images: images(&directory, Arc::new(Docker::new(directory.join("no-docker")))),
@@ -390,6 +391,7 @@ fn wire_event(api_event: ApiEvent) -> wire::Event {
         EventSubject::Node => {}
         EventSubject::Peer(_, name) => event.name = Some(name.to_string()),
         EventSubject::Volume(name) => event.name = Some(name),
+        EventSubject::Neighbour(name) => event.name = Some(name.to_string()),
         EventSubject::Certificate(name) => event.name = Some(name.to_string()),
         EventSubject::Project(project) => event.project = Some(project.to_string()),
         EventSubject::Service(key) => event.project = Some(key.project.to_string()),

@@ -7,13 +7,15 @@ use bytes::Bytes;
 use fizz::{
     alerts::conditions,
     api::{
-        Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Host, HostStatus, Http, Ingress,
-        LockStatus, MemberStream, NewToken, TokenStatus, wire,
+        Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Federation, Host, HostStatus, Http,
+        Ingress, LockStatus, MemberStream, NewToken, TokenStatus, wire,
     },
     certificates::acme::Registration,
     daemon::{clock::Clock, pull_times::PullTimes, store::Store},
+    federation::{Invitation, LINK_PORT},
     gossip::Epoch,
     history::{History, SIZE_MIN},
+    model::federation::Roster,
     model::{BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime},
     node::{NodeView, Refusal},
     registry::{self, NodeImages, PeerStream, Peers, Registry},
@@ -53,6 +55,24 @@ impl Ingress for NoCluster {
         let (ports, dropped) = <_>::default();
         let status = wire::NodeIngress { node, node_name, carried_by, degraded, ports, dropped };
         async { status }.boxed()
+    }
+}
+
+impl Federation for NoCluster {
+    fn port(&self) -> u16 {
+        LINK_PORT
+    }
+
+    fn gateway(&self) -> Option<wire::Gateway> {
+        None
+    }
+
+    fn accept<'a>(
+        &'a self,
+        _: &'a Invitation,
+        _: &'a Roster,
+    ) -> BoxFuture<'a, Result<Roster, String>> {
+        async { Err("this node is in no cluster".to_owned()) }.boxed()
     }
 }
 

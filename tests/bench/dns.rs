@@ -97,6 +97,7 @@ fn zone_inputs() -> ZoneInputs {
         })
     });
     ZoneInputs {
+        imports: vec![],
         me: NodeId(1),
         local_query_sources: [].into(),
         ranges: vec!["10.100.0.0/16".parse().unwrap()],

@@ -28,9 +28,11 @@ use fizz_cluster::{
     state::{SealedSecret, SecretPath},
     topology::zone::AddressOrder,
 };
+use fizz_federation::Invitation;
 use fizz_history::History;
 use fizz_model::{
-    BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime, spec::ProjectSpec,
+    BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime, federation::Roster,
+    spec::ProjectSpec,
 };
 use fizz_node::{NodeView, Now, Refusal, Request, Response};
 use fizz_registry::NodeImages;
@@ -229,6 +231,22 @@ pub trait Http: Send + Sync {
     ) -> BoxFuture<'_, Option<BoxStream<'static, wire::HttpLogEntry>>>;
 }
 
+/// This node's part in the links to other clusters.
+pub trait Federation: Send + Sync {
+    /// The TCP port on which it accepts them while it is a gateway.
+    fn port(&self) -> u16;
+
+    /// Its links, if it is a gateway.
+    fn gateway(&self) -> Option<wire::Gateway>;
+
+    /// Accepts an invitation for the nodes of this cluster. Returns those of the other one, or the reason for the user.
+    fn accept<'a>(
+        &'a self,
+        invitation: &'a Invitation,
+        own: &'a Roster,
+    ) -> BoxFuture<'a, Result<Roster, String>>;
+}
+
 /// Operations on the cluster's ACME account, which need its key.
 pub trait Acme: Send + Sync {
     /// The account, if there is one.
@@ -291,6 +309,8 @@ pub struct DaemonHandle {
     pub ingress: Arc<dyn Ingress>,
     /// The HTTP proxy.
     pub http: Arc<dyn Http>,
+    /// The links to other clusters.
+    pub federation: Arc<dyn Federation>,
     /// The ACME account.
     pub acme: Arc<dyn Acme>,
     /// Measures this machine.

@@ -89,6 +89,8 @@ async fn collect(backend: &DaemonHandle) -> ApiResult<String> {
         tokio::join!(backend.ingress.status(), backend.http.status(), backend.host.measure());
     let (view, now) = (backend.view(), (backend.clock)());
     backend.metrics.record_image_transfers(&backend.images.registry().transferred());
+    let gateway = Vec::from_iter(backend.federation.gateway());
+    backend.metrics.record_federation(&crate::render::federation(&view, gateway, now.wall));
     let text = backend.metrics.encode(&view, &ingress, &http, &host, now, backend.events.last());
     text.map_err(ApiError::Internal)
 }

@@ -404,8 +404,9 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
         None => match kind {
             "access token" => "list access tokens with `fizz access ls`".to_owned(),
             "channel" => "list channels with `fizz notify ls`".to_owned(),
+            "neighbour" => "list neighbours with `fizz federation ls`".to_owned(),
             "silence" => "list silences with `fizz alert ls`".to_owned(),
-            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME or `*`".to_owned(),
+            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME or `*`".to_owned(),
             "certificate" => "list certificates with `fizz cert ls`".to_owned(),
             "node" => "list nodes with `fizz nodes`".to_owned(),
             "label" => "list labels with `fizz node inspect`".to_owned(),

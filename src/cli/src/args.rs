@@ -22,7 +22,7 @@ use crate::{
     deployment::up,
     images::{build, image, list, pull, push},
     monitoring::MonitoringCommand,
-    networking::{certificates, dns, forward, http, ingress, network, port},
+    networking::{certificates, dns, federation, forward, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, rollout},
     security::{access, secrets},
 };
@@ -49,7 +49,10 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     ("Images", "build pull push images image"),
     ("Data", "volume volumes secret"),
     ("Websites", "http cert ingress dns network"),
-    ("Cluster", "init join leave nodes node cluster token drain cordon uncordon rebalance doctor"),
+    (
+        "Cluster",
+        "init join leave nodes node cluster token drain cordon uncordon rebalance doctor federation",
+    ),
     ("Monitoring", "status console alert notify audit"),
     ("Access", "context access"),
     ("Other", "daemon reset lab version completion"),
@@ -127,6 +130,9 @@ pub(super) enum Command<D: Args> {
     /// Manage TLS certificates for HTTP routes
     #[command(subcommand, visible_alias = "certs")]
     Cert(certificates::CertCommand),
+    /// Share services with other clusters
+    #[command(subcommand)]
+    Federation(federation::FederationCommand),
     /// Manage networks
     #[command(subcommand)]
     Network(network::NetworkCommand),

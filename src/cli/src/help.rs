@@ -90,7 +90,7 @@ mod tests {
             let help = help(path);
             for line in text.lines().filter(|line| !line.starts_with('#')) {
                 assert!(help.contains(line), "{help}");
-                let words = line.split(' ').take_while(|word| *word != "<");
+                let words = line.split(' ').take_while(|word| !["<", ">"].contains(word));
                 let parsed = crate::command::<DaemonArgs>().try_get_matches_from(words);
                 assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
             }

@@ -11,7 +11,7 @@ use super::{
     suggest,
     tree::{Map, Node, Path, Position},
     tree_query,
-    x_fizz::{backup, http},
+    x_fizz::{backup, federation::import_nodes, http},
 };
 
 /// The criteria that select services.
@@ -124,6 +124,9 @@ fn with_dependencies(
             problems.error(position, Path::default().key("services"), message);
         }
     }
+    // Imports are part of every deployment of the project.
+    let needed = import_nodes(root).flat_map(http::needed_by_routes);
+    pending.extend(needed.filter(|service| active.contains(*service)));
     while let Some(name) = pending.pop() {
         if !selected.insert(name.to_owned()) {
             continue;
@@ -175,6 +178,9 @@ fn drop_unused(root: &mut Node) {
         }
     }
     used.entry("secrets").or_default().extend(backup::secret_keys(root).map(str::to_owned));
+    let of_imports = import_nodes(root).flat_map(|import| items(import.get("networks")));
+    let of_imports = of_imports.filter_map(Node::as_text).map(str::to_owned);
+    used.entry("networks").or_default().extend(of_imports);
     let Some(root) = root.as_map_mut() else { return };
     for section in ["networks", "volumes", "secrets", "configs", "models"] {
         let Some(map) = root.get_mut(section).and_then(|entry| entry.node.as_map_mut()) else {

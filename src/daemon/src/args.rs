@@ -134,6 +134,10 @@ pub struct DaemonArgs {
     #[arg(long, value_name = "PATH", env = "FIZZ_HTTP_HEALTH_PATH")]
     pub http_health_path: Option<String>,
 
+    /// Address and port on which a gateway accepts other clusters
+    #[arg(long, value_name = "IP:PORT", env = "FIZZ_FEDERATION_LISTEN", value_parser = parse_socket_address)]
+    pub federation_listen: Option<SocketAddr>,
+
     /// Address and port on which to serve Prometheus metrics
     #[arg(long, value_name = "IP:PORT", env = "FIZZ_METRICS_LISTEN", value_parser = parse_socket_address)]
     pub metrics_listen: Option<SocketAddr>,

@@ -22,6 +22,7 @@ use super::{
     duty,
     error::DaemonError,
     event_loop::EventLoop,
+    federation::{FederationController, GatewayLoop},
     history::Recorder,
     http::{HttpController, HttpLoop},
     images::{self, ImageCollector, ImageCopies},
@@ -66,6 +67,7 @@ pub(super) struct Components {
     pub(super) context: MemberContext,
     pub(super) listener: Option<MemberListener>,
     pub(super) http_loop: HttpLoop,
+    pub(super) gateway: GatewayLoop,
 }
 
 /// Creates the components and connects them.
@@ -92,6 +94,9 @@ pub(super) async fn assemble(
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
     let (context, start_checks) =
         member_context(config, admin, &runtime, &view, &events, mesh, http)?;
+    let (federation, mesh) = (context.federation.clone(), context.mesh.clone());
+    let gateway =
+        GatewayLoop::new(config, federation, &data.identity, mesh, &requests, &log, clock);
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
@@ -140,7 +145,7 @@ pub(super) async fn assemble(
         watchdog: systemd::watchdog_interval(),
     };
     let observer = Observer { node: me, runtime, inspector, events };
-    Ok(Components { event_loop, backend, observer, context, listener, http_loop })
+    Ok(Components { event_loop, backend, observer, context, listener, http_loop, gateway })
 }
 
 /// The context of requests between members, and the queue of the checks that it asks the executor for.
@@ -157,7 +162,21 @@ fn member_context(
     let data = Arc::new(DataWatcher::new(Arc::clone(runtime), view.clone(), events.clone()));
     let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(runtime));
     let ((start_checks, queue), events) = (mpsc::channel(REQUESTS_QUEUED_MAX), events.clone());
-    Ok((MemberContext { admin, events, mesh, http, volumes, data, images, start_checks }, queue))
+    let federation = FederationController::new(config);
+    Ok((
+        MemberContext {
+            admin,
+            events,
+            mesh,
+            http,
+            federation,
+            volumes,
+            data,
+            images,
+            start_checks,
+        },
+        queue,
+    ))
 }
 
 fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
@@ -225,6 +244,7 @@ fn api_backend(
         doctor: Arc::new(Doctor::for_daemon(config.clone(), Arc::clone(runtime), daemon)),
         ingress: Arc::new(IngressStats::new(view.clone(), mesh.clone())),
         http: Arc::new(member_context.http.clone()),
+        federation: Arc::new(member_context.federation.clone()),
         acme: Arc::clone(certificates) as _,
         host: Arc::new(HostStats::new(config, view.clone(), mesh.clone())),
         images: member_context.images.clone(),

@@ -20,6 +20,7 @@ pub(super) fn publish(log: &EventLog, node: &NodeName, api_event: ApiEvent, now:
         EventSubject::Node => event.name = Some(node.to_string()),
         EventSubject::Peer(_, name) => event.name = Some(name.to_string()),
         EventSubject::Volume(name) => event.name = Some(name),
+        EventSubject::Neighbour(name) => event.name = Some(name.to_string()),
         EventSubject::Certificate(name) => event.name = Some(name.to_string()),
         EventSubject::Project(project) => event.project = Some(project.to_string()),
         EventSubject::Service(key) => {

@@ -15,7 +15,6 @@ use fizz_io::atomic_file;
 use fizz_model::NodeId;
 use fizz_network::wireguard::SecretKey;
 use rand_core::{OsRng, RngCore};
-use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::persistence::disk::{self, DiskError};
@@ -204,8 +203,7 @@ pub fn remove_mesh_key(data_dir: &Path) -> Result<(), DiskError> {
 /// The id of the node with this public key.
 #[must_use]
 pub fn node_id(key: &VerifyingKey) -> NodeId {
-    let digest = Sha256::digest(key.as_bytes());
-    NodeId(digest.iter().take(16).fold(0, |id, &byte| id << 8 | u128::from(byte)))
+    NodeId::of_key(key.as_bytes())
 }
 
 /// Encodes the node's key as text. The public key is included to detect a damaged file.

@@ -22,6 +22,7 @@ mod duty;
 mod error;
 mod event_log;
 mod event_loop;
+mod federation;
 mod history;
 mod host;
 mod http;
@@ -96,7 +97,8 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     exit_code_of("daemon", if args.check { check(args) } else { start(args) })
 }
 
-/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs and the HTTP proxy.
+/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs, the HTTP proxy and
+/// the relay.
 #[must_use]
 pub fn reset(args: &DaemonArgs) -> ExitCode {
     exit_code_of("reset", if args.check { check(args) } else { remove_kernel_state(args) })
@@ -145,6 +147,7 @@ fn remove_kernel_state(args: &DaemonArgs) -> Result<(), DaemonError> {
     let _lock = data_dir.map(|path| DirectoryLock::acquire(path)).transpose()?;
     let async_runtime = async_runtime()?;
     async_runtime.block_on(http::stop_proxy(&config))?;
+    async_runtime.block_on(federation::stop_relay(&config))?;
     Ok(async_runtime.block_on(mesh::remove_mesh(&config))?)
 }
 
@@ -255,7 +258,7 @@ async fn run_incarnation(
 ) -> Result<StopReason, DaemonError> {
     let me = data.identity.id();
     let tasks = Tasks::new(LASTING_TASKS_MAX);
-    let Components { mut event_loop, backend, observer, context, listener, http_loop } =
+    let Components { mut event_loop, backend, observer, context, listener, http_loop, gateway } =
         assemble(config, &data, state, clock, alerts, &tasks).await?;
     let history = backend.history.clone();
     let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
@@ -267,6 +270,7 @@ async fn run_incarnation(
         duty::spawn("volumes", Arc::new(volumes), view.clone(), &tasks);
         tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
         tasks.spawn("duplicates", members::duplicate::watch(config.clone(), Arc::clone(&admin)));
+        tasks.spawn("federation", gateway.run(view.clone()));
     }
     let (console_sender, console_address) = watch::channel(None);
     tasks.spawn("http", http_loop.run(view.clone(), console_address));

@@ -9,6 +9,7 @@ mod clock;
 mod data;
 mod disk;
 mod docker_user;
+mod federation;
 mod finding;
 mod forwarding;
 mod http;
@@ -30,6 +31,7 @@ pub use data::{DataFacts, LostData};
 pub use disk::FileSystem;
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use docker_user::restricting_rules;
+pub use federation::{FederationFacts, LinkFacts, LinkProblem};
 pub use finding::{Check, FactResult, Finding, Severity};
 pub use forwarding::ForwardingFacts;
 pub use http::{CertificateProblem, HttpFacts};
@@ -78,6 +80,8 @@ pub struct Facts {
     pub data: FactResult<DataFacts>,
     /// The backups of volumes in the cluster, or the reason why they are unknown.
     pub backups: FactResult<BackupFacts>,
+    /// The links to other clusters, or the reason why they are unknown: no daemon.
+    pub federation: FactResult<FederationFacts>,
 }
 
 /// Runs all checks.
@@ -101,5 +105,6 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         volumes::check(&facts.file_servers),
         data::check(&facts.data),
         backups::check(&facts.backups),
+        federation::check(&facts.federation),
     ]
 }

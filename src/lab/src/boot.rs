@@ -29,7 +29,7 @@ use super::{
     process::Process,
     record::{LabPaths, LabRecord, Lock},
     spawn::spawn_namespace_holder,
-    switch,
+    switch, wan,
 };
 
 /// How many nodes boot at the same time.
@@ -126,6 +126,9 @@ fn boot_node(
     namespaces::in_new_node(|| {
         switch::connect_node(switch, node, record.number, &namespaces::current_network()?)?;
         links::configure_interface(node, record)?;
+        if wan::is_connected(paths) {
+            links::route_other_labs(record.number)?;
+        }
         namespaces::create_pid_namespace()?;
         spawn_namespace_holder(paths, lock, Role::Node(node), &paths.log_file(node, "machine"))
     })

@@ -45,6 +45,11 @@ pub struct Share(u16);
 impl Share {
     /// No packets.
     pub const NONE: Self = Self(0);
+
+    /// The probability that a packet is among them.
+    pub(crate) fn probability(self) -> f64 {
+        f64::from(self.0.min(SHARE_MAX)) / f64::from(SHARE_MAX)
+    }
 }
 
 impl fmt::Display for Share {

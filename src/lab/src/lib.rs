@@ -23,3 +23,4 @@ pub mod record;
 mod resolver;
 pub mod spawn;
 pub mod switch;
+pub mod wan;

@@ -8,14 +8,14 @@
 use std::{
     fs::File,
     io,
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     os::fd::{AsRawFd, RawFd},
 };
 
 use fizz_client::Error;
 use futures_util::TryStreamExt;
 use rtnetlink::{
-    Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth,
+    Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder,
     packet_route::link::{InfoData, InfoVeth},
 };
 
@@ -46,9 +46,7 @@ pub(crate) fn create_bridge(lab_number: u8) -> Result<(), Error> {
 
 /// Whether the switch has an interface for a node.
 pub(crate) fn has_switch_port(node: LabNode) -> Result<bool, Error> {
-    with_netlink("list the switch's ports", async |netlink| {
-        Ok(link_index(netlink, &node.switch_port()).await?.is_some())
-    })
+    exists(&node.switch_port())
 }
 
 /// Creates a node's veth pair: one end is a port of the bridge, the other one is in the node's network namespace.
@@ -100,6 +98,36 @@ pub(crate) fn configure_interface(node: LabNode, record: LabRecord) -> Result<()
         let address = IpAddr::V4(node.address(record.number));
         netlink.address().add(interface, address, PREFIX_BITS).replace().execute().await?;
         add_neighbours(netlink, interface, node, record).await
+    })
+}
+
+/// Routes the addresses of other labs through the switch. To be called in a node's network namespace.
+pub(crate) fn route_other_labs(lab_number: u8) -> Result<(), Error> {
+    with_netlink("add the route to other labs", async |netlink| {
+        let switch = resolver::address(lab_number);
+        let all_labs = Ipv4Addr::from_bits(switch.to_bits() >> 16 << 16);
+        let route =
+            RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(all_labs, 16).gateway(switch);
+        netlink.route().add(route.build()).replace().execute().await
+    })
+}
+
+/// Routes the addresses of another lab into an interface of the switch.
+pub(crate) fn route_lab(lab_number: u8, interface: &str) -> Result<(), Error> {
+    with_netlink("add the route to the other lab", async |netlink| {
+        let interface =
+            link_index(netlink, interface).await?.ok_or(rtnetlink::Error::RequestFailed)?;
+        netlink.link().set(LinkUnspec::new_with_index(interface).up().build()).execute().await?;
+        let network = Ipv4Addr::from_bits(resolver::address(lab_number).to_bits() >> 8 << 8);
+        let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(network, PREFIX_BITS);
+        netlink.route().add(route.output_interface(interface).build()).replace().execute().await
+    })
+}
+
+/// Whether there is an interface of this name.
+pub(crate) fn exists(interface: &str) -> Result<bool, Error> {
+    with_netlink("list the interfaces", async |netlink| {
+        Ok(link_index(netlink, interface).await?.is_some())
     })
 }
 

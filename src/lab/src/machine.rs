@@ -28,6 +28,7 @@ use super::{
     record::{LabPaths, LabRecord},
     resolver,
     spawn::{empty_log, own_binary, search_path},
+    wan,
 };
 
 /// The text in a node's log that reports that its daemon or its runtime
@@ -53,6 +54,7 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
             }
             std::future::pending().await
         }
+        Role::Wan(number) => wan::carry(&paths, number).await,
         Role::Node(node) if getpid() == Pid::from_raw(1) => {
             let record = paths
                 .record()?

@@ -179,6 +179,8 @@ pub enum Role {
     Switch,
     /// A node.
     Node(LabNode),
+    /// The connection to the lab with this number.
+    Wan(u8),
 }
 
 impl fmt::Display for Role {
@@ -186,6 +188,7 @@ impl fmt::Display for Role {
         match self {
             Self::Switch => f.write_str("switch"),
             Self::Node(node) => node.fmt(f),
+            Self::Wan(number) => write!(f, "wan{number}"),
         }
     }
 }
@@ -194,7 +197,11 @@ impl FromStr for Role {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text == "switch" { Ok(Self::Switch) } else { text.parse().map(Self::Node) }
+        match text.strip_prefix("wan").and_then(|number| number.parse().ok()) {
+            Some(number) => Ok(Self::Wan(number)),
+            None if text == "switch" => Ok(Self::Switch),
+            None => text.parse().map(Self::Node),
+        }
     }
 }
 

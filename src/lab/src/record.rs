@@ -271,7 +271,7 @@ fn lock(path: &Path, on_wait: impl FnOnce()) -> Result<Lock, Error> {
 }
 
 /// Reads a JSON file, if it exists.
-fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
     let message = || format!("can't read {}", path.display());
     match fs::read(path) {
         Ok(bytes) => match serde_json::from_slice(&bytes) {
@@ -284,7 +284,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
 }
 
 /// Replaces a JSON file atomically.
-fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), Error> {
+pub(crate) fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), Error> {
     let written = atomic_file::replace(path, 0o666, |file| {
         file.write_all(&serde_json::to_vec_pretty(value)?)
     });

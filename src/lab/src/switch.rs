@@ -65,21 +65,29 @@ pub(crate) fn disconnect_node(switch: Process, node: LabNode) -> Result<(), Erro
     namespaces::in_network(switch, || links::remove_switch_port(node))
 }
 
+/// Like [`find_running`], but it is an error if the switch does not run.
+pub(crate) fn require_running(paths: &LabPaths) -> Result<Process, Error> {
+    find_running(paths)?.ok_or_else(|| {
+        let name = &paths.name;
+        Error::Failed(format!(
+            "the switch of lab `{name}` is not running; run `sudo fizz lab up --name {name}`"
+        ))
+    })
+}
+
 /// Replaces the switch's injected faults atomically.
 pub fn apply_faults(paths: &LabPaths, faults: &Faults) -> Result<(), Error> {
-    let Some(switch) = find_running(paths)? else {
-        return Err(Error::Failed(format!(
-            "the switch of lab `{}` is not running; run `sudo fizz lab up --name {}`",
-            paths.name, paths.name
-        )));
-    };
+    run_nft(require_running(paths)?, &nft_rules(faults))
+}
+
+/// Applies nftables rules in a switch's namespace.
+pub(crate) fn run_nft(switch: Process, rules: &str) -> Result<(), Error> {
     let nft = find_program("nft").ok_or_else(|| {
         Error::Failed(
             "the lab's virtual network needs `nft` to drop packets; install the package nftables"
                 .to_owned(),
         )
     })?;
-    let rules = nft_rules(faults);
     namespaces::in_network(switch, || {
         let failed = Error::io("can't run nft");
         let run = || {

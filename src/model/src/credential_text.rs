@@ -27,6 +27,8 @@ pub enum CredentialKind {
     /// One of the parts (Shamir's secret sharing) of the key that locks the cluster's secrets, like Vault's unseal
     /// keys.
     KeyShare,
+    /// A token with which another cluster becomes a neighbour.
+    Invitation,
 }
 
 /// Text that is no valid credential. The error has at most one character of the text.
@@ -104,6 +106,7 @@ impl CredentialKind {
             Self::ClusterSecret => "fizz-secret-",
             Self::AccessToken => "fizz-access-",
             Self::KeyShare => "fizz-share-",
+            Self::Invitation => "fizz-invite-",
         }
     }
 
@@ -114,6 +117,7 @@ impl CredentialKind {
             Self::ClusterSecret => "compare it with the file that `fizz init` wrote",
             Self::AccessToken => "compare it with the output of `fizz access create`",
             Self::KeyShare => "compare it with the output of `fizz secret lock`",
+            Self::Invitation => "compare it with the output of `fizz federation invite`",
         }
     }
 
@@ -124,6 +128,7 @@ impl CredentialKind {
             Self::ClusterSecret => "a cluster secret: pass it with `--secret-file`",
             Self::AccessToken => "an access token, which is for the API",
             Self::KeyShare => "a share, which is for `fizz secret unlock`",
+            Self::Invitation => "an invitation, which is for `fizz federation join`",
         }
     }
 }
@@ -135,6 +140,7 @@ impl fmt::Display for CredentialKind {
             Self::ClusterSecret => "a cluster secret",
             Self::AccessToken => "an access token",
             Self::KeyShare => "a share",
+            Self::Invitation => "an invitation",
         })
     }
 }
@@ -211,6 +217,7 @@ fn strip_prefix(kind: CredentialKind, text: &str) -> Result<&str, CredentialText
         CredentialKind::ClusterSecret,
         CredentialKind::AccessToken,
         CredentialKind::KeyShare,
+        CredentialKind::Invitation,
         CredentialKind::JoinToken,
     ];
     match kinds.into_iter().find_map(strip) {

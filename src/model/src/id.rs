@@ -2,6 +2,8 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use smol_str::SmolStr;
 
 /// The maximum length of a name: project and service names are both part of a container's name.
@@ -55,6 +57,18 @@ macro_rules! name {
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(&self.0)
+            }
+        }
+
+        impl Serialize for $type {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(&self.0)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $type {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
             }
         }
     };
@@ -116,6 +130,12 @@ name! {
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
 
+name! {
+    /// The name that a cluster has chosen for a neighbour: another cluster with which it is federated.
+    NeighbourName, "a neighbour's name", is_lowercase_or_digit, |c| is_lowercase_or_digit(c) || matches!(c, '_' | '-'),
+    "use 1 to 128 lower-case letters, digits, `-` and `_`, beginning with a letter or a digit"
+}
+
 impl ContainerName {
     /// A name for a container that has no other: its id.
     #[must_use]
@@ -135,7 +155,7 @@ impl GrantName {
 macro_rules! hex_id {
     ($(#[$doc:meta])* $type:ident, $expected:literal) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $type(pub u128);
 
         impl $type {
@@ -171,6 +191,19 @@ hex_id! {
     /// The id of a node: the first 128 bits of the SHA-256 of its ed25519 public key, so that no other node can claim
     /// it.
     NodeId, "a node id"
+}
+
+impl NodeId {
+    /// The id that belongs to an ed25519 public key.
+    #[must_use]
+    pub fn of_key(key: &[u8; 32]) -> Self {
+        Self(Sha256::digest(key).first_chunk().copied().map_or(0, u128::from_be_bytes))
+    }
+}
+
+hex_id! {
+    /// The id of the link between two federated clusters: a random number that each invitation chooses.
+    LinkId, "a link id"
 }
 
 hex_id! {
@@ -221,7 +254,7 @@ impl fmt::Display for Slot {
 }
 
 /// The key of a service. Service names are unique within a project.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServiceKey {
     /// The project's name.
     pub project: ProjectName,

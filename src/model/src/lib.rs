@@ -9,6 +9,7 @@ mod certificate;
 mod cluster_image;
 pub mod credential_text;
 mod device;
+pub mod federation;
 mod host;
 mod id;
 mod label;
@@ -34,8 +35,8 @@ pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
 pub use host::HostName;
 pub use id::{
     ChannelName, ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId,
-    InvalidName, NodeId, NodeName, ProjectName, PublicKey, SecretName, SecretVersion,
-    SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TokenId,
+    InvalidName, LinkId, NeighbourName, NodeId, NodeName, ProjectName, PublicKey, SecretName,
+    SecretVersion, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TokenId,
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};

@@ -16,6 +16,7 @@ use super::{
         migrate::migrate,
         rollout::{control_rollout, roll_back},
     },
+    federation::requests::change_federation,
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
     notifications::change_channel,
     placement::{rebalance::rebalance, services::explain},
@@ -74,6 +75,7 @@ impl Node {
             }
             Request::Certificate(request) => change_certificate(store, *request, now),
             Request::Channel(request) => change_channel(store, *request, now),
+            Request::Federation(request) => change_federation(store, agent, *request, now),
             Request::Deploy(request) => deploy(store, &request, now),
             Request::Down(request) => down(store, &request, now),
             Request::Services(project, services, verb) => {

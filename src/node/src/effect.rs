@@ -13,8 +13,8 @@ use fizz_cluster::{
     state::{ContainerRecord, SealedSecret, StateUpdate, VersionVector, WriterId},
 };
 use fizz_model::{
-    ContainerId, ContainerName, ContainerState, HostName, ImageId, Millis, NodeId, NodeName,
-    ProjectName, RuntimeId, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash,
+    ContainerId, ContainerName, ContainerState, HostName, ImageId, Millis, NeighbourName, NodeId,
+    NodeName, ProjectName, RuntimeId, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash,
     spec::{ContainerSpec, HealthTest, HookSpec, ProjectSpec, PullPolicy},
 };
 use zeroize::Zeroizing;
@@ -260,6 +260,8 @@ pub enum EventSubject {
     Certificate(HostName),
     /// A volume, or the host path of a bind mount.
     Volume(String),
+    /// Another cluster.
+    Neighbour(NeighbourName),
     /// A container.
     Container {
         /// The container's id.

@@ -15,6 +15,7 @@ mod deployments;
 mod dispatch;
 mod effect;
 mod event;
+mod federation;
 mod gc;
 pub mod health;
 mod host;
@@ -57,6 +58,7 @@ pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSec
 pub use event::{
     Event, Failure, HealthCheckResult, IngressHealth, OUT_OF_MEMORY, Observation, Underlay,
 };
+pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, view::LinkState};
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
@@ -72,6 +74,7 @@ pub use request::{
     AdmitNodeRequest, KeyRotation, LockRequest, RecordRequest, Request, RequestId,
     certificate::CertificateRequest,
     channel::{ChannelAction, ChannelRequest},
+    federation::{FederationRequest, GatewayStatus},
     project::{
         DeployRequest, DownRequest, MigrateToOverlayRequest, RemovedImages, RollbackRequest,
         RolloutVerb, RotateSecretRequest, RunRequest, ServiceVerb,

@@ -83,6 +83,14 @@ impl NodeView {
         nodes.filter(|node| self.unreachable_state(*node).is_some())
     }
 
+    /// Whether another view has the same state, projects and unreachable members. Most views differ only in counters.
+    #[must_use]
+    pub fn has_same_topology(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.state, &other.state)
+            && self.projects.values().map(Arc::as_ptr).eq(other.projects.values().map(Arc::as_ptr))
+            && self.unreachable().eq(other.unreachable())
+    }
+
     /// Whether a node is dead.
     #[must_use]
     pub fn is_dead(&self, node: NodeId) -> bool {

@@ -44,6 +44,10 @@ text_enum! {
         UpgradeFailed = "upgrade_failed",
         /// A notification channel does not accept messages.
         ChannelFailing = "channel_failing",
+        /// The link to a neighbour is down, or its invitation was used twice.
+        LinkDown = "link_down",
+        /// No cluster has a healthy replica of an imported service.
+        ImportDown = "import_down",
     }
 }
 
@@ -66,7 +70,8 @@ pub struct Alert {
     pub kind: AlertKind,
     /// Its severity.
     pub severity: AlertSeverity,
-    /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST` or `channel:NAME`.
+    /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST`, `channel:NAME` or
+    /// `neighbour:NAME`.
     pub subject: String,
     /// The project that it belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -45,6 +45,12 @@ text_enum! {
         Disk = "disk",
         /// The servers of NFS and CIFS volumes.
         Volumes = "volumes",
+        /// The records of data.
+        Data = "data",
+        /// The backups of volumes.
+        Backups = "backups",
+        /// The links to other clusters.
+        Federation = "federation",
     }
 }
 

@@ -85,6 +85,12 @@ text_enum! {
         /// A restore of a volume or path ends.
         /// State: `succeeded`, `failed`.
         VolumeRestore = "volume.restore",
+        /// A neighbour is invited or removed, or the link to it changes its state.
+        /// State: `invited`, `expired`, `up`, `down`, `used_twice`, `removed`.
+        FederationLink = "federation.link",
+        /// Another cluster gets the new connections of an import.
+        /// State: the cluster's name; absent if they are refused.
+        FederationImport = "federation.import",
         /// A problem has lasted long enough for a notification, or is gone.
         /// State: `firing`, `resolved`.
         AlertState = "alert.state",

@@ -20,6 +20,7 @@ mod data;
 mod deployments;
 mod doctor;
 mod events;
+mod federation;
 pub mod frame;
 mod grants;
 pub mod header;
@@ -84,6 +85,11 @@ pub use doctor::{
     PeerCheckQuery,
 };
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
+pub use federation::{
+    AcceptInvitation, CreateInvitation, ExportedService, Federation, Gateway, GatewayLink,
+    ImportedService, LinkRole, LinkState, Neighbour, NewInvitation, OfferedService,
+    RelayedConnections, ServiceHealth,
+};
 pub use grants::{Access, AccessRole, CreateGrant, Grant, NewGrant};
 pub use history::{
     AuditEntry, AuditPage, Caller, CallerKind, ContainerExit, EventPage, Usage, UsageHistory,

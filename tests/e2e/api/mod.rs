@@ -97,6 +97,7 @@ impl TestApi {
             doctor: Arc::new(NoCluster),
             ingress: Arc::new(NoCluster),
             http: Arc::new(NoCluster),
+            federation: Arc::new(NoCluster),
             acme: Arc::new(NoCluster),
             host: Arc::new(NoCluster),
             pull_times: Arc::new(pull_times(&directory)),

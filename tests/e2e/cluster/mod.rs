@@ -10,6 +10,7 @@ mod dead_node;
 mod devices;
 mod engines;
 mod faults;
+mod federation;
 mod forwarded_commands;
 mod from_compose;
 mod health;

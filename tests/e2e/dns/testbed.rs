@@ -287,6 +287,7 @@ pub(super) fn zone_inputs(caches: u8) -> ZoneInputs {
         |number: u8| replica("cache.shop", number.into(), Ipv4Addr::new(10, 100, 5, number));
     replicas.extend((1..=caches).map(cache_replica));
     ZoneInputs {
+        imports: vec![],
         me: NodeId(1),
         local_query_sources: [GATEWAY.parse().unwrap()].into(),
         ranges: vec!["10.100.0.0/16".parse().unwrap()],

@@ -229,6 +229,7 @@ impl IngressTestbed {
         let gateways = self.containers.keys().map(|host_id| gateway_address(*host_id));
         let udp_ports = published.keys().filter(|port| port.protocol == Protocol::Udp);
         let rules = Rules {
+            imports: vec![],
             plan: plan(),
             me: node(id),
             link_prefix: "fz",

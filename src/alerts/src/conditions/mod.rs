@@ -1,6 +1,7 @@
 //! The problems that exist now. Ordinary operations, such as rollouts, drains and upgrades, cause none.
 
 mod data;
+mod federation;
 mod nodes;
 mod services;
 
@@ -26,6 +27,7 @@ pub fn conditions(
     all.extend(nodes::failed_upgrade(view));
     all.extend(services::problems(view, now));
     all.extend(data::problems(view, now));
+    all.extend(federation::problems(view, now));
     all.extend(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     all.extend(failing_channels(view));
     all

@@ -5,6 +5,7 @@
 
 mod backups;
 mod cluster;
+mod federation;
 #[cfg(test)]
 mod guide;
 mod host;
@@ -25,7 +26,7 @@ use std::{
 use fizz_model::ContainerState;
 use fizz_node::{NodeView, Now, RuntimeStatus};
 use fizz_registry::Transferred;
-use fizz_wire::{HttpProxy, NodeIngress};
+use fizz_wire::{Federation, HttpProxy, NodeIngress};
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram, info::Info},
@@ -36,6 +37,7 @@ use crate::{host_status::HostStatus, render};
 use backups::BackupMetrics;
 pub use backups::BackupSample;
 use cluster::ClusterMetrics;
+use federation::FederationMetrics;
 use host::HostMetrics;
 use http::HttpMetrics;
 use ingress::IngressMetrics;
@@ -108,6 +110,7 @@ pub struct Metrics {
     cluster: ClusterMetrics,
     ingress: IngressMetrics,
     http: HttpMetrics,
+    federation: FederationMetrics,
     backups: BackupMetrics,
     /// Held while a text is encoded, as samples are removed and created anew for each text.
     encoding: Mutex<()>,
@@ -168,6 +171,7 @@ impl Metrics {
             cluster: ClusterMetrics::default(),
             ingress: IngressMetrics::default(),
             http: HttpMetrics::default(),
+            federation: FederationMetrics::default(),
             backups: BackupMetrics::default(),
             encoding: Mutex::default(),
         };
@@ -219,6 +223,7 @@ impl Metrics {
         self.cluster.register(registry);
         self.ingress.register(registry);
         self.http.register(registry);
+        self.federation.register(registry);
         self.backups.register(registry);
     }
 
@@ -258,6 +263,12 @@ impl Metrics {
     pub(super) fn record_image_transfers(&self, transferred: &Transferred) {
         self.image_received.inner().store(transferred.received_bytes, Ordering::Relaxed);
         self.image_sent.inner().store(transferred.sent_bytes, Ordering::Relaxed);
+    }
+
+    /// Sets the state of the links to other clusters.
+    pub(super) fn record_federation(&self, federation: &Federation) {
+        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        self.federation.update(federation);
     }
 
     /// Counts a stream as open until the returned value is dropped.

@@ -26,6 +26,10 @@ pub(crate) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute
             *replicas.entry(&container.service).or_default() += 1;
         }
     }
+    let imports = view.import_routes();
+    for (key, route) in imports.iter().filter(|(_, route)| route.source.is_some()) {
+        replicas.insert(key, u32::try_from(route.endpoints.len()).unwrap_or(u32::MAX));
+    }
     let states = certificate_states(view, now);
     let with_state = |deployed: DeployedRoute<'_>| wire::HttpRoute {
         replicas: replicas.get(&deployed.service).copied().unwrap_or(0),

@@ -166,6 +166,9 @@ fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
         (Some(("channel", name)), _) => {
             state.channels().iter().any(|(channel, _)| channel.as_str() == name)
         }
+        (Some(("neighbour", name)), _) => {
+            state.neighbours().iter().any(|(it, _)| it.as_str() == name)
+        }
         (Some(("certificate", name)), _) => {
             render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
         }
@@ -173,7 +176,9 @@ fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
         (None, Some((project, service))) => {
             let key = project.parse().ok().zip(service.parse().ok());
             key.is_some_and(|(project, service)| {
-                state.services().get(&ServiceKey { project, service }).is_some()
+                let imports = view.projects.get(&project).map(|spec| &spec.x_fizz.imports);
+                imports.is_some_and(|imports| imports.contains_key(&service))
+                    || state.services().get(&ServiceKey { project, service }).is_some()
             })
         }
         (None, None) => {

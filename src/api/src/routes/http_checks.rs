@@ -71,12 +71,8 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     let view = app.backend.view();
     let mut projects = view.projects.clone();
     projects.insert(project.name.clone(), Arc::clone(project));
-    let routed: Vec<&ServiceSpec> = project
-        .services
-        .values()
-        .map(AsRef::as_ref)
-        .filter(|service| !service.x_fizz.http.is_empty())
-        .collect();
+    let routed: Vec<&ServiceSpec> =
+        project.route_targets().filter(|service| !service.x_fizz.http.is_empty()).collect();
     let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
     let mut free_ports = addresses.len();
     for address in addresses {
@@ -162,7 +158,7 @@ fn certificate_warnings(
                 && stored.is_none_or(|record| record.issued.is_none())
                 && given_advice.insert(advice)
             {
-                let path = ["services", service.name.as_str(), "x-fizz", "http"];
+                let path = project.routes_path(&service.name);
                 warnings.push(FieldError::new(
                     &path,
                     format!("{host} gets no certificate, because {advice}"),

@@ -22,6 +22,7 @@ mod deployments;
 mod doctor;
 mod events;
 mod existing_volumes;
+mod federation;
 mod firewall;
 mod grants;
 pub(crate) mod history;
@@ -83,6 +84,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(alerts::routes());
     table.extend(channels::routes());
     table.extend(http());
+    table.extend(federation::routes());
     table.extend(secrets());
     table.extend(upgrade::routes());
     table.extend(meta());

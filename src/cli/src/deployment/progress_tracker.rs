@@ -106,6 +106,8 @@ impl ProgressTracker {
             | EventKind::NodeChanged
             | EventKind::NodeQuorum
             | EventKind::NodeStarted
+            | EventKind::FederationLink
+            | EventKind::FederationImport
             | EventKind::AlertState
             | EventKind::NodeSetBack
             | EventKind::NodeDuplicate

@@ -1,5 +1,6 @@
 //! `fizz lab`: the commands for a *lab*, which is a cluster on one machine. `fizz_lab` has the machinery.
 
+mod connect;
 mod exec;
 mod lab_option;
 mod status;
@@ -14,15 +15,15 @@ use fizz_lab::{
     machine,
     model::{LabName, LabNode, Role},
     node_state,
-    record::{LabPaths, LabRecord, Lock},
+    record::{LabPaths, LabRecord},
     switch,
 };
 use nix::sys::signal::Signal;
 use tokio::task::spawn_blocking;
 
-use super::{error::CliError, invocation::Invocation, output::Output};
+use super::{error::CliError, invocation::Invocation};
 use lab_option::LabOption;
-use up::{note, note_lock_wait};
+use up::{lock_lab, note};
 
 /// `fizz lab`.
 #[derive(Debug, Subcommand)]
@@ -43,6 +44,10 @@ pub(super) enum LabCommand {
     Heal(HealArgs),
     /// Drop a percentage of packets between nodes at random; 0% turns it off
     Loss(LossArgs),
+    /// Connect the networks of two labs, or change their connection
+    Connect(connect::ConnectArgs),
+    /// Remove the connection of two labs
+    Disconnect(connect::LabPair),
     /// Power off nodes abruptly
     Kill(NodesArgs),
     /// Boot powered-off nodes with their existing data
@@ -101,7 +106,7 @@ pub(super) struct LossArgs {
 pub(crate) struct MachineArgs {
     /// Lab name
     name: LabName,
-    /// Node name, or `switch`
+    /// Node name, `switch`, or `wan` and the number of another lab
     role: Role,
 }
 
@@ -121,6 +126,8 @@ pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<
         LabCommand::Partition(args) => partition(invocation, args),
         LabCommand::Heal(args) => heal(invocation, args),
         LabCommand::Loss(args) => loss(invocation, args),
+        LabCommand::Connect(args) => connect::connect(invocation, args),
+        LabCommand::Disconnect(labs) => connect::disconnect(invocation, labs),
         LabCommand::Kill(args) => kill(invocation, args),
         LabCommand::Start(args) => start(invocation, args).await,
         LabCommand::Pause(args) => signal(invocation, args, Signal::SIGSTOP),
@@ -129,16 +136,6 @@ pub(super) async fn lab(invocation: &Invocation, command: LabCommand) -> Result<
             machine::run(args.name, args.role, &|line| invocation.output.note(line)).await
         }
     }
-}
-
-/// Locks an existing lab, so that no other command changes it meanwhile.
-fn lock_lab(output: &Output, lab: LabOption) -> Result<(LabPaths, LabRecord, Lock), CliError> {
-    let paths = LabPaths::new(lab.name);
-    // Locking creates the lab's directory, so this checks first that the lab exists.
-    paths.require_record()?;
-    let lock = paths.lock(|| note_lock_wait(output))?;
-    let record = paths.require_record()?;
-    Ok((paths, record, lock))
 }
 
 /// Returns the nodes if the lab has all of them, else an error.

@@ -213,3 +213,16 @@ fn interrupted(status: u8) -> CliError {
 fn node_count(nodes: u8) -> String {
     if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") }
 }
+
+/// Locks an existing lab, so that no other command changes it meanwhile.
+pub(super) fn lock_lab(
+    output: &Output,
+    lab: LabOption,
+) -> Result<(LabPaths, LabRecord, Lock), CliError> {
+    let paths = LabPaths::new(lab.name);
+    // Locking creates the lab's directory, so this checks first that the lab exists.
+    paths.require_record()?;
+    let lock = paths.lock(|| note_lock_wait(output))?;
+    let record = paths.require_record()?;
+    Ok((paths, record, lock))
+}

@@ -1,7 +1,8 @@
-//! The commands for networks, published ports, DNS, HTTP routes and certificates.
+//! The commands for networks, published ports, DNS, HTTP routes, certificates and other clusters.
 
 pub(crate) mod certificates;
 pub(crate) mod dns;
+pub(crate) mod federation;
 pub(crate) mod forward;
 pub(crate) mod http;
 pub(crate) mod ingress;

@@ -57,6 +57,9 @@ pub(super) enum RecordKeyEncoding {
     Silence(String),
     Console,
     Login(String),
+    Neighbour(String),
+    Pairing(String, u128),
+    Gateway(u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -124,6 +127,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Silence(subject) => Self::Silence(subject.clone()),
             RecordKey::Console => Self::Console,
             RecordKey::Login(name) => Self::Login(name.to_string()),
+            RecordKey::Neighbour(name) => Self::Neighbour(name.to_string()),
+            RecordKey::Pairing(key) => Self::Pairing(key.neighbour.to_string(), key.first_node.0),
+            RecordKey::Gateway(node) => Self::Gateway(node.0),
         }
     }
 }
@@ -187,6 +193,12 @@ impl RecordKeyEncoding {
             Self::Silence(subject) => RecordKey::Silence(subject),
             Self::Console => RecordKey::Console,
             Self::Login(name) => RecordKey::Login(name.parse()?),
+            Self::Neighbour(name) => RecordKey::Neighbour(name.parse()?),
+            Self::Pairing(name, node) => RecordKey::Pairing(PairingKey {
+                neighbour: name.parse()?,
+                first_node: NodeId(node),
+            }),
+            Self::Gateway(node) => RecordKey::Gateway(NodeId(node)),
         })
     }
 }

@@ -24,7 +24,7 @@ use crate::state::{ClusterState, ContainerRecord};
 pub struct DeployedRoute<'a> {
     /// The service's key.
     pub service: ServiceKey,
-    /// The service's spec.
+    /// The service's spec, or the stand-in of an import.
     pub spec: &'a ServiceSpec,
     /// The route.
     pub route: &'a HttpRoute,
@@ -40,7 +40,9 @@ pub fn deployed_routes(
     projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
 ) -> Vec<DeployedRoute<'_>> {
     let mut by_host: BTreeMap<Option<&HostName>, Vec<DeployedRoute<'_>>> = BTreeMap::new();
-    for (project, spec) in services(projects) {
+    let targets =
+        projects.iter().flat_map(|(name, it)| it.route_targets().map(move |spec| (name, spec)));
+    for (project, spec) in targets {
         for route in &spec.x_fizz.http {
             let service = ServiceKey { project: project.clone(), service: spec.name.clone() };
             let deployed = DeployedRoute { service, spec, route, shadowed_by: None };

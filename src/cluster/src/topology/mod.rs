@@ -10,6 +10,7 @@
 
 mod addresses;
 mod blocks;
+mod federation;
 mod http;
 mod ingress;
 mod view;
@@ -25,6 +26,7 @@ pub mod zone;
 
 pub use addresses::{RESOLVER, allocate, capacity, gateway};
 pub use blocks::{BlockClaim, Blocks};
+pub use federation::{Endpoint, FederationView, ImportRoute, deployed_exports, deployed_imports};
 pub use http::{DeployedRoute, HttpBackends, TemplateSpecs, deployed_routes, port_publisher};
 pub use ingress::PublishedPort;
 pub use maglev::MAGLEV_TABLE_SIZE;

@@ -49,7 +49,7 @@ pub struct TopologyView<'a> {
 pub struct Isolation {
     /// All containers, on any node, of each network that a container of this node is on.
     pub networks: BTreeMap<NetworkName, BTreeSet<Ipv4Addr>>,
-    /// This node's containers, and the networks that each is on.
+    /// This node's containers, each with the networks that may connect to it: its own, and those on which it is imported.
     pub local_containers: BTreeMap<Ipv4Addr, BTreeSet<NetworkName>>,
     /// The local containers that may connect to nothing outside of their networks, as all these are internal.
     pub internal_only: BTreeSet<Ipv4Addr>,
@@ -198,22 +198,20 @@ impl<'a> TopologyView<'a> {
             self.gateways.keys().map(|node| self.plan.node_address(*node)).collect();
         let mut isolation = Isolation { gateways, node_addresses, ..Isolation::default() };
         let internal = self.internal_networks();
-        let mut addresses_by_network: BTreeMap<NetworkName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+        let (mut addresses_by_network, mut imported) =
+            (self.addresses_by_network(), self.imported_replicas());
         for (id, address) in &self.addresses {
-            let Some(record) = self.state.container(*id) else { continue };
-            let networks: BTreeSet<NetworkName> = networks_of(record).collect();
-            for network in &networks {
-                addresses_by_network.entry(network.clone()).or_default().insert(*address);
-            }
-            if record.node != self.me {
+            let Some(record) = self.state.container(*id).filter(|it| it.node == self.me) else {
                 continue;
-            }
+            };
+            let mut networks: BTreeSet<NetworkName> = networks_of(record).collect();
             if networks.is_subset(&internal) {
                 isolation.internal_only.insert(*address);
             }
             if !self.has_ipv6(record) {
                 isolation.ipv4_only.insert(*address);
             }
+            networks.extend(imported.remove(address).unwrap_or_default());
             isolation.local_containers.insert(*address, networks);
         }
         let local_networks: BTreeSet<&NetworkName> =
@@ -223,6 +221,17 @@ impl<'a> TopologyView<'a> {
         isolation.static_addresses.retain(|network, _| local_networks.contains(network));
         isolation.networks = addresses_by_network;
         isolation
+    }
+
+    /// The containers of each network.
+    pub(super) fn addresses_by_network(&self) -> BTreeMap<NetworkName, BTreeSet<Ipv4Addr>> {
+        let mut addresses: BTreeMap<NetworkName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
+        for (id, address) in &self.addresses {
+            for network in self.container(*id).into_iter().flat_map(networks_of) {
+                addresses.entry(network).or_default().insert(*address);
+            }
+        }
+        addresses
     }
 
     /// The internal networks.
@@ -255,6 +264,21 @@ impl<'a> TopologyView<'a> {
 
     pub(super) const fn me(&self) -> NodeId {
         self.me
+    }
+
+    pub(super) const fn state(&self) -> &'a ClusterState {
+        self.state
+    }
+
+    pub(super) const fn projects(&self) -> &'a BTreeMap<ProjectName, Arc<ProjectSpec>> {
+        self.projects
+    }
+
+    /// Whether an address is in one of a node's blocks.
+    #[must_use]
+    pub fn is_in_blocks_of(&self, node: NodeId, address: Ipv4Addr) -> bool {
+        let gateway = gateway(self.plan.block_of(address));
+        self.gateways.get(&node).is_some_and(|gateways| gateways.contains(&gateway))
     }
 
     pub(super) fn container(&self, id: ContainerId) -> Option<&ContainerRecord> {
@@ -294,6 +318,7 @@ impl<'a> TopologyView<'a> {
             hosts: current_nodes.filter(|(_, node)| node.mesh.is_some()).map(host).collect(),
             services: self.services(),
             replicas: self.replicas(),
+            imports: self.zone_imports(),
         }
     }
 

@@ -48,6 +48,7 @@ const CREATION_KEYS: &[&str] = &[
     "services.*.ports",
     "services.*.storage_opt",
     "services.*.sysctls",
+    "services.*.x-fizz.export",
     "volumes.*.labels",
     "volumes.*.x-fizz.backup",
 ];

@@ -55,7 +55,7 @@ impl ResourceOwners {
             for ResourceName { kind, name, .. } in names {
                 owners.resources.entry((kind, name)).or_insert_with(|| project.name.clone());
             }
-            let routes = project.services.values().flat_map(|service| &service.x_fizz.http);
+            let routes = project.route_targets().flat_map(|target| &target.x_fizz.http);
             owners.hosts.extend(
                 routes.filter_map(|route| Some((route.host.clone()?, project.name.clone()))),
             );

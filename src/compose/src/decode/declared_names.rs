@@ -78,15 +78,26 @@ impl<'a> DeclaredNames<'a> {
         }
     }
 
+    /// Whether a service has this name, in any case, as DNS ignores that. A stored deployment may still have a service
+    /// that its files no longer have.
+    pub(crate) fn is_name_of_service(&self, name: &str) -> bool {
+        self.mode != DecodeMode::Stored
+            && self.services.iter().any(|it| it.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether the top-level `section` declares a name.
+    pub(crate) fn is_declared(&self, section: &'static str, name: &str) -> bool {
+        self.resources.get(section).is_some_and(|names| names.contains(name))
+    }
+
     /// Adds an error if the top-level `section` does not declare a name.
-    pub(super) fn check_declared(&self, section: &'static str, name: &str, cursor: &Cursor<'_>) {
-        let is_known = self.resources.get(section).is_some_and(|names| names.contains(name));
-        if !is_known && !self.is_partial() {
+    pub(crate) fn check_declared(&self, section: &'static str, name: &str, cursor: &Cursor<'_>) {
+        if !self.is_declared(section, name) && !self.is_partial() {
             cursor.error(format!("`{name}` is not declared under the top-level `{section}`"));
         }
     }
 }
 
-pub(super) fn parse_service(name: &str, cursor: &Cursor<'_>) -> Option<ServiceName> {
+pub(crate) fn parse_service(name: &str, cursor: &Cursor<'_>) -> Option<ServiceName> {
     name.parse().map_err(|error: fizz_model::InvalidName| cursor.error(error.to_string())).ok()
 }

@@ -12,7 +12,7 @@ use fizz_model::{
 use super::{cursor::Cursor, text};
 
 /// `has_routes`: whether the HTTP proxy forwards requests to the service.
-pub(super) fn decode(service: &Cursor<'_>, has_routes: bool) -> DeploySpec {
+pub(crate) fn decode(service: &Cursor<'_>, has_routes: bool) -> DeploySpec {
     let order =
         if has_routes { UpdateOrder::StartFirstIfIndependent } else { UpdateOrder::StopFirst };
     let cursor = service.key("deploy");

@@ -8,7 +8,7 @@ mod base64;
 mod container;
 mod contents;
 pub(super) mod cursor;
-mod deploy;
+pub(super) mod deploy;
 mod health;
 mod image;
 pub(super) mod declared_names;
@@ -80,9 +80,8 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     if mode == DecodeMode::Complete {
         check_pre_deploy(root, &services);
         check_init_containers(root, &services);
-        x_fizz::http::check_project(root, &services);
     }
-    Some(ProjectSpec {
+    let project = ProjectSpec {
         networks: resource::decode_each(root, "networks", |cursor, key| {
             resource::network(cursor, &name, key)
         }),
@@ -95,10 +94,14 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
         secrets: resource::decode_each(root, "secrets", |cursor, key| {
             resource::secret(cursor, &name, key)
         }),
-        x_fizz: x_fizz::project(&root.key("x-fizz")),
+        x_fizz: x_fizz::project(&root.key("x-fizz"), &names),
         services,
         name,
-    })
+    };
+    if mode == DecodeMode::Complete {
+        x_fizz::http::check_project(root, &project);
+    }
+    Some(project)
 }
 
 /// Checks the jobs of `x-fizz.pre_deploy`, which run before each version of a service is rolled out: they must

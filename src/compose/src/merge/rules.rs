@@ -63,8 +63,10 @@ const RULES: &[(&str, Rule)] = &[
     ("services.*.sysctls", Rule::KeyValues),
     ("services.*.tmpfs", Rule::Texts),
     ("services.*.ulimits.*", Rule::Replace),
+    ("services.*.x-fizz.export.*", Rule::Replace),
     ("services.*.x-fizz.http", Rule::Replace),
     ("volumes.*.labels", Rule::KeyValues),
+    ("x-fizz.import.*.*", Rule::Replace),
 ];
 
 /// The merge rule of the value at a path.

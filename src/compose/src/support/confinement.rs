@@ -102,6 +102,7 @@ pub(super) const DNS: Confinement = Confinement::ConfinedIf(
 );
 pub(super) const ENDPOINT_OPTIONS: Confinement =
     Confinement::Escapes("network drivers run on the node and apply these options there");
+pub(super) const EXPORT: Confinement = Confinement::Escapes("it lets other clusters connect");
 pub(super) const EXTERNAL: Confinement =
     Confinement::ConfinedIf(OFF, "it does not belong to the project");
 pub(super) const EXTERNAL_DRIVER: Confinement =
@@ -110,6 +111,8 @@ pub(super) const EXTERNAL_LINKS: Confinement =
     Confinement::Escapes("it links to containers of other projects");
 pub(super) const IMAGE: Confinement =
     Confinement::ConfinedIf(AllowedValues::ImageName, "it may resolve to another project's image");
+pub(super) const IMPORT: Confinement =
+    Confinement::Escapes("it connects to services of other projects and clusters");
 pub(super) const IPC: Confinement = Confinement::ConfinedIf(
     AllowedValues::OneOfOrService(&["none", "private", "shareable"]),
     "the container shares memory with processes outside the project",

@@ -32,8 +32,12 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
 ];
 
 /// Keys that only have an effect if networks span the nodes.
-pub(super) const OVERLAY_ONLY_KEYS: &[&str] =
-    &["services.*.x-fizz.ingress", "services.*.x-fizz.update.canary_weight"];
+pub(super) const OVERLAY_ONLY_KEYS: &[&str] = &[
+    "services.*.x-fizz.export",
+    "services.*.x-fizz.ingress",
+    "services.*.x-fizz.update.canary_weight",
+    "x-fizz.import",
+];
 
 const NO_DRIVERS: &str = "multi-node networks use the mesh, which has no drivers; remove it, or keep it for standalone \
      nodes";

@@ -7,8 +7,8 @@
 use super::{
     Key, Support, ValueFilter,
     confinement::{
-        ANNOTATIONS, BUILD, CONFINED, CREDENTIAL_SPEC, Confinement, EXTERNAL, EXTERNAL_DRIVER,
-        ISOLATION, LOG_DRIVER, MOUNT_TYPE, PROVIDER, SOCKET,
+        ANNOTATIONS, BUILD, CONFINED, CREDENTIAL_SPEC, Confinement, EXPORT, EXTERNAL,
+        EXTERNAL_DRIVER, IMPORT, ISOLATION, LOG_DRIVER, MOUNT_TYPE, PROVIDER, SOCKET,
     },
     honoured::HONOURED,
 };
@@ -156,6 +156,8 @@ const ENGINE_26: &str = "needs Docker Engine 26 or newer; `up` fails on older ve
 const ENGINE_28: &str = "needs Docker Engine 28 or newer; `up` fails on older versions";
 const ENGINE_28_1: &str = "needs Docker Engine 28.1 or newer; `up` fails on older versions";
 
+const NO_FEDERATION: &str =
+    "federation needs the mesh; run `fizz init`, and deploy the project again";
 const NO_INGRESS: &str = "a single node has no ingress; the engine publishes the ports";
 
 /// Ignored keys, or keys with ignored values: the key, the rule for its confinement, the ignored values, and the reason
@@ -210,9 +212,11 @@ const WARNED: &[(&str, Confinement, ValueFilter, &str)] = &[
         ValueFilter::Set,
         "Fizz does not watch files; run `fizz up --build` after a change",
     ),
+    ("services.*.x-fizz.export", EXPORT, ValueFilter::Set, NO_FEDERATION),
     ("services.*.x-fizz.ingress", CONFINED, ValueFilter::Set, NO_INGRESS),
     ("services.*.x-fizz.update.canary_weight", CONFINED, ValueFilter::Set, NO_INGRESS),
     ("version", CONFINED, ValueFilter::Set, "it is obsolete; remove it"),
+    ("x-fizz.import", IMPORT, ValueFilter::Set, NO_FEDERATION),
 ];
 
 /// Refused keys, or keys with refused values: the key, the rule for its confinement, the refused values, and the reason

@@ -5,6 +5,7 @@
 //! error.
 
 pub(super) mod backup;
+pub(super) mod federation;
 pub(super) mod http;
 mod keys;
 pub(super) mod volume;
@@ -24,11 +25,12 @@ use http::TRUST_LABELS;
 use keys::mapping_with_keys;
 
 /// Decodes `x-fizz` of the top level.
-pub(super) fn project(cursor: &Cursor<'_>) -> ProjectFizzSettings {
-    let cursor = mapping_with_keys(cursor, &["partition", TRUST_LABELS]);
+pub(super) fn project(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> ProjectFizzSettings {
+    let cursor = mapping_with_keys(cursor, &["import", "partition", TRUST_LABELS]);
     // It has had its effect when the project was loaded.
     cursor.key(TRUST_LABELS).flag();
-    ProjectFizzSettings { partition: partition(&cursor) }
+    let imports = federation::imports(&cursor.key("import"), names);
+    ProjectFizzSettings { partition: partition(&cursor), imports }
 }
 
 /// Decodes `x-fizz` of a service.
@@ -53,6 +55,7 @@ pub(super) fn service(
         partition: partition(&cursor),
         ingress: ingress(&cursor.key("ingress")),
         http: http::routes(service, &|name| names.service(name.text()?, name)),
+        export: federation::export(service),
         canary: update.key("canary").integer(1, u32::MAX.into()),
         canary_weight: canary_weight(&update),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
@@ -66,9 +69,10 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 10] = [
+pub(super) const KEYS: [&str; 11] = [
     "cron",
     "disposable",
+    "export",
     "health",
     "http",
     "ingress",

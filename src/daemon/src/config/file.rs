@@ -50,6 +50,8 @@ pub(super) struct ConfigFile {
     #[serde(deserialize_with = "optional_section")]
     pub(super) http: HttpFile,
     #[serde(deserialize_with = "optional_section")]
+    pub(super) federation: FederationFile,
+    #[serde(deserialize_with = "optional_section")]
     pub(super) metrics: MetricsFile,
     #[serde(deserialize_with = "optional_section")]
     pub(super) upgrades: UpgradesFile,
@@ -155,6 +157,13 @@ pub(super) struct HttpFile {
     pub(super) trusted_proxies: Option<String>,
     pub(super) proxy_protocol: Option<bool>,
     pub(super) health_path: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct FederationFile {
+    #[serde(deserialize_with = "address")]
+    pub(super) listen: Option<SocketAddr>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

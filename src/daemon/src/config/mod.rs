@@ -15,7 +15,7 @@ pub(super) mod values;
 use std::{
     collections::BTreeMap,
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
@@ -23,6 +23,7 @@ use fizz_cluster::{
     swim,
     topology::{AddressLayout, MTU_BYTES_MIN},
 };
+use fizz_federation::LINK_PORT;
 use fizz_model::{ClusterId, NodeName, check_label};
 use ipnet::Ipv4Net;
 use minisign_verify::PublicKey;
@@ -44,6 +45,10 @@ pub const DEFAULT_PATH: &str = "/etc/fizz/config.yaml";
 
 /// The default of `cluster.listen`.
 const CLUSTER_LISTEN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7780);
+
+/// The default of `federation.listen`.
+const FEDERATION_LISTEN_DEFAULT: SocketAddr =
+    SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), LINK_PORT);
 
 /// The defaults of `network.overlay`, `network.node_prefix` and `network.port`.
 const OVERLAY_DEFAULT: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 100, 0, 0), 16);
@@ -74,6 +79,8 @@ pub struct Config {
     pub api: ApiSettings,
     /// The HTTP proxy.
     pub http: HttpSettings,
+    /// The TCP address at which this node accepts other clusters, while it is a gateway.
+    pub federation_listen: SocketAddr,
     /// The metrics.
     pub metrics: MetricsSettings,
     /// Upgrades of the cluster.
@@ -207,6 +214,8 @@ impl Config {
         let api = ApiSettings::new(file.api, args, cluster_address)?;
         let used_addresses = [cluster_address, ("api.listen", api.listen)];
         let http = HttpSettings::new(file.http, args)?;
+        let federation_listen = args.federation_listen.or(file.federation.listen);
+        check_served_address("federation.listen", federation_listen, &used_addresses)?;
         let args = args.clone();
         let path = |flag: Option<PathBuf>, file: Option<PathBuf>, default: &str| {
             absolute_path(flag.or(file).unwrap_or_else(|| default.into()))
@@ -248,6 +257,7 @@ impl Config {
             devices: DeviceSettings::new(file.devices)?,
             api,
             http,
+            federation_listen: federation_listen.unwrap_or(FEDERATION_LISTEN_DEFAULT),
             metrics: MetricsSettings {
                 listen: check_served_address(
                     "metrics.listen",

@@ -1,10 +1,7 @@
 //! Tests of the configuration: its example, its errors, and the order of its sources.
 
 use super::{
-    file::{
-        ClusterFile, HttpFile, LoggingFile, MetricsFile, NetworkFile, NodeFile, RuntimeFile,
-        UpgradesFile, parse_file,
-    },
+    file::{ClusterFile, HttpFile, LoggingFile, NetworkFile, NodeFile, RuntimeFile, parse_file},
     *,
 };
 use crate::config::membership::MembershipFile;
@@ -44,6 +41,7 @@ fn the_example_has_every_key() {
         devices,
         api,
         http,
+        federation,
         metrics,
         upgrades,
         data_dir,
@@ -100,10 +98,9 @@ fn the_example_has_every_key() {
     };
     assert!(images.copies.is_some() && images.keep.is_some() && history.max_size.is_some());
     assert!(!format!("{devices:?}").contains("None"), "{devices:?}");
-    let MetricsFile { listen: Some(_) } = metrics else { panic!("{metrics:?}") };
+    assert!(federation.listen.is_some() && metrics.listen.is_some());
     let LoggingFile { level: Some(_), format: Some(_) } = logging else { panic!("{logging:?}") };
-    let UpgradesFile { trusted_keys: Some(_) } = upgrades else { panic!("{upgrades:?}") };
-    assert!(data_dir.is_some() && run_dir.is_some());
+    assert!(upgrades.trusted_keys.is_some() && data_dir.is_some() && run_dir.is_some());
 }
 
 #[test]

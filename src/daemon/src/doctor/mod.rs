@@ -5,6 +5,7 @@
 
 mod data;
 mod backups;
+mod federation;
 mod http;
 mod machine;
 mod network;
@@ -30,6 +31,7 @@ use super::{
     args::DaemonArgs,
     clock::Clock,
     config::{Config, NetworkDriver},
+    federation::FederationController,
     http::HttpController,
     members::{ClusterHandle, MemberContext},
     mesh::MeshController,
@@ -50,6 +52,7 @@ pub(super) struct DaemonContext {
     admin: Arc<ClusterHandle>,
     mesh: Option<MeshController>,
     http: HttpController,
+    federation: FederationController,
     events: mpsc::Sender<Event>,
     clock: Clock,
     /// A random id of this run of the daemon.
@@ -68,9 +71,9 @@ pub fn examine_without_daemon(
 
 impl DaemonContext {
     pub(super) fn new(me: NodeId, context: MemberContext, clock: Clock) -> Self {
-        let MemberContext { admin, events, mesh, http, .. } = context;
+        let MemberContext { admin, events, mesh, http, federation, .. } = context;
         let run_id = format!("{:016x}", OsRng.next_u64());
-        Self { me, admin, mesh, http, events, clock, run_id }
+        Self { me, admin, mesh, http, federation, events, clock, run_id }
     }
 }
 
@@ -147,6 +150,7 @@ impl Doctor {
                 .map(|daemon| data::facts(&daemon.admin.view()))
                 .ok_or_else(|| "checking data requires the daemon".to_owned()),
             backups: self.backup_facts(),
+            federation: self.federation_facts(),
         }
     }
 
@@ -180,6 +184,16 @@ impl Doctor {
     fn backup_facts(&self) -> FactResult<doctor::BackupFacts> {
         let daemon = self.daemon.as_ref().ok_or("checking backups requires the daemon")?;
         backups::facts(&daemon.admin.view(), daemon.clock.now().wall)
+    }
+
+    fn federation_facts(&self) -> FactResult<doctor::FederationFacts> {
+        let daemon = self.daemon.as_ref().ok_or("checking links requires the daemon")?;
+        let gateway = api::Federation::gateway(&daemon.federation);
+        Ok(federation::facts(
+            &daemon.admin.view(),
+            gateway.unwrap_or_default(),
+            daemon.clock.now().wall,
+        ))
     }
 
     async fn peer_facts(&self) -> FactResult<Vec<doctor::Peer>> {

@@ -147,7 +147,7 @@ impl HttpLoop {
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            let has_changed = last.as_ref().is_none_or(|last| !has_same_inputs(last, &view));
+            let has_changed = last.as_ref().is_none_or(|last| !last.has_same_topology(&view));
             if has_changed {
                 self.routes =
                     routes::desired(&view, &self.inner.settings, *console.borrow_and_update());
@@ -227,13 +227,4 @@ impl HttpLoop {
         }
         *self.inner.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
-}
-
-/// Whether two views give the proxy the same configuration. Most views differ only in counters.
-fn has_same_inputs(one: &NodeView, other: &NodeView) -> bool {
-    let unreachable = |view: &NodeView| view.unreachable().collect::<BTreeSet<_>>();
-    let (projects, other_projects) = (one.projects.values(), other.projects.values());
-    Arc::ptr_eq(&one.state, &other.state)
-        && projects.map(Arc::as_ptr).eq(other_projects.map(Arc::as_ptr))
-        && unreachable(one) == unreachable(other)
 }

@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use fizz_cluster::{
     state::{CONSOLE_SERVICE, DesiredState},
-    topology::{DeployedRoute, HttpBackends, Pool, TopologyView, deployed_routes},
+    topology::{DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyView, deployed_routes},
 };
 use fizz_model::{
     HostName, NodeId, ServiceKey,
+    federation::ServiceHealth,
     spec::{ForwardAuth, HttpRoute, ServiceSpec},
 };
 use fizz_node::NodeView;
@@ -38,7 +39,8 @@ pub(super) fn desired(
         .map(|plan| TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable));
     let backends =
         HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
-    let routes = deployed.iter().map(|deployed| route(deployed, &backends, view));
+    let imports = view.import_routes();
+    let routes = deployed.iter().map(|it| route(it, imports.get(&it.service), &backends, view));
     Routes {
         routes: routes
             .chain(console_host.map(|host| console_route(host, console_address)))
@@ -57,7 +59,12 @@ fn console_route(host: &HostName, address: Option<SocketAddr>) -> Route {
     }
 }
 
-fn route(deployed: &DeployedRoute<'_>, backends: &HttpBackends<'_>, view: &NodeView) -> Route {
+fn route(
+    deployed: &DeployedRoute<'_>,
+    import: Option<&ImportRoute>,
+    backends: &HttpBackends<'_>,
+    view: &NodeView,
+) -> Route {
     let route = Route::new(deployed.service.to_string(), deployed.route);
     if !deployed.route.forwards() {
         return route;
@@ -67,14 +74,35 @@ fn route(deployed: &DeployedRoute<'_>, backends: &HttpBackends<'_>, view: &NodeV
     let (auth_backends, without_auth_backend) = auth
         .and_then(|auth| auth_backends(auth, &deployed.service, backends, view))
         .unwrap_or_default();
+    let (backends, without_backend) = match import {
+        Some(import) => import_backends(import, deployed.route.port),
+        None => (
+            weighted(&backends.pool(deployed), view.me),
+            without_backend(&deployed.service, deployed.spec, backends, view),
+        ),
+    };
     Route {
         allow: ingress.allow.iter().map(ToString::to_string).collect(),
         affinity: ingress.affinity,
-        backends: weighted(&backends.pool(deployed), view.me),
-        without_backend: without_backend(&deployed.service, deployed.spec, backends, view),
+        backends,
+        without_backend,
         auth_backends,
         without_auth_backend,
         ..route
+    }
+}
+
+/// The local replicas or the gateways of an import, and what happens without them.
+fn import_backends(import: &ImportRoute, port: u16) -> (Vec<Backend>, WithoutBackend) {
+    match import.source.as_ref().map(|chosen| chosen.health).unwrap_or_default() {
+        ServiceHealth::Healthy => {
+            let endpoints = import.endpoints.iter();
+            let backends = endpoints
+                .map(|it| Backend { address: (it.address, port).into(), weight: it.weight });
+            (backends.collect(), WithoutBackend::Hold)
+        }
+        ServiceHealth::Updating => (vec![], WithoutBackend::Hold),
+        ServiceHealth::Down => (vec![], WithoutBackend::Fail),
     }
 }
 

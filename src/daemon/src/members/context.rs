@@ -10,7 +10,10 @@ use minisign_verify::PublicKey;
 use tokio::sync::{mpsc, oneshot};
 
 use super::cluster_admin::ClusterHandle;
-use crate::{data::data_watcher::DataWatcher, http::HttpController, mesh::MeshController};
+use crate::{
+    data::data_watcher::DataWatcher, federation::FederationController, http::HttpController,
+    mesh::MeshController,
+};
 
 /// The context of requests to and from other members.
 #[derive(Clone)]
@@ -23,6 +26,8 @@ pub(crate) struct MemberContext {
     pub(crate) mesh: Option<MeshController>,
     /// The HTTP proxy of this node.
     pub(crate) http: HttpController,
+    /// This node as a gateway to other clusters.
+    pub(crate) federation: FederationController,
     /// The volumes and bind-mounted paths of this node.
     pub(crate) volumes: Arc<VolumeStore>,
     /// Checks that they have the data that their records name.

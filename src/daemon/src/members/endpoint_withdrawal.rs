@@ -39,7 +39,7 @@ impl MemberContext {
         }
     }
 
-    /// Resolves when neither the mesh nor the HTTP proxy of this node routes clients to a container.
+    /// Resolves when neither the mesh, the HTTP proxy nor the relay of this node routes clients to a container.
     async fn until_withdrawn(&self, container: ContainerId) {
         if let Some(mesh) = &self.mesh {
             mesh.withdraw_endpoint(container).await;
@@ -48,6 +48,7 @@ impl MemberContext {
             view.state.container(container).is_none_or(|container| !container.may_receive_traffic())
         };
         self.http.wait_until_applied(has_no_endpoint).await;
+        self.federation.wait_until_applied(has_no_endpoint).await;
     }
 }
 

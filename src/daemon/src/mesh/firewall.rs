@@ -9,15 +9,18 @@ use std::{
 };
 
 use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
-use fizz_model::spec::Protocol;
+use fizz_model::{ServiceKey, spec::Protocol};
 use fizz_network::{
-    firewall::{self, FirewallError, Forwarding, Rules},
+    firewall::{self, FirewallError, Forwarding, ImportRule, Rules},
     host::{self, HostLink},
 };
 use fizz_node::NodeView;
 use tracing::warn;
 
 use crate::host::link_names::{CONTAINER_INTERFACE_PREFIX, GATEWAY, MESH, container_link};
+
+/// The imports that have open ports, each with those, or with `None` if all are open.
+pub(crate) type ImportPorts = BTreeMap<ServiceKey, Option<BTreeSet<u16>>>;
 
 /// The firewall's tables as this daemon has set them last.
 #[derive(Default)]
@@ -84,6 +87,7 @@ pub(super) fn desired_rules(
     pools: &BTreeMap<PublishedPort, Pool>,
     published: BTreeMap<PublishedPort, Pool>,
     links: &[HostLink],
+    import_ports: Option<&ImportPorts>,
 ) -> Rules {
     let member_addresses = view.state.nodes().iter().flat_map(|(_, node)| {
         let mesh_endpoints = node.mesh.iter().flat_map(|mesh| &mesh.endpoints);
@@ -112,5 +116,26 @@ pub(super) fn desired_rules(
         isolation,
         published,
         links: container_links,
+        imports: import_rules(view, topology, import_ports),
     }
+}
+
+/// Until the ports are known after a restart, the relay gets all connections of working imports, and resets the others.
+fn import_rules(
+    view: &NodeView,
+    topology: &TopologyView<'_>,
+    ports: Option<&ImportPorts>,
+) -> Vec<ImportRule> {
+    let mut clients = topology.import_clients();
+    let imports =
+        view.state.gateways().get(&view.me).into_iter().flat_map(|record| &record.imports);
+    let rules = imports.filter_map(|(key, endpoint)| {
+        let open = match ports {
+            Some(ports) => ports.get(key).cloned(),
+            None => endpoint.source.as_ref().map(|_| None),
+        };
+        let (address, ports) = (endpoint.address, open.unwrap_or(Some(BTreeSet::new())));
+        Some(ImportRule { address, clients: clients.remove(&address)?, ports })
+    });
+    rules.collect()
 }

@@ -59,6 +59,7 @@ use dns::DnsService;
 pub(super) use dns::{DnsStatus, RESOLV_CONF};
 pub(super) use error::MeshError;
 use firewall::FirewallTables;
+pub(super) use firewall::ImportPorts;
 use ingress::IngressPrograms;
 pub(super) use ingress::IngressSnapshot;
 pub(super) use teardown::{remove_mesh, remove_stale_mesh};
@@ -98,6 +99,8 @@ struct Inner {
     applied: watch::Sender<Option<Arc<ClusterState>>>,
     /// The state of the DNS server.
     dns_status: Mutex<DnsStatus>,
+    /// The open ports of the imports on this node, once its relay has reported them.
+    import_ports: watch::Sender<Option<ImportPorts>>,
 }
 
 impl MeshController {
@@ -143,6 +146,7 @@ impl MeshController {
             programs: tokio::sync::Mutex::default(),
             applied: watch::Sender::new(None),
             dns_status: Mutex::default(),
+            import_ports: watch::Sender::new(None),
         };
         Ok(Some(Self(Arc::new(inner))))
     }
@@ -198,6 +202,13 @@ impl MeshController {
         let _ = applied.wait_for(is_withdrawn).await;
     }
 
+    /// Opens these ports of imports, and closes all others.
+    pub(super) fn set_import_ports(&self, ports: ImportPorts) {
+        self.0
+            .import_ports
+            .send_if_modified(|current| current.replace(ports.clone()) != Some(ports));
+    }
+
     /// Keeps the network configuration up to date until the daemon stops.
     pub(super) async fn run(
         self,
@@ -225,6 +236,7 @@ impl MeshController {
         // Loading the eBPF programs takes a while, so the mesh is set up first.
         let mut has_loaded_programs = false;
         let mut underlay = UnderlayWatch::new(&self.0.host, self.0.settings.clone(), self.0.plan);
+        let mut import_ports = self.0.import_ports.subscribe();
         let (mut resync, mut firewall_check) =
             (new_interval(RESYNC_INTERVAL), new_interval(FIREWALL_CHECK_INTERVAL));
         loop {
@@ -268,6 +280,7 @@ impl MeshController {
                 () = tokio::time::sleep_until(next_underlay_check) => {}
                 // The configuration depends on the host's addresses.
                 () = underlay.addresses_changed() => (applied.inputs, applied.next_underlay_check) = (None, None),
+                Ok(()) = import_ports.changed() => applied.inputs = None,
                 _ = firewall_check.tick() => if applied.firewall.check_ruleset().await {
                     applied.inputs = None;
                 },
@@ -337,6 +350,7 @@ impl MeshController {
             &pools,
             published,
             &links,
+            inner.import_ports.borrow().as_ref(),
         );
         let Isolation { local_containers, ipv4_only, .. } = &rules.isolation;
         // Each address with whether its container has IPv6.

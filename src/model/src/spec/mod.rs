@@ -19,7 +19,10 @@ mod resource;
 mod security;
 mod volume_backup;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub use container::{CommandLine, ContainerSpec, HookSpec, LoggingSpec};
 pub use deploy::{
@@ -46,12 +49,12 @@ pub use volume_backup::{
     BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
 };
 pub use x_fizz::{
-    Affinity, ConcurrencyPolicy, CronSpec, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy,
-    NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings, StandbyCopySpec, TcpCheck,
+    Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, HttpCheck, IngressSpec, JobSpec,
+    MissedRunPolicy, NetworkPartitionMode, ServiceFizzSettings, StandbyCopySpec, TcpCheck,
     VolumeFizzSettings,
 };
 
-use super::{ContainerName, ProjectName, ServiceName};
+use super::{ContainerName, ProjectName, ServiceKey, ServiceName, federation::ImportSource};
 
 /// The spec of a project, from one Compose file or several merged ones.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,6 +73,45 @@ pub struct ProjectSpec {
     pub secrets: BTreeMap<String, SecretSpec>,
     /// Fizz's own settings: the `x-fizz` extension field at the top level of the Compose file.
     pub x_fizz: ProjectFizzSettings,
+}
+
+impl ProjectSpec {
+    /// Everything that can have HTTP routes: its services, and the stand-ins of its imports.
+    pub fn route_targets(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let stand_ins = self.x_fizz.imports.values().map(|import| &import.stand_in);
+        self.services.values().chain(stand_ins).map(AsRef::as_ref)
+    }
+
+    /// The keys under which the Compose file has the HTTP routes of a service or an import.
+    #[must_use]
+    pub fn routes_path<'a>(&self, target: &'a ServiceName) -> [&'a str; 4] {
+        match self.x_fizz.imports.contains_key(target) {
+            true => ["x-fizz", "import", target.as_str(), "http"],
+            false => ["services", target.as_str(), "x-fizz", "http"],
+        }
+    }
+}
+
+/// `x-fizz` at the top level of a Compose file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ProjectFizzSettings {
+    /// The default behaviour of its services during a network partition.
+    pub partition: Option<NetworkPartitionMode>,
+    /// `import`: services of other clusters, by the names that they have in this project.
+    pub imports: BTreeMap<ServiceName, ImportSpec>,
+}
+
+/// A service that a project imports.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ImportSpec {
+    /// The service, as the exporting clusters name it.
+    pub service: ServiceKey,
+    /// The clusters that have it, in the order of preference.
+    pub from: Vec<ImportSource>,
+    /// The networks on which the import's name resolves, by their keys in the file.
+    pub networks: BTreeSet<String>,
+    /// A service without containers that has the import's name and HTTP routes.
+    pub stand_in: Arc<ServiceSpec>,
 }
 
 /// The label of an init container that names its service.

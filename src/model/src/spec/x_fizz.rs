@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnet::IpNet;
 
 use super::{BackupSpec, HttpRoute};
-use crate::{Millis, Schedule, ServiceName, TimeZone};
+use crate::{Millis, NeighbourName, Schedule, ServiceName, TimeZone};
 
-/// `x-fizz` at the top level of a Compose file.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ProjectFizzSettings {
-    /// The default behaviour of its services during a network partition.
-    pub partition: Option<NetworkPartitionMode>,
+/// `export` of a service: the other clusters that may connect to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExportSpec {
+    /// These clusters.
+    pub to: BTreeSet<NeighbourName>,
+    /// The TCP ports of the containers that they may connect to.
+    pub ports: BTreeSet<u16>,
 }
 
 /// `x-fizz` of a service.
@@ -29,6 +31,8 @@ pub struct ServiceFizzSettings {
     pub ingress: Option<IngressSpec>,
     /// `http`: the requests that the HTTP proxy of every node routes to it.
     pub http: Vec<HttpRoute>,
+    /// `export`: the other clusters that may connect to it.
+    pub export: Option<ExportSpec>,
     /// `update.canary`: the number of replicas that run the new version until a user promotes the rollout.
     pub canary: Option<u32>,
     /// `update.canary_weight`: the percentage of connections to published ports that all canaries together get. `None`:

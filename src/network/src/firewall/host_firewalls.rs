@@ -1,12 +1,12 @@
 //! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the packets of the mesh (the
 //! WireGuard network between the nodes), as a packet passes only if no table drops it.
 
-use super::{FirewallError, run};
+use super::{FirewallError, imports::RELAY_ADDRESS, run};
 use crate::dns;
 use tracing::warn;
 
 /// Adds rules to the host's other firewalls that accept the traffic of the containers' and the mesh's links, and the
-/// containers' DNS queries to their node. Docker drops forwarded packets, and a distribution's firewall also those to
+/// containers' DNS queries and imports. Docker drops forwarded packets, and a distribution's firewall also those to
 /// the host. Without iptables there is no such firewall. If iptables fails, as beside tables that it cannot read, `fizz
 /// doctor` reports the rule that drops the traffic. `link_prefix`: that of the containers' links. `mesh`: the name of
 /// the WireGuard device.
@@ -48,7 +48,10 @@ async fn accept_in_iptables(
     mesh: &str,
 ) -> Result<(), FirewallError> {
     let rules = run(program, &["-w", "-S"], "").await?;
-    for rule in missing_rules(&rules, &format!("{link_prefix}+"), mesh) {
+    let mut missing = missing_rules(&rules, &format!("{link_prefix}+"), mesh);
+    // Imports have only IPv4 addresses.
+    missing.retain(|rule| program == "iptables" || !rule.contains("/32 "));
+    for rule in missing {
         let arguments: Vec<&str> = ["-w", "-I"].into_iter().chain(rule.split(' ')).collect();
         run(program, &arguments, "").await?;
     }
@@ -80,6 +83,10 @@ fn missing_rules(printed: &str, container_links: &str, mesh: &str) -> Vec<String
             )
         };
         missing.extend(["udp", "tcp"].map(dns_rule));
+        let (address, port) = (RELAY_ADDRESS.ip(), RELAY_ADDRESS.port());
+        missing.extend([container_links, mesh].map(|link| {
+            format!("INPUT -d {address}/32 -i {link} -p tcp -m tcp --dport {port} -j ACCEPT")
+        }));
     }
     missing.retain(|rule| !has(&format!("-A {rule}")));
     missing

@@ -5,6 +5,7 @@
 
 mod forwarding;
 mod host_firewalls;
+mod imports;
 mod presence;
 mod rules;
 
@@ -14,6 +15,7 @@ use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
 pub use forwarding::{Forwarding, ForwardingError};
 pub use host_firewalls::accept_in_host_firewalls;
+pub use imports::{ImportRule, RELAY_ADDRESS};
 pub use presence::{generation, table_exists};
 pub use rules::Rules;
 

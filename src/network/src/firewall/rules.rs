@@ -16,6 +16,7 @@ use fizz_cluster::topology::{
 use fizz_model::NodeId;
 use ipnet::IpNet;
 
+use super::imports::{self, ImportRule};
 use crate::dns;
 
 /// The input of the rules.
@@ -47,6 +48,8 @@ pub struct Rules {
     pub published: BTreeMap<PublishedPort, Pool>,
     /// The link of each of this node's containers.
     pub links: BTreeMap<Ipv4Addr, String>,
+    /// The imports on this node, if it is a gateway to other clusters.
+    pub imports: Vec<ImportRule>,
 }
 
 /// The seed of the hash that chooses a backend by the client's address, the same on all nodes.
@@ -126,6 +129,8 @@ impl Rules {
             )
         };
         let (members4, members6) = (members(true), members(false));
+        let (refuse_imports, accept_imports) =
+            (imports::refusal(&self.imports), imports::acceptance());
         format!(
             r#"  set bridges {{ type ifname; {bridges} }}
   set members4 {{ type ipv4_addr; {members4} }}
@@ -134,7 +139,7 @@ impl Rules {
     type filter hook forward priority filter; policy accept;
     oifname != {container_link} oifname != "{mesh}" iifname != {container_link} iifname != "{mesh}" return
     ct state established,related accept
-    oifname {container_link} ct status dnat accept
+{refuse_imports}    oifname {container_link} ct status dnat accept
     oifname {container_link} ip daddr vmap @local4
     oifname {container_link} ip6 daddr vmap @local6
     oifname {container_link} drop
@@ -160,13 +165,13 @@ impl Rules {
     iifname "{mesh}" ip6 saddr {v6} ip6 saddr != @containers6 accept
     ct state established,related accept
     meta l4proto {{ icmp, icmpv6 }} accept
-    iifname "{mesh}" drop
+{accept_imports}    iifname "{mesh}" drop
     udp dport {ports} drop
     tcp dport {ports} drop
   }}
   chain output {{
     type filter hook output priority filter; policy accept;
-    oifname {container_link} icmp type redirect drop
+{refuse_imports}    oifname {container_link} icmp type redirect drop
     oifname {container_link} icmpv6 type nd-redirect drop
     oifname "{mesh}" icmp type redirect drop
     oifname "{mesh}" icmpv6 type nd-redirect drop
@@ -216,6 +221,7 @@ impl Rules {
     fn nat_chains(&self) -> String {
         let (published, static_addresses) = (self.published(), self.static_addresses());
         let udp_ports = elements(self.published_udp.iter().map(ToString::to_string));
+        let (imports_for_others, imports_for_host) = imports::redirections(&self.imports);
         let masquerade_ports = self.masquerade_ports();
         let (container_link, mesh) = (self.any_container_link(), &self.mesh);
         let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
@@ -236,11 +242,11 @@ impl Rules {
             r#"{published}  set udp_ports {{ type inet_service; {udp_ports} }}
   chain prerouting {{
     type nat hook prerouting priority dstnat; policy accept;
-{static_addresses}    fib daddr type local jump ports
+{static_addresses}{imports_for_others}    fib daddr type local jump ports
   }}
   chain nat_output {{
     type nat hook output priority -100; policy accept;
-    fib daddr type local jump ports
+{imports_for_host}    fib daddr type local jump ports
   }}
   chain bridge_masquerade {{
     type nat hook postrouting priority srcnat - 1; policy accept;

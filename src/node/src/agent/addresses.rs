@@ -179,14 +179,7 @@ impl ContainerAgent {
     /// Assigns an address from this node's blocks to a container, which may replace an old one. Returns whether there
     /// was a free address; otherwise this node claims another block.
     fn assign_address(&mut self, store: &mut Store, id: ContainerId, now: Now) -> bool {
-        let Some(allocator) = &store.host.address_allocator else { return false };
-        let address = allocator.allocate(id, &store.state, &mut store.random, now.monotonic);
-        let Some(address) = address else {
-            if !allocator.has_pending_claims() {
-                self.claim_block(store, now);
-            }
-            return false;
-        };
+        let Some(address) = self.unused_address(store, Some(id), &[], now) else { return false };
         let Some(record) = store.state.container(id).cloned() else { return false };
         let specs = store.projects.specs_of(&record, &store.state);
         let specs = specs.map(|(project, _, spec)| (networks_of(project, &spec), spec));
@@ -209,6 +202,36 @@ impl ContainerAgent {
         });
         self.containers.entry(id).address = Some(address);
         true
+    }
+
+    /// The address for an import on this node: the one that it has `held`, unless this node has lost that block.
+    pub(crate) fn import_address(
+        &mut self,
+        store: &mut Store,
+        held: Option<Ipv4Addr>,
+        taken: &[Ipv4Addr],
+        now: Now,
+    ) -> Option<Ipv4Addr> {
+        let blocks = store.host.address_allocator.as_ref()?.own_blocks();
+        held.filter(|address| blocks.iter().any(|block| block.contains(address)))
+            .or_else(|| self.unused_address(store, None, taken, now))
+    }
+
+    /// An unused address, for a container or else for an import. If there is none, this node claims another block.
+    fn unused_address(
+        &mut self,
+        store: &mut Store,
+        container: Option<ContainerId>,
+        taken: &[Ipv4Addr],
+        now: Now,
+    ) -> Option<Ipv4Addr> {
+        let allocator = store.host.address_allocator.as_ref()?;
+        let address =
+            allocator.allocate(container, taken, &store.state, &mut store.random, now.monotonic);
+        if address.is_none() && !allocator.has_pending_claims() {
+            self.claim_block(store, now);
+        }
+        address
     }
 
     /// Frees the addresses of a container that is gone.

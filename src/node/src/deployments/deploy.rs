@@ -22,6 +22,7 @@ use super::{
     cron::cron_start_time,
     data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    federation::federation_errors,
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
     lookup::{dependents_by_job, refuse_during_removal},
@@ -210,6 +211,7 @@ fn deployment_errors(
     let mut errors = conflicts(store, project, selected, &request.scale, overlay);
     errors.extend(secret_errors(store, project, selected));
     errors.extend(route_errors(store, project, selected));
+    errors.extend(federation_errors(store, project));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
     let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
     errors.extend(backup_errors(&store.state, project, deployed, has_secret));

@@ -29,7 +29,7 @@ pub(super) fn route_errors(
     project: &ProjectSpec,
     selected: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
-    let services = selected.iter().filter_map(|service| project.services.get(service));
+    let services = applied_targets(project, selected);
     let mut errors = console_host_errors(store, project, selected);
     for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
         let has_filters =
@@ -37,7 +37,7 @@ pub(super) fn route_errors(
         if let Err(error) =
             store.state.supports(if has_filters { ROUTE_FILTERS } else { HTTP_ROUTES })
         {
-            errors.push(route_error(service, error.to_string()));
+            errors.push(route_error(project, service, error.to_string()));
         }
         let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec);
         let conflicts = route_conflicts(project, service, deployed).into_iter();
@@ -54,13 +54,13 @@ pub(super) fn console_host_errors(
     selected: &BTreeSet<ServiceName>,
 ) -> Vec<FieldError> {
     let Some(host) = store.state.console().map(|console| &console.host) else { return vec![] };
-    let services = selected.iter().filter_map(|service| project.services.get(service));
+    let services = applied_targets(project, selected);
     let routed =
         services.filter(|it| it.x_fizz.http.iter().any(|route| route.host.as_ref() == Some(host)));
     let message = format!(
         "the console is published at {host}, and no project may have a route there; choose another host"
     );
-    routed.map(|service| route_error(service, message.clone())).collect()
+    routed.map(|service| route_error(project, service, message.clone())).collect()
 }
 
 /// The routes of a service that match the same requests as a route of another project, as tuples of the service's
@@ -75,7 +75,7 @@ pub fn route_conflicts<'a>(
         return conflicts;
     }
     for other in deployed.filter(|other| other.name != project.name) {
-        for other_service in other.services.values() {
+        for other_service in other.route_targets() {
             for other_route in &other_service.x_fizz.http {
                 let routes = service.x_fizz.http.iter();
                 conflicts.extend(routes.filter(|route| route.conflicts_with(other_route)).map(|route| {
@@ -86,7 +86,7 @@ pub fn route_conflicts<'a>(
                         other_service.name,
                         route.name()
                     );
-                    (route, other_route, route_error(service, message))
+                    (route, other_route, route_error(project, service, message))
                 }));
             }
         }
@@ -94,6 +94,16 @@ pub fn route_conflicts<'a>(
     conflicts
 }
 
-fn route_error(service: &ServiceSpec, message: String) -> FieldError {
-    FieldError::new(&["services", service.name.as_str(), "x-fizz", "http"], message)
+/// The selected services, and the imports, which every deployment applies.
+fn applied_targets<'a>(
+    project: &'a ProjectSpec,
+    selected: &BTreeSet<ServiceName>,
+) -> impl Iterator<Item = &'a ServiceSpec> {
+    project.route_targets().filter(|target| {
+        selected.contains(&target.name) || project.x_fizz.imports.contains_key(&target.name)
+    })
+}
+
+fn route_error(project: &ProjectSpec, service: &ServiceSpec, message: String) -> FieldError {
+    FieldError::new(&project.routes_path(&service.name), message)
 }

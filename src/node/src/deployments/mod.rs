@@ -8,6 +8,7 @@ mod data_location;
 mod decision;
 pub(super) mod deploy;
 mod failed_versions;
+mod federation;
 pub(super) mod http_routes;
 pub(super) mod init;
 pub(super) mod lookup;

@@ -14,7 +14,8 @@ use fizz_model::{Millis, NodeId, NodeState, WallTime};
 use super::{GarbageCollector, compromised_key::is_key_exposed_to};
 use crate::{
     Now, agent::ContainerAgent, console::delete_expired_logins,
-    notifications::delete_expired_notifications, store::Store,
+    federation::requests::delete_departed_gateways, notifications::delete_expired_notifications,
+    store::Store,
 };
 
 /// The time for which a restored cluster keeps the records of nodes from its backup, in case the nodes join again.
@@ -43,6 +44,7 @@ impl GarbageCollector {
         if store.cluster.has_lowest_live_id() {
             delete_expired_notifications(store, now);
             delete_expired_logins(store, now);
+            delete_departed_gateways(store, now);
         }
     }
 

@@ -22,6 +22,10 @@ use crate::{MeshConfig, Underlay};
 /// The time between the claim of a block and its first use: a few rounds of gossip.
 pub(crate) const CLAIM_DELAY: Millis = Millis(1_000);
 
+/// Stand for imports where the owner of an address is a container. The ids of real containers are random.
+const OTHER_IMPORT: ContainerId = ContainerId(0);
+const NEW_IMPORT: ContainerId = ContainerId(u128::MAX);
+
 /// Allocates the overlay addresses of this node's containers.
 #[derive(Debug)]
 pub(crate) struct AddressAllocator {
@@ -159,10 +163,12 @@ impl AddressAllocator {
         self.blocks.of_node(self.me).collect()
     }
 
-    /// A free address for a container, from the blocks that may be used now.
+    /// A free address from the blocks that may be used now, for a container or else for an import. `taken` are addresses
+    /// that the state does not have yet.
     pub(crate) fn allocate(
         &self,
-        container: ContainerId,
+        container: Option<ContainerId>,
+        taken: &[Ipv4Addr],
         state: &ClusterState,
         random: &mut Random,
         now: MonotonicTime,
@@ -181,8 +187,11 @@ impl AddressAllocator {
                 ))
             })
         });
-        let allocated: BTreeMap<Ipv4Addr, ContainerId> = allocated.collect();
-        topology::allocate(&usable, &allocated, container, random)
+        let gateway = state.gateways().get(&self.me);
+        let imports = gateway.iter().flat_map(|it| it.imports.values()).map(|it| it.address);
+        let imports = imports.chain(taken.iter().copied()).map(|address| (address, OTHER_IMPORT));
+        let allocated: BTreeMap<Ipv4Addr, ContainerId> = allocated.chain(imports).collect();
+        topology::allocate(&usable, &allocated, container.unwrap_or(NEW_IMPORT), random)
     }
 
     /// Whether a claimed block may not be used yet.

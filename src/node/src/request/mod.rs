@@ -2,6 +2,7 @@
 
 pub(super) mod certificate;
 pub(super) mod channel;
+pub(super) mod federation;
 pub(super) mod project;
 pub(super) mod upgrade;
 pub(super) mod volume;
@@ -23,8 +24,8 @@ use zeroize::Zeroizing;
 
 use super::{
     CertificateRequest, ChannelAction, ChannelRequest, DeployRequest, DownRequest,
-    MigrateToOverlayRequest, Refusal, RollbackRequest, RolloutVerb, RotateSecretRequest,
-    RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
+    FederationRequest, MigrateToOverlayRequest, Refusal, RollbackRequest, RolloutVerb,
+    RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 
 /// The id of a request, which the daemon assigns to match the response.
@@ -151,6 +152,12 @@ requests! {
         ChannelAction::Add(..) => USER_CHANGE,
         ChannelAction::Remove => REVOCATION,
         ChannelAction::Delivered(_) | ChannelAction::Failed(_) => WRITE,
+    },
+    /// Add or remove a federated cluster, or report as a gateway.
+    Federation(request: Box<FederationRequest>) => match **request {
+        FederationRequest::Add(..) => USER_CHANGE,
+        FederationRequest::Remove(_) => REVOCATION,
+        FederationRequest::Accepted(..) | FederationRequest::Roster(..) | FederationRequest::Gateway(_) => WRITE,
     },
     /// Leave the cluster.
     Leave => WRITE,

@@ -7,6 +7,7 @@ mod routed_services;
 mod commands;
 mod cron;
 mod deployments;
+mod federation;
 mod init;
 mod jobs;
 mod keys;

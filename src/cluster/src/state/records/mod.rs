@@ -11,6 +11,7 @@ mod console;
 mod container;
 mod data;
 mod deployment;
+mod federation;
 mod grant;
 mod node;
 mod notification;
@@ -31,6 +32,10 @@ pub use data::{
     DataLoss, DataRecord,
 };
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
+pub use federation::{
+    GatewayRecord, ImportEndpoint, InvitationRecord, LinkSide, NeighbourRecord, PairingKey,
+    PairingRecord,
+};
 pub use fizz_model::CertificateKind;
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
@@ -49,6 +54,7 @@ pub(super) use {
     container::ContainerEncoding,
     data::DataEncoding,
     deployment::{DeploymentEncoding, RevisionEncoding},
+    federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
@@ -62,7 +68,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -181,6 +187,24 @@ macro_rules! record_kinds {
             Login(name: fizz_model::GrantName) => LoginRecord {
                 collection: pub logins as LwwMap, encoding: LoginEncoding,
                 tag: 16, since: EncodingVersion(9), in_backups: false,
+                changed: None,
+            }
+            /// Adds a federated cluster, or removes it.
+            Neighbour(name: fizz_model::NeighbourName) => NeighbourRecord {
+                collection: pub neighbours as LwwMap, encoding: NeighbourEncoding,
+                tag: 17, since: EncodingVersion(10), in_backups: false,
+                changed: None,
+            }
+            /// Sets the nodes of a federated cluster, or forgets them.
+            Pairing(key: PairingKey) => PairingRecord {
+                collection: pub pairings as LwwMap, encoding: PairingEncoding,
+                tag: 18, since: EncodingVersion(10), in_backups: false,
+                changed: None,
+            }
+            /// Sets the links and imports of a gateway, or records that the node is none.
+            Gateway(node: fizz_model::NodeId) => GatewayRecord {
+                collection: pub gateways as LwwMap, encoding: GatewayEncoding,
+                tag: 19, since: EncodingVersion(10), in_backups: false,
                 changed: None,
             }
         }

@@ -231,8 +231,58 @@ fn sample_writes() -> Vec<Write> {
     .into_iter()
     .chain(notifications())
     .chain(console())
+    .chain(federation())
     .map(write)
     .collect()
+}
+
+fn federation() -> [Change; 4] {
+    use fizz_model::{
+        LinkId,
+        federation::{ChosenSource, ImportSource, Roster, ServiceHealth},
+    };
+
+    use crate::state::{
+        GatewayRecord, ImportEndpoint, InvitationRecord, LinkSide, NeighbourRecord, PairingKey,
+        PairingRecord,
+    };
+    let (name, link) = (|| "n".parse().unwrap(), LinkId(1));
+    let neighbour = |side| {
+        Change::Neighbour(
+            name(),
+            Some(Arc::new(NeighbourRecord { link, created: WallTime(2), side })),
+        )
+    };
+    let invitation = InvitationRecord {
+        host_key: [7; 32],
+        guest: NodeId(3),
+        expires: WallTime(4),
+        advertises: true,
+    };
+    let roster = Roster {
+        epoch: 2,
+        changed_ms: 3,
+        nodes: [NodeId(4)].into(),
+        addresses: [[192, 0, 2, 1].into()].into(),
+    };
+    let source = Some(ChosenSource {
+        source: ImportSource::Neighbour(name()),
+        health: ServiceHealth::Updating,
+    });
+    let key = ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() };
+    let imports = [(key, ImportEndpoint { address: [10, 100, 0, 9].into(), source })].into();
+    [
+        neighbour(LinkSide::Host(invitation)),
+        neighbour(LinkSide::Guest(vec!["h:1".to_owned()])),
+        Change::Pairing(
+            PairingKey { neighbour: name(), first_node: NodeId(4) },
+            Some(Arc::new(PairingRecord { link, roster })),
+        ),
+        Change::Gateway(
+            NodeId(5),
+            Some(Arc::new(GatewayRecord { connected: [name()].into(), imports })),
+        ),
+    ]
 }
 
 fn console() -> [Change; 2] {
@@ -330,6 +380,11 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "090419026369820203e8070101090401070909090909090909090909090909090909090909090909\
          090909090909090909010106\
          73686f702d2a0503ac02010102",
+        "0a031a016e820203e807010109040101020007070707070707070707070707070707070707070707\
+         07070707070707070707030401",
+        "0a031a016e820203e80701010904010102010103683a31",
+        "0a041b016e04820203e807010109040101020301040100c0000201",
+        "0a021c05820203e807010109040101016e01017001730a64000901016e01",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

@@ -247,7 +247,7 @@ impl ClientView<'_> {
             return self.answer_existing(vec![], vec![], apex);
         }
         let mut replicas = BTreeSet::new();
-        self.for_each_ready(ReplicaSet::Service(service), |ready| replicas.extend([ready.replica]));
+        self.for_each_ready(ReplicaSet::Service(service), |ready| replicas.extend(ready.replica));
         let mut replicas: Vec<&ContainerEntry> =
             replicas.into_iter().map(|index| &self.zone.replicas[index]).collect();
         self.sort_and_rotate(&mut replicas, |entry| entry.node);
@@ -291,7 +291,7 @@ impl ClientView<'_> {
                     .filter(|entry| container.ready && self.shares_network(entry.0));
                 shared.for_each(|(_, addresses)| {
                     visit(&ReadyReplica {
-                        replica,
+                        replica: Some(replica),
                         node: container.node,
                         addresses: addresses.published(),
                     })
@@ -312,7 +312,11 @@ impl ClientView<'_> {
             ReplicaSet::Replica(other) => other == replica,
         };
         let (_, addresses) = client.addresses.first().filter(|_| is_in_set)?;
-        Some(ReadyReplica { replica, node: client.node, addresses: addresses.published() })
+        Some(ReadyReplica {
+            replica: Some(replica),
+            node: client.node,
+            addresses: addresses.published(),
+        })
     }
 
     /// Rotates the items, so that each is first equally often. Near ones come before the others if that is configured.

@@ -9,7 +9,7 @@ use std::{
 use fizz_model::{ServiceKey, ServiceName};
 
 use super::{
-    Addresses, DOMAIN, DnsName, NetworkName, Replica, Service, Zone, ZoneInputs,
+    Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Service, Zone, ZoneInputs,
     index::{
         ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
         ServiceEntry,
@@ -46,6 +46,8 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
     let mut builder = Builder { zone, network_indexes: BTreeMap::new(), services: BTreeMap::new() };
     builder.add_hosts(inputs);
     let networks = builder.number_networks(inputs);
+    // An import comes first, as a service of the same name is one that the project has dropped.
+    inputs.imports.iter().for_each(|import| builder.add_import(import));
     builder.add_services(inputs, networks);
     builder.add_replicas(inputs);
     builder.zone
@@ -121,6 +123,23 @@ impl<'a> Builder<'a> {
         }
     }
 
+    fn add_import(&mut self, import: &Import) {
+        let name = name_in_domain(&import.key);
+        if self.fqdn(&name).is_none() {
+            return;
+        }
+        let ready = |&(node, address)| {
+            let addresses = Addresses { v4: Some(address), ..Addresses::default() };
+            ReadyReplica { replica: None, node, addresses }
+        };
+        let ready: Vec<ReadyReplica> = import.addresses.iter().map(ready).collect();
+        let known = import.networks.iter().filter_map(|name| self.network_indexes.get(name));
+        let networks: BTreeSet<NetworkIndex> = known.copied().collect();
+        self.insert_name(&name, &networks, NameTarget::Service(self.zone.services.len()));
+        let ready = networks.into_iter().map(|network| (network, ready.clone())).collect();
+        self.zone.services.push(ServiceEntry { ready, ..ServiceEntry::default() });
+    }
+
     fn add_aliases(&mut self, service: &Service, index: usize) {
         for (network, names) in &service.networks {
             let Some(network) = self.network_indexes.get(network).copied() else { continue };
@@ -183,7 +202,7 @@ impl<'a> Builder<'a> {
                     let Some(service) = service else { break };
                     let ready_replicas = &mut self.zone.services[service].ready;
                     let ready_replica = ReadyReplica {
-                        replica: index,
+                        replica: Some(index),
                         node: replica.node,
                         addresses: addresses.published(),
                     };

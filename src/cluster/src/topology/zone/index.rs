@@ -69,7 +69,8 @@ pub(super) struct ServiceEntry {
 /// A ready replica with all that an answer needs. It is stored with the service, as looking up each replica would take longer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadyReplica {
-    pub(super) replica: usize,
+    /// `None` for an address of an import.
+    pub(super) replica: Option<usize>,
     pub(super) node: NodeId,
     pub(super) addresses: Addresses,
 }

@@ -34,6 +34,19 @@ pub struct ZoneInputs {
     pub services: Vec<Service>,
     /// The containers that have an address.
     pub replicas: Vec<Replica>,
+    /// The services that projects import.
+    pub imports: Vec<Import>,
+}
+
+/// A service that a project imports from other clusters.
+#[derive(Clone, Debug)]
+pub struct Import {
+    /// The project, and the import's name there.
+    pub key: ServiceKey,
+    /// The networks on which the name resolves.
+    pub networks: BTreeSet<NetworkName>,
+    /// Its addresses, with their nodes.
+    pub addresses: Vec<(NodeId, Ipv4Addr)>,
 }
 
 /// The order of a service's addresses in answers.

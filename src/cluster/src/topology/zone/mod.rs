@@ -5,7 +5,7 @@
 //! it, with their addresses on that network. A node resolves all names, but only full ones. Questions and answers are values
 //! here; messages are encoded elsewhere.
 //!
-//! - `SERVICE.PROJECT.fizz.internal`: the service's healthy and reachable replicas.
+//! - `SERVICE.PROJECT.fizz.internal`: the service's healthy and reachable replicas. An import has such a name, too.
 //! - `N.SERVICE.PROJECT.fizz.internal`: a single replica.
 //! - `_PORT._PROTOCOL.SERVICE.PROJECT.fizz.internal`: the ports of the service (SRV, RFC 2782).
 //! - `NODE.fizz.internal`: a node.
@@ -28,7 +28,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 pub use index::Zone;
 pub use inputs::{
-    AddressOrder, Addresses, Host, NetworkName, Replica, Service, ServicePort, ZoneInputs,
+    AddressOrder, Addresses, Host, Import, NetworkName, Replica, Service, ServicePort, ZoneInputs,
 };
 pub use name::{DOMAIN, DnsName};
 pub use question::{

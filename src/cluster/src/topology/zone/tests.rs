@@ -74,6 +74,7 @@ fn inputs() -> ZoneInputs {
     let mut web = service("web.shop", &[("shop", &[]), ("front", &["www.example.com", "Site"])]);
     web.ports = vec![ServicePort { name: Some("http".into()), number: 8080, protocol: "tcp" }];
     ZoneInputs {
+        imports: vec![],
         me: LOCAL_NODE,
         local_query_sources: [IpAddr::from([10, 100, 1, 1])].into(),
         ranges: vec!["10.100.0.0/16".parse().unwrap(), "fd00::/48".parse().unwrap()],

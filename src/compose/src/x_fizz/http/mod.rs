@@ -4,12 +4,12 @@ pub(crate) mod filters;
 mod readers;
 pub(crate) mod values;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use fizz_model::{
     HostName, Millis, ServiceName,
     spec::{
-        HeaderEdits, HttpRoute, PathMatch, RouteFilters, RouteTls, ServiceSpec, ThirdPartyProxy,
+        HeaderEdits, HttpRoute, PathMatch, ProjectSpec, RouteFilters, RouteTls, ThirdPartyProxy,
     },
 };
 
@@ -65,8 +65,32 @@ pub(crate) fn routes(service: &Cursor<'_>, find_service: FindService<'_>) -> Vec
         cursor.error(format!("{reason}; remove the routes"));
     }
     let ports: Vec<u16> = values::container_ports(service).into_iter().collect();
+    decode_all(&items, &ports, find_service)
+}
+
+/// Decodes the routes of an import, which has no ports that they could use by default.
+pub(super) fn routes_of_import(
+    cursor: &Cursor<'_>,
+    find_service: FindService<'_>,
+) -> Vec<HttpRoute> {
+    let mut items = one_or_many(cursor);
+    items.retain(|item| {
+        let has_port = item.key("port").string().is_some();
+        if !has_port {
+            item.error("specifies no port; write `{host: HOST, port: PORT}` with an exported port");
+        }
+        has_port
+    });
+    decode_all(&items, &[], find_service)
+}
+
+fn decode_all(
+    items: &[Cursor<'_>],
+    ports: &[u16],
+    find_service: FindService<'_>,
+) -> Vec<HttpRoute> {
     let decoded: Vec<_> =
-        items.iter().filter_map(|item| Some((route(item, &ports, find_service)?, item))).collect();
+        items.iter().filter_map(|item| Some((route(item, ports, find_service)?, item))).collect();
     let aliases: Vec<_> = decoded
         .iter()
         .flat_map(|(route, item)| aliases(&item.key("redirect_from"), route))
@@ -99,7 +123,12 @@ fn aliases(cursor: &Cursor<'_>, route: &HttpRoute) -> Vec<HttpRoute> {
 /// The services of its project that the routes of a service need: those for `forward_auth`, and the jobs in
 /// `certificate.dns` that publish DNS records for ACME challenges.
 pub(crate) fn needed_services(service: &Node) -> impl Iterator<Item = &str> {
-    let http = service.get("x-fizz").and_then(|fizz_settings| fizz_settings.get("http"));
+    service.get("x-fizz").into_iter().flat_map(needed_by_routes)
+}
+
+/// The same for the routes in the key `http` of a mapping.
+pub(crate) fn needed_by_routes(settings: &Node) -> impl Iterator<Item = &str> {
+    let http = settings.get("http");
     let routes =
         http.into_iter().flat_map(|node| node.as_list().unwrap_or(std::slice::from_ref(node)));
     let needed = routes.flat_map(|route| {
@@ -290,9 +319,9 @@ fn dns_hook(
 }
 
 /// Checks the number of a project's routes, and that no two of them are for the same requests.
-pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, Arc<ServiceSpec>>) {
+pub(crate) fn check_project(root: &Cursor<'_>, project: &ProjectSpec) {
     let section = root.key("services");
-    let count: usize = services.values().map(|spec| spec.x_fizz.http.len()).sum();
+    let count: usize = project.route_targets().map(|spec| spec.x_fizz.http.len()).sum();
     if ROUTES_MAX < count {
         section.error(format!(
             "has {count} HTTP routes, but the limit per project is {ROUTES_MAX}; use wildcards, or split the project"
@@ -300,10 +329,13 @@ pub(crate) fn check_project(root: &Cursor<'_>, services: &BTreeMap<ServiceName, 
         return;
     }
     let mut by_requests: BTreeMap<_, Vec<(&ServiceName, &HttpRoute)>> = BTreeMap::new();
-    for (name, spec) in services {
-        let service = section.key(name.as_str());
-        let fizz_settings = service.key("x-fizz");
-        let list = fizz_settings.key("http");
+    for spec in project.route_targets() {
+        let name = &spec.name;
+        let keys = project.routes_path(name);
+        let first = root.key(keys[0]);
+        let second = first.key(keys[1]);
+        let third = second.key(keys[2]);
+        let list = third.key(keys[3]);
         let (routes, items) = (&spec.x_fizz.http, one_or_many(&list));
         for (index, route) in routes.iter().enumerate() {
             let earlier = by_requests.entry((&route.host, &route.path)).or_default();

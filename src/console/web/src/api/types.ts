@@ -15,6 +15,7 @@ export type Data = Schemas["Data"];
 export type ApiEvent = Schemas["Event"];
 export type EventPage = Schemas["EventPage"];
 export type Explanation = Schemas["Explanation"];
+export type Federation = Schemas["Federation"];
 export type HttpRoute = Schemas["HttpRoute"];
 export type NodeLink = Schemas["Link"];
 export type LogLine = Schemas["LogLine"];

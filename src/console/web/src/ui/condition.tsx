@@ -33,6 +33,11 @@ const KNOWN: Record<string, [Tone, string]> = {
   unreachable: ["warning", "Unreachable"],
   lost: ["bad", "Lost"],
   released: ["idle", "Released"],
+  invited: ["idle", "Invited"],
+  up: ["good", "Up"],
+  down: ["bad", "Down"],
+  used_twice: ["bad", "Invitation used twice"],
+  updating: ["busy", "Updating"],
 };
 
 /** The condition for a state of the API. A newer node may know other states. */

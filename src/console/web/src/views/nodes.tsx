@@ -13,6 +13,7 @@ import { bytes, count, roundTrip, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
+import { Neighbours } from "./neighbours";
 
 function distance(node: ApiNode): string {
   if (node.is_self) return "this node";
@@ -87,6 +88,7 @@ export function Nodes(): JSX.Element {
   return (
     <Page title="Nodes">
       <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} />}</Loaded>
+      {hasAllProjects() && <Neighbours />}
       {hasAllProjects() && <Usage />}
     </Page>
   );

@@ -1,0 +1,25 @@
+//! Any bytes as a neighbour's messages and as an invitation: they are decoded or refused, without a panic.
+
+#![no_main]
+
+use fizz::{
+    federation::{Frame, Hello, Invitation, Message, Open, Opened, Refusal, Welcome},
+    model::federation::Roster,
+};
+use libfuzzer_sys::fuzz_target;
+
+fn check<T: Frame + PartialEq>(bytes: &[u8]) {
+    if let Some(message) = T::decode(bytes) {
+        assert!(T::decode(&message.encode()[4..]) == Some(message));
+    }
+}
+
+fuzz_target!(|bytes: &[u8]| {
+    check::<Hello>(bytes);
+    check::<Result<Welcome, Refusal>>(bytes);
+    check::<Result<Roster, Refusal>>(bytes);
+    check::<Message>(bytes);
+    check::<Open>(bytes);
+    check::<Opened>(bytes);
+    let _invitation = String::from_utf8_lossy(bytes).parse::<Invitation>();
+});
