@@ -130,6 +130,7 @@ fn start(args: &DaemonArgs) -> Result<(), DaemonError> {
         warn!(%error, "can't disable core dumps, which would contain the cluster's secrets");
     }
     host::systemd::load_stored_sockets();
+    host::allocator::configure();
     let async_runtime = async_runtime()?;
     let new_binary = async_runtime.block_on(run_and_upgrade(&config));
     // Without a timeout, a thread that waits for a hanging disk would keep the process from ending.

@@ -1,5 +1,6 @@
 //! The machine and the process: facts about them, the service manager and the log.
 
+pub(crate) mod allocator;
 pub(crate) mod disks;
 pub mod host_info;
 pub(crate) mod host_stats;

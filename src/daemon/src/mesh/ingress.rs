@@ -336,6 +336,7 @@ fn load_programs() -> Result<(Ingress, u64, bool), IngressError> {
     if let Err(error) = programs.attach_to_listeners() {
         warn!(%error, "a local replica that stops listening is only detected when it refuses a connection");
     }
+    crate::host::allocator::release_free_memory();
     Ok((programs, host_netns_cookie, failure.is_some()))
 }
 
