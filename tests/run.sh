@@ -37,6 +37,10 @@ DEEP=(
     cluster::standby:: cluster::lost_data::lost_data_fails_over
     # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
+    # The simulator's other scenarios converge in the same way, with fewer nodes and more faults.
+    a_large_cluster_converges
+    # cluster::meshed::a_published_port migrates a project, too.
+    cluster::meshed::a_project_moves_into_the_mesh
     # The other tests of cluster::volume_backups:: and those of storage::restic:: make and restore backups, too.
     cluster::volume_backups::a_schedule cluster::volume_backups::servers cluster::volume_backups::a_dead_nodes
     cluster::volume_backups::containers_are
@@ -50,10 +54,12 @@ DEEP=(
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, and cluster::meshed::ingress:: has traffic between nodes.
     cluster::meshed::failures:: cluster::meshed::draining::
-    # Tests with three nodes: cluster::replicas:: has partitions, and mesh:: captures the traffic between nodes.
+    # Tests with three nodes: cluster::stateful_services:: has a partition, and mesh:: captures the traffic between nodes.
     cluster::meshed::five_nodes:: cluster::replicas::five_nodes
     # Another test orders ten certificates in the same way.
     cluster::http::orders::a_hundred
+    # The simulator has the same partition, and cluster::stateful_services:: has a real one.
+    cluster::replicas::both_sides
     # The simulator has partitions, and cluster::meshed::a_daemon_that_restarts resolves names while a node is offline.
     cluster::meshed::disconnected_node::
     # cluster::stateful_services:: drains nodes, too. The simulator has rebalances and rollbacks.
@@ -62,8 +68,8 @@ DEEP=(
     cluster::meshed::published_ports::a_canary
     # The node's tests have the order of such updates, and those of the proxy hold requests.
     cluster::meshed::single_replica::
-    # The tests of the proxy replace it under load, and cluster::meshed::upgrade:: upgrades a cluster.
-    cluster::meshed::http::an_upgrade
+    # The tests of the proxy replace it and its backends under load, and cluster::meshed::upgrade:: upgrades a cluster.
+    cluster::meshed::http::
     # cluster::images::an_image_that_is_built also distributes an image, and the registry's own tests interrupt transfers.
     cluster::images::copies_outlive cluster::images::each_engine cluster::images::an_image_is_pushed
     # scheduler::tests::devices and the node's tests have the rules, runtime::cdi and its users the specs.
