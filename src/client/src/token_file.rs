@@ -25,9 +25,11 @@ pub fn read_credential_file(path: &Path, kind: &str) -> Result<String, Error> {
 
 /// Reads a credential. `name` is the name of the source in errors, and `kind` what they call the credential.
 pub fn read_credential(source: impl Read, name: &str, kind: &str) -> Result<String, Error> {
-    let mut text = String::new();
-    let result = source.take(TOKEN_BYTES_MAX).read_to_string(&mut text);
+    let mut bytes = Vec::new();
+    let result = source.take(TOKEN_BYTES_MAX).read_to_end(&mut bytes);
     result.map_err(Error::io(format!("can't read {name}")))?;
+    let text = fizz_compose::text::decode_whole(&bytes)
+        .map_err(|_| Error::Usage(format!("{name} is not a text file: expected {kind}")))?;
     let text = text.trim();
     if text.is_empty() {
         return Err(Error::Usage(format!("{name} is empty: expected {kind}")));
@@ -38,6 +40,13 @@ pub fn read_credential(source: impl Read, name: &str, kind: &str) -> Result<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_may_be_saved_by_powershell_or_notepad() {
+        for saved in [&b"\xff\xfef\0z\0\r\0\n\0"[..], b"\xef\xbb\xbffz\r\n"] {
+            assert_eq!(read_token(saved, "file").unwrap(), "fz");
+        }
+    }
 
     #[test]
     fn a_token_is_read_without_white_space_around_it() {

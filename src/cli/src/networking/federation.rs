@@ -3,10 +3,11 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
+use fizz_client::{Route, token_file::read_token};
 use fizz_model::WallTime;
 use fizz_wire::{
     AcceptInvitation, CreateInvitation, Federation, LinkState, Neighbour, NewInvitation,
+    SecretValue,
 };
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -120,7 +121,8 @@ async fn join(
         let message = "the token is a secret, so it is not an argument; run `fizz federation join NAME` and paste it";
         return Err(CliError::Usage(message.to_owned()));
     }
-    let token = read_value(invocation, "Token: ", token_file.as_deref()).await?;
+    let value = read_value(invocation, "Token: ", token_file.as_deref()).await?;
+    let token = SecretValue(read_token(&value.0[..], "the token")?.into_bytes().into());
     let (client, request) = (&invocation.client, AcceptInvitation { name: name.clone(), token });
     client.post::<Value>(&Route::new(&["federation", "neighbours"]), &request).await?;
     let deadline = Instant::now() + LINK_TIMEOUT;
