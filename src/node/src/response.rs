@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fizz_compose::diff::{self, Change};
 use fizz_model::{
     ContainerId, ImageId, NodeId, ProjectName, SecretsLockId, ServiceName, Slot, WallTime,
-    spec::FileMount,
+    spec::FileMount, spec::ImportSpec,
 };
 use fizz_scheduler::Move;
 use serde_json::Value;
@@ -71,6 +71,8 @@ pub struct DeploymentPlan {
     pub errors: Vec<FieldError>,
     /// The services that would wait for a suitable node, with the reasons, if it is a dry run.
     pub unplaced: Vec<FieldError>,
+    /// The imports that are added, changed or removed, each as it is afterwards, or was before its removal.
+    pub imports: Vec<(PlannedAction, ImportSpec)>,
 }
 
 /// The planned change of a service.

@@ -171,6 +171,22 @@ pub struct Plan {
     /// The HTTP routes that become reachable, or whose access restrictions change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<super::HttpRoute>,
+    /// The imports from other clusters that change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub imports: Vec<ImportPlan>,
+}
+
+/// The change of an import.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportPlan {
+    /// Its name in the project.
+    pub name: String,
+    /// `create`, `update` or `remove`.
+    pub action: PlannedAction,
+    /// The service in the exporting clusters, as `PROJECT/SERVICE`.
+    pub service: String,
+    /// Those clusters, in the order of preference.
+    pub from: Vec<String>,
 }
 
 /// Why a part of a model can't be deployed.

@@ -76,9 +76,9 @@ pub use containers::{
 pub use credentials::{Expiry, RegistryCredentials};
 pub use data::{AdoptVolume, Data, DataChange, DataEffect, DataKind, DataState, ResetVolume};
 pub use deployments::{
-    Accepted, Deploy, Deployed, Deployment, FieldChange, Plan, PlanError, PlannedAction,
-    RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack, ServicePlan,
-    TiedService,
+    Accepted, Deploy, Deployed, Deployment, FieldChange, ImportPlan, Plan, PlanError,
+    PlannedAction, RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack,
+    ServicePlan, TiedService,
 };
 pub use doctor::{
     BypassedRule, Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck,

@@ -69,10 +69,11 @@ fn has_relay_or_port(nodes: &Nodes, node: &str) -> bool {
     !nodes.shell(node, "pgrep -x fizz-relay; ss -Hltn 'sport = 7783 or sport = 7784'").is_empty()
 }
 
-fn up(nodes: &Nodes, compose: &str) {
+/// Returns the plan and the progress.
+fn up(nodes: &Nodes, compose: &str) -> String {
     let file = TempFile::new("compose.yaml");
     fs::write(&file.0, compose).unwrap();
-    nodes.run("a", &["-f", &file.0, "up", "--wait"]);
+    nodes.run_for_stderr("a", &["-f", &file.0, "up", "--wait"])
 }
 
 fn example(name: &str) -> String {
@@ -239,7 +240,9 @@ fn postgresql_is_used_from_behind_nat_and_an_import_falls_back_while_the_link_is
              services: {{app: {{{common}, command: [sleep, '9999']}}}}"
         )
     };
-    up(paris, &app("[rome, here]"));
+    up(paris, &app("[here]"));
+    let plan = up(paris, &app("[rome, here]"));
+    assert!(plan.contains("~ import db: bank/db from rome, here"), "{plan}");
     up(rome, &app("[paris]"));
     let expect_city = |nodes: &Nodes, city: &str| {
         wait_for_output(

@@ -1,7 +1,10 @@
 //! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a
 //! [`NodeView`].
 
-use fizz_model::{NodeId, spec::FileMount};
+use fizz_model::{
+    NodeId,
+    spec::{FileMount, ImportSpec},
+};
 use fizz_node::{
     DeploymentPlan, FieldError, NodeBoundService, NodeView, PlannedAction, PlannedService,
     ReplaceReason,
@@ -47,7 +50,17 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: vec![],
         routes: vec![],
+        imports: planned.imports.into_iter().map(import_plan).collect(),
         data: planned.data.into_iter().map(super::data::data_change).collect(),
+    }
+}
+
+fn import_plan((planned, import): (PlannedAction, ImportSpec)) -> wire::ImportPlan {
+    wire::ImportPlan {
+        name: import.stand_in.name.to_string(),
+        action: action(planned),
+        service: import.service.to_string(),
+        from: import.from.iter().map(ToString::to_string).collect(),
     }
 }
 

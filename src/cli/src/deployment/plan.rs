@@ -1,6 +1,6 @@
 //! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
 
-use fizz_wire::{FieldChange, HttpRoute, Plan, PlannedAction, ServicePlan};
+use fizz_wire::{FieldChange, HttpRoute, ImportPlan, Plan, PlannedAction, ServicePlan};
 use serde_json::Value;
 
 use super::{data_plan, placement_notes, plan_reasons};
@@ -31,7 +31,10 @@ const HIDDEN: &str = "(hidden)";
 #[must_use]
 pub(crate) fn has_changes(plan: &Plan) -> bool {
     let changes_services = plan.services.iter().any(|plan| plan.action != PlannedAction::Keep);
-    changes_services || !plan.networks.is_empty() || !plan.volumes.is_empty()
+    changes_services
+        || !plan.networks.is_empty()
+        || !plan.volumes.is_empty()
+        || !plan.imports.is_empty()
 }
 
 /// The names of the services that a plan removes.
@@ -53,6 +56,7 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
     for service in plan.services.iter().filter(|plan| plan.action != PlannedAction::Keep) {
         lines.extend(service_lines(service, colour));
     }
+    lines.extend(plan.imports.iter().map(|import| import_line(import, colour)));
     lines.extend(
         plan.routes.iter().map(|route| marked_line(colour, GREEN, '+', &route_text(route))),
     );
@@ -118,6 +122,14 @@ fn service_lines(service: &ServicePlan, colour: bool) -> Vec<String> {
     let warning = plan_reasons::rollback_warning(service);
     lines.extend(warning.map(|text| format!("    {}", marked_line(colour, RED, '!', &text))));
     lines
+}
+
+fn import_line(ImportPlan { name, action, service, from }: &ImportPlan, colour: bool) -> String {
+    if *action == PlannedAction::Remove {
+        return marked_line(colour, RED, '-', &format!("import {name}: removed"));
+    }
+    let (style, mark) = if *action == PlannedAction::Create { (GREEN, '+') } else { (YELLOW, '~') };
+    marked_line(colour, style, mark, &format!("import {name}: {service} from {}", from.join(", ")))
 }
 
 /// A route that becomes reachable, and who can use it.

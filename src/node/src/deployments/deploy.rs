@@ -22,7 +22,7 @@ use super::{
     cron::cron_start_time,
     data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
-    federation::federation_errors,
+    federation::{federation_errors, import_changes},
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
     lookup::{dependents_by_job, refuse_during_removal},
@@ -105,6 +105,7 @@ pub(crate) fn deploy(
         data: planned_data(store, project, &selected, &removed, request),
         errors,
         unplaced: vec![],
+        imports: import_changes(store, Some(project)),
     };
     if request.dry_run {
         check_placement(store, &parsed, &decisions, &mut planned, now);

@@ -1,9 +1,12 @@
-//! Checks the exports and imports of a deployment against the releases of the nodes and the limits of the cluster.
+//! The exports and imports of a deployment: what changes, and whether the nodes' releases and the limits allow it.
 
 use fizz_cluster::state::FEDERATION;
-use fizz_model::{federation::SERVICES_MAX, spec::ProjectSpec};
+use fizz_model::{
+    federation::SERVICES_MAX,
+    spec::{ImportSpec, ProjectSpec},
+};
 
-use crate::{FieldError, store::Store};
+use crate::{FieldError, PlannedAction, store::Store};
 
 /// The reasons why the cluster can't have a project's exports and imports.
 pub(super) fn federation_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
@@ -26,4 +29,24 @@ pub(super) fn federation_errors(store: &Store, project: &ProjectSpec) -> Vec<Fie
         Some(FieldError::new(path, message))
     });
     errors.collect()
+}
+
+/// How a project's imports differ from the deployed ones. `None`: a change leaves them as they are.
+pub(super) fn import_changes(
+    store: &Store,
+    project: Option<&ProjectSpec>,
+) -> Vec<(PlannedAction, ImportSpec)> {
+    let Some(project) = project else { return vec![] };
+    let (before, after) = (
+        store.projects.get(&project.name).map(|it| &it.spec.x_fizz.imports),
+        &project.x_fizz.imports,
+    );
+    let changed = after.iter().filter_map(|(name, import)| {
+        match before.and_then(|before| before.get(name)) {
+            None => Some((PlannedAction::Create, import.clone())),
+            Some(earlier) => (earlier != import).then(|| (PlannedAction::Update, import.clone())),
+        }
+    });
+    let removed = before.into_iter().flatten().filter(|(name, _)| !after.contains_key(*name));
+    changed.chain(removed.map(|(_, import)| (PlannedAction::Remove, import.clone()))).collect()
 }

@@ -22,6 +22,7 @@ use super::{
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     failed_versions::{failed_template, is_other_version},
+    federation::import_changes,
     http_routes::console_host_errors,
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
@@ -143,6 +144,7 @@ pub(crate) fn roll_back(
         version: deployment.version + 1,
         services: planned_services(store, &decisions, &removed),
         overlay: deployment.overlay,
+        imports: import_changes(store, request.service.is_none().then_some(&target_spec)),
         data: data_changes(
             store,
             &PlannedServices {

@@ -68,6 +68,9 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
         </div>
       ))}
       {!changed.length && <p>No service changes.</p>}
+      {plan.imports?.map(({ name, action, from }) => (
+        <Warning text={`The import ${name} ${action === "remove" ? "is removed" : `comes from ${from.join(", ")}`}`} />
+      ))}
       {plan.routes?.map((route) => (
         <Warning text={`The route ${route.name} becomes reachable, or its access rules change`} />
       ))}
