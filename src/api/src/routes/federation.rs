@@ -90,11 +90,14 @@ async fn invite(
         "only {GATEWAYS} nodes are gateways at a time, and these may not be the ones at those addresses; give up to \
          {GATEWAYS} of them the label `gateway=true`"
     );
+    let mut gateways: Vec<String> =
+        view.gateways().into_iter().map(|node| view.name_of(node)).collect();
+    gateways.sort();
     let created = wire::NewInvitation {
         token: invitation.token().to_string(),
         expires_ms: expires.0,
         addresses: invitation.addresses.iter().map(ToString::to_string).collect(),
-        gateways: view.gateways().into_iter().map(|node| view.name_of(node)).collect(),
+        gateways,
         warnings: Vec::from_iter(may_move.then_some(warning)),
     };
     Ok((StatusCode::CREATED, Json(created)))

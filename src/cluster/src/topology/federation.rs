@@ -143,6 +143,12 @@ impl<'a> FederationView<'a> {
                 healths.min().unwrap_or_default()
             }
         });
+        // Until the gateways know that the local replicas are gone, they name no other source.
+        let is_behind = |(_, it): &(NodeId, &ImportEndpoint)| {
+            it.source.as_ref().is_some_and(|it| it.source == ImportSource::Here)
+        };
+        let waiting = ChosenSource { source: ImportSource::Here, health: ServiceHealth::Updating };
+        let source = source.or_else(|| gateways.iter().any(is_behind).then_some(waiting));
         if source
             == Some(ChosenSource { source: ImportSource::Here, health: ServiceHealth::Healthy })
         {

@@ -36,8 +36,11 @@ impl FederationSnapshot {
             exit_code: None,
             activity: None,
         };
-        let changed =
-            self.links.iter().filter(|(name, state)| earlier.links.get(*name) != Some(state));
+        let changed = self.links.iter().filter(|(name, state)| match earlier.links.get(*name) {
+            // A new link has not connected yet.
+            None | Some(LinkState::Invited) if **state == LinkState::Down => false,
+            before => before != Some(state),
+        });
         let removed = earlier.links.keys().filter(|name| !self.links.contains_key(*name));
         let links = changed
             .map(|(name, state)| (name, state.name()))
