@@ -188,6 +188,13 @@ describe("the console", () => {
     });
   }
 
+  it("shows a neighbour as soon as it is invited", async () => {
+    await visit(page, "/nodes");
+    await fizz("federation", "invite", "paris");
+    await page.getByRole("row", { name: /paris.*Invited/ }).waitFor();
+    await fizz("federation", "rm", "paris");
+  });
+
   it("has no serious violation of accessibility, and fits on a phone", async () => {
     const forms = [
       [DESKTOP, "light"],
@@ -266,17 +273,21 @@ describe("the console", () => {
     await guest.close();
   });
 
-  it("ends a login at sign-out, and when the console moves to another host", async () => {
+  it("ends a login at sign-out, when the highest role is lowered, and when the host changes", async () => {
     const logins = async () => (await fizz("access", "ls", "-q")).match(/^console-/gm) ?? [];
     const [guest] = await openPublished();
-    const logIn = async () => {
-      await fizz(...(await guest.getByText("fizz console login").textContent()).split(" ").slice(1));
+    const logIn = async (...options) => {
+      await fizz(...(await guest.getByText("fizz console login").textContent()).split(" ").slice(1), ...options);
       await shows(guest, "Live from");
       assert.equal((await logins()).length, 1);
     };
     await logIn();
     await guest.getByRole("button", { name: "Sign out" }).click();
     await waitUntil("the login has ended", async () => (await logins()).length === 0);
+    await shows(guest, "Sign in to Fizz");
+    await logIn("--role", "deploy");
+    await fizz("console", "publish", HOST, "--max-role", "read");
+    assert.deepEqual(await logins(), []);
     await shows(guest, "Sign in to Fizz");
     await logIn();
     assert.match(await fizz("http", "ls"), /console\.example\.test.*_fizz\/console/);

@@ -66,6 +66,19 @@ fn expect_one_order_per_name(count: usize) {
 }
 
 #[test]
+fn a_published_console_gets_a_certificate() {
+    let (nodes, host) = (Nodes::cluster(2, "none"), "console.site.test");
+    let pebble = Pebble::start(&nodes, "b");
+    pebble.resolve([(host.to_owned(), nodes.ip("a"))]);
+    pebble.register("a");
+    nodes.run("a", &["console", "publish", host]);
+    expect_ordered(&nodes, "a", host, "valid");
+    nodes.wait_until("b serves the console with it", || {
+        pebble.curl("b", &format!("https://{host}/"), "").contains("<title>")
+    });
+}
+
+#[test]
 fn a_failed_order_says_what_to_do_and_a_closed_port_80_is_no_obstacle() {
     let nodes = Nodes::standalone(3);
     let pebble = Pebble::start(&nodes, "b");
