@@ -3,8 +3,8 @@
 
 The argument is the target of the binary, such as x86_64-unknown-linux-gnu.
 
-If a crate offers several licences, Apache-2.0 is chosen, as Debian includes its text. Other licences require that their texts,
-with the names of the copyright holders, are distributed with the binary.
+If a crate offers several licences, Apache-2.0 is chosen, as Debian includes its text. Other licences require that their
+texts, with the names of the copyright holders, are distributed with the binary.
 """
 
 import json
@@ -13,6 +13,7 @@ import subprocess
 import sys
 import textwrap
 from pathlib import Path
+from typing import Any
 
 APACHE = "Apache-2.0"
 LICENCE_FILES = re.compile(r"(un)?licen[sc]e|copying|notice", re.IGNORECASE)
@@ -29,20 +30,20 @@ Under the Apache License, Version 2.0: the standard library of Rust and LLVM's l
 """
 
 
-def cargo(*arguments):
+def cargo(*arguments: str) -> str:
     return subprocess.run(["cargo", *arguments, "--locked"], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def linked_packages(target):
+def linked_packages(target: str) -> list[dict[str, Any]]:
     """The packages that are linked into the binary, except for Fizz itself."""
     tree = cargo("tree", "--target", target, "--edges", "normal,no-proc-macro", "--prefix", "none", "--format", "{p}")
     names = {tuple(line.split()[:2]) for line in tree.splitlines()}
     packages = json.loads(cargo("metadata", "--format-version", "1", "--filter-platform", target))["packages"]
     linked = [package for package in packages if (package["name"], "v" + package["version"]) in names]
-    return sorted((package for package in linked if package["source"]), key=lambda package: package["name"])
+    return sorted((package for package in linked if package["source"]), key=lambda package: str(package["name"]))
 
 
-def licence_texts(package):
+def licence_texts(package: dict[str, Any]) -> list[str]:
     """The contents of a package's licence files, except for the text of the Apache licence."""
     directory = Path(package["manifest_path"]).parent
     files = sorted(path for path in directory.iterdir() if path.is_file() and LICENCE_FILES.match(path.name))
@@ -50,12 +51,13 @@ def licence_texts(package):
     return [text for text in contents if not re.search(r"Apache License\s+Version 2\.0, January 2004", text)]
 
 
-def wrap_names(names):
+def wrap_names(names: list[str]) -> str:
     return textwrap.fill(", ".join(names), 120, break_on_hyphens=False)
 
 
-def main():
-    apache, others = [], {}
+def main() -> None:
+    apache: list[str] = []
+    others: dict[str, list[str]] = {}
     for package in linked_packages(sys.argv[1]):
         name = f"{package['name']} {package['version']}"
         licence = package["license"]

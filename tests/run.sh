@@ -16,7 +16,7 @@ OLD_RSYNC=3.2.7
 CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
-    shellcheck:shellcheck npm:npm chromium:chromium
+    shellcheck:shellcheck flake8:flake8 mypy:mypy npm:npm chromium:chromium
     protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
     dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
     podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
@@ -119,6 +119,7 @@ main() {
 
     check "format" as_user cargo fmt --check
     check "shell scripts" shell_scripts
+    check "python scripts" python_scripts
     step "build and lints" build || {
         echo "0 passed, 1 failed"
         exit 1
@@ -446,6 +447,11 @@ shell_scripts() {
     mapfile -t scripts < <(find . \( -name target -o -name .git -o -name node_modules \) -prune -o -type f -exec awk \
         '{ if (FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba)?sh( |$)/) print FILENAME; nextfile }' {} +)
     shellcheck "${scripts[@]}"
+}
+
+# Lints all Python files, and checks the types of those that are not tests.
+python_scripts() {
+    flake8 --config .config/flake8.ini packaging tests && mypy --strict --cache-dir /dev/null packaging
 }
 
 # Checks that .config/deny.toml allows each part of the licence of every linked crate.
