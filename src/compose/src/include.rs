@@ -180,7 +180,19 @@ fn load_included(
     let mut model = reader.merge_files(files, included_scope);
     reader.resolve_paths(&mut model, &folder.prefix, &environment);
     if let Some(map) = model.as_map_mut() {
-        map.retain(|key, _| SECTIONS.contains(&key.as_str()));
+        map.retain(|key, _| SECTIONS.contains(&key.as_str()) || key == "x-fizz");
+        // Imports are like services. The other settings would apply to the whole project.
+        if let Some(settings) = map.get_mut("x-fizz").and_then(|entry| entry.node.as_map_mut()) {
+            for (key, entry) in settings.iter().filter(|(key, _)| key.as_str() != "import") {
+                let path = tree::Path::default().key("x-fizz").key(key.as_str());
+                reader.problems.warn(
+                    entry.key_position,
+                    &path,
+                    "is ignored in an included file; set it in the main file",
+                );
+            }
+            settings.retain(|key, _| key == "import");
+        }
     }
     Some(model)
 }
@@ -259,6 +271,24 @@ mod tests {
         let files = MemoryFiles(files.collect());
         let request = LoadRequest { working_dir: "/p".into(), ..LoadRequest::default() };
         (load(&request, &files).unwrap_or_else(|problems| panic!("{problems}")), files)
+    }
+
+    #[test]
+    fn imports_are_included_like_services() {
+        let import =
+            |name: &str| format!("import: {{{name}: {{service: shop/{name}, from: [rome]}}}}");
+        let main = format!("{{include: [a.yaml], x-fizz: {{{}}}}}", import("db"));
+        let included = format!(
+            "{{services: {{a: {{image: a}}}}, x-fizz: {{partition: singleton, {}}}}}",
+            import("search")
+        );
+        let (loaded, _) = load_files(&[("/p/compose.yaml", &main), ("/p/a.yaml", &included)]);
+        let imports = ["db", "search"]
+            .map(|name| json!({"service": format!("shop/{name}"), "from": ["rome"]}));
+        assert_eq!(
+            json_at(&loaded.model, "x-fizz"),
+            json!({"import": {"db": imports[0], "search": imports[1]}})
+        );
     }
 
     #[test]
