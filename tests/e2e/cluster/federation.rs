@@ -243,6 +243,9 @@ fn postgresql_is_used_from_behind_nat_and_an_import_falls_back_while_the_link_is
     up(paris, &app("[here]"));
     let plan = up(paris, &app("[rome, here]"));
     assert!(plan.contains("~ import db: bank/db from rome, here"), "{plan}");
+    up(paris, &app("[here]"));
+    let plan = paris.run_for_stderr("a", &["rollback", "app"]);
+    assert!(plan.contains("~ import db: bank/db from rome, here"), "{plan}");
     up(rome, &app("[paris]"));
     let expect_city = |nodes: &Nodes, city: &str| {
         wait_for_output(

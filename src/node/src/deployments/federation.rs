@@ -1,10 +1,12 @@
 //! The exports and imports of a deployment: what changes, and whether the nodes' releases and the limits allow it.
 
-use fizz_cluster::state::FEDERATION;
+use fizz_cluster::state::{ClusterState, FEDERATION};
 use fizz_model::{
+    ProjectName,
     federation::SERVICES_MAX,
     spec::{ImportSpec, ProjectSpec},
 };
+use serde_json::Value;
 
 use crate::{FieldError, PlannedAction, store::Store};
 
@@ -49,4 +51,11 @@ pub(super) fn import_changes(
     });
     let removed = before.into_iter().flatten().filter(|(name, _)| !after.contains_key(*name));
     changed.chain(removed.map(|(_, import)| (PlannedAction::Remove, import.clone()))).collect()
+}
+
+/// Whether a stored model has other imports than the project's deployment.
+pub(super) fn has_other_imports(state: &ClusterState, project: &ProjectName, model: &str) -> bool {
+    let imports = |model: &str| model.parse::<Value>().ok()?.pointer("/x-fizz/import").cloned();
+    state.deployments().get(project).and_then(|deployment| imports(&deployment.model))
+        != imports(model)
 }

@@ -22,7 +22,7 @@ use super::{
     cron::cron_start_time,
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     failed_versions::{failed_template, is_other_version},
-    federation::import_changes,
+    federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
@@ -278,8 +278,11 @@ pub fn rollback_target(
             });
             let is_removed =
                 |service: &ServiceName| !keys.iter().any(|key| key.service == *service);
-            has_other_template
-                || (request.service.is_none() && revision.services.keys().any(is_removed))
+            let has_other_parts = || {
+                revision.services.keys().any(is_removed)
+                    || has_other_imports(state, name, &revision.model)
+            };
+            has_other_template || (request.service.is_none() && has_other_parts())
         };
         let last = revisions
             .into_iter()

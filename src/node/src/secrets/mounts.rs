@@ -335,8 +335,16 @@ pub fn deployments_for_rotation(
             model["secrets"][key][SECRET_VERSION] = version.to_string().into();
         }
         let records = state.services_of(&project);
-        let records = records.filter(|(_, record)| {
-            !matches!(record.desired_state, DesiredState::DeleteService { .. })
+        // An orphaned service may have given its name to an import, and a model can't have both.
+        let imports = model["x-fizz"]["import"].clone();
+        let is_service = |name: &ServiceName| imports.get(name.as_str()).is_none();
+        let services: Vec<ServiceName> = services.into_iter().filter(is_service).collect();
+        if services.is_empty() {
+            return None;
+        }
+        let records = records.filter(|(key, record)| {
+            is_service(&key.service)
+                && !matches!(record.desired_state, DesiredState::DeleteService { .. })
         });
         let definitions = records.map(|(key, record)| {
             let definition = record.template.definition.parse().unwrap_or_default();
