@@ -51,13 +51,14 @@ pub fn deployed_imports<'a>(
     })
 }
 
+/// This includes projects that are being removed, as their containers may use an import while they stop.
 fn in_mesh<'a>(
     state: &'a ClusterState,
     projects: &'a Projects,
 ) -> impl Iterator<Item = &'a ProjectSpec> {
     let is_in_mesh = |project: &&Arc<ProjectSpec>| {
         let deployment = state.deployments().get(&project.name);
-        deployment.is_some_and(|deployment| deployment.overlay && deployment.removal.is_none())
+        deployment.is_some_and(|deployment| deployment.overlay)
     };
     projects.values().filter(is_in_mesh).map(AsRef::as_ref)
 }

@@ -29,7 +29,7 @@ use crate::{clock::Clock, config::Config, event_log, identity::Identity, mesh::M
 /// How long to wait for further changes before they are applied together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
-/// How often the relay is asked for its report.
+/// How often the relay is asked for its report. A node without a relay follows changes no faster than this.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often all is derived again without a change of the view, as invitations expire.
@@ -140,11 +140,15 @@ impl GatewayLoop {
                     names.send_replace(dialled);
                 }
             }
-            let interval =
-                if self.last_chosen.is_some() { POLL_INTERVAL } else { REFRESH_INTERVAL };
+            let has_relay = self.last_chosen.is_some() && view.state.has_neighbours();
+            let (pause, interval) = if has_relay {
+                (DEBOUNCE, POLL_INTERVAL)
+            } else {
+                (POLL_INTERVAL, REFRESH_INTERVAL)
+            };
             tokio::select! {
                 changed = views.changed() => match changed {
-                    Ok(()) => sleep(DEBOUNCE).await,
+                    Ok(()) => sleep(pause).await,
                     Err(_) => return,
                 },
                 Ok(()) = resolved.changed() => self.config = None,

@@ -17,6 +17,9 @@ use crate::mesh::ImportPorts;
 const CHANGE_COST: Millis = Millis(1_000);
 const CHANGE_BURST: Millis = Millis(5_000);
 
+/// How often an unchanged status is reported. The node then replaces the addresses from blocks that it has lost.
+const REPEAT_INTERVAL: Millis = Millis(5_000);
+
 /// The time between two changes of a neighbour's roster.
 const ROSTER_INTERVAL: Millis = Millis(5_000);
 
@@ -24,6 +27,7 @@ const ROSTER_INTERVAL: Millis = Millis(5_000);
 #[derive(Default)]
 pub(super) struct Records {
     changes: Budget,
+    repeats: Budget,
     rosters: BTreeMap<LinkId, Budget>,
     ports: Option<ImportPorts>,
 }
@@ -82,7 +86,9 @@ impl Records {
         let keys = deployed_imports(&view.state, &view.projects).map(|(key, _)| key);
         status.imports =
             keys.map(|key| (key.clone(), status.imports.remove(&key).flatten())).collect();
-        let status = Some(status).filter(|status| stored.as_ref() != Some(status));
+        let is_due =
+            !status.imports.is_empty() && self.repeats.spend(REPEAT_INTERVAL, REPEAT_INTERVAL, now);
+        let status = Some(status).filter(|status| is_due || stored.as_ref() != Some(status));
         let ports = report
             .gateway
             .imports

@@ -315,19 +315,16 @@ impl MeshController {
     /// Applies the desired network configuration.
     async fn apply(
         &self,
-        view: &NodeView,
+        view: &Arc<NodeView>,
         applied: &mut AppliedState,
         dns: &mut DnsService,
     ) -> Result<(), MeshError> {
         let inner = &*self.0;
-        let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         // Most views have no changes for the network.
-        let are_unchanged = |(state, last_unreachable): &(Arc<ClusterState>, BTreeSet<NodeId>)| {
-            Arc::ptr_eq(state, &view.state) && *last_unreachable == unreachable
-        };
-        if applied.inputs.as_ref().is_some_and(are_unchanged) {
+        if applied.inputs.as_ref().is_some_and(|last| last.has_same_topology(view)) {
             return Ok(());
         }
+        let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         let topology =
             TopologyView::new(inner.plan, inner.me, &view.state, &view.projects, &unreachable);
         // The kernel removes the routes to containers together with their gateways' addresses.
@@ -378,7 +375,7 @@ impl MeshController {
         inner.applied.send_replace(Some(Arc::clone(&view.state)));
         dns_result?;
         // Tables that were removed meanwhile are set again at the next check.
-        applied.inputs = applied.firewall.are_set().then(|| (Arc::clone(&view.state), unreachable));
+        applied.inputs = applied.firewall.are_set().then(|| Arc::clone(view));
         Ok(())
     }
 
@@ -421,8 +418,8 @@ fn key_epoch(view: &NodeView) -> Epoch {
 /// The configuration that was applied last.
 #[derive(Default)]
 struct AppliedState {
-    /// Its inputs: the replicated state and the unreachable members.
-    inputs: Option<(Arc<ClusterState>, BTreeSet<NodeId>)>,
+    /// The view that it was derived from.
+    inputs: Option<Arc<NodeView>>,
     mesh: Option<Mesh>,
     firewall: FirewallTables,
     last_error: Option<String>,
