@@ -202,7 +202,7 @@ async fn containers_reach_dns_behind_the_hosts_own_firewall_once_it_accepts_them
         assert_eq!(server(v6, protocol), Some(NODE_DNS), "{protocol:?}, IPv6: {v6}");
     }
     let rules = host.run(&["iptables", "-S", "INPUT"]);
-    assert_eq!(rules.lines().count(), 3, "each rule is there once: {rules}");
+    assert_eq!(rules.lines().count(), 5, "each rule is there once: {rules}");
 }
 
 #[tokio::test]
