@@ -114,19 +114,8 @@ impl Supervisor {
 
     /// Connects to the running proxy, if one answers, and takes copies of its listening sockets.
     async fn adopt(&mut self) -> io::Result<Option<(Proxy, Build)>> {
-        let Some(mut proxy) = self.launcher.connect().await?.map(Proxy::new) else {
-            return Ok(None);
-        };
-        match proxy.process.channel.call_with_sockets(&Request::Identify, &[]).await {
-            Ok((build, sockets)) => {
-                self.listeners.adopt(sockets);
-                Ok(Some((proxy, build)))
-            }
-            Err(error) => {
-                proxy.process.kill_if_hung(&error).await;
-                Ok(None)
-            }
-        }
+        let adopted = self.launcher.adopt(&Request::Identify, &mut self.listeners).await?;
+        Ok(adopted.map(|(process, build)| (Proxy::new(process), build)))
     }
 
     /// Starts a proxy and makes it the current one. If that fails, the predecessor continues.

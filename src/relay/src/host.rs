@@ -1,15 +1,10 @@
 //! Accepts the connections of neighbours. Anybody can connect, so all is limited until a peer is authenticated.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    net::{IpAddr, Ipv6Addr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
 
 use fizz_federation::{Budget, Endorsement, Frame, Hello, Purpose, Refusal, Side, Welcome};
 use fizz_model::{Millis, NodeId};
+use fizz_subprocess::subscriber;
 use tokio::{
     net::{TcpListener, TcpStream},
     time::{sleep, timeout},
@@ -47,7 +42,7 @@ pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListen
             sleep(ACCEPT_BACKOFF).await;
             continue;
         };
-        let (peer, now) = (subscriber(peer.ip()), relay.now());
+        let (peer, now) = (subscriber(peer.ip().to_canonical()), relay.now());
         if HANDSHAKES_MAX < budgets.len() {
             budgets.retain(|_, budget| !budget.is_full(now));
         }
@@ -67,14 +62,6 @@ pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListen
                 serve(&shared, authenticated).await
             });
         }
-    }
-}
-
-/// An IPv6 peer can choose any address in its /64 network, so the network counts as one peer.
-fn subscriber(peer: IpAddr) -> IpAddr {
-    match peer.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address @ IpAddr::V4(_) => address,
     }
 }
 

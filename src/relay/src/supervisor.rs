@@ -3,7 +3,7 @@
 use std::{borrow::Cow, io, net::SocketAddr, os::fd::RawFd, path::PathBuf};
 
 use fizz_federation::{GatewayConfig, PrivateKey};
-use fizz_subprocess::{Build, Launcher, Listeners, Subprocess};
+use fizz_subprocess::{Launcher, Listeners, Subprocess};
 use socket2::SockRef;
 
 use crate::{
@@ -61,7 +61,7 @@ impl Supervisor {
         let (mut current, mut predecessor) = (self.relay.take(), None);
         if current.is_none() {
             let build = self.launcher.build()?;
-            match self.adopt().await? {
+            match self.launcher.adopt(&Request::Identify, &mut self.listeners).await? {
                 Some((process, its_build)) if its_build == build => {
                     current = Some(Running::new(process))
                 }
@@ -105,26 +105,13 @@ impl Supervisor {
     pub async fn stop(&mut self) -> io::Result<()> {
         self.relay = None;
         // The process is looked up again, as the id of one that has exited may be another's by now.
-        if let Some((mut process, _)) = self.adopt().await? {
+        if let Some((mut process, _)) =
+            self.launcher.adopt(&Request::Identify, &mut self.listeners).await?
+        {
             process.kill().await;
         }
         self.listeners.reconcile(&[]);
         self.launcher.remove_sockets()
-    }
-
-    /// Connects to the running relay, if one answers, and takes copies of its listening sockets.
-    async fn adopt(&mut self) -> io::Result<Option<(Subprocess, Build)>> {
-        let Some(mut process) = self.launcher.connect().await? else { return Ok(None) };
-        match process.channel.call_with_sockets(&Request::Identify, &[]).await {
-            Ok((build, sockets)) => {
-                self.listeners.adopt(sockets);
-                Ok(Some((process, build)))
-            }
-            Err(error) => {
-                process.kill_if_hung(&error).await;
-                Ok(None)
-            }
-        }
     }
 }
 

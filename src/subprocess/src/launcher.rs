@@ -17,12 +17,13 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use serde::Serialize;
 use tokio::{
     process::{Child, Command},
     time::{sleep, timeout},
 };
 
-use crate::{Build, Channel, Program};
+use crate::{Build, Channel, Listeners, Program};
 
 /// The control sockets of the current process and of one that is starting.
 const CONTROL_SOCKET: &str = "control.sock";
@@ -70,9 +71,26 @@ impl Launcher {
         Build::of_binary(&self.binary)
     }
 
-    /// Connects to the current process, if there is one.
-    pub async fn connect(&self) -> io::Result<Option<Subprocess>> {
-        Subprocess::connect(&self.control_socket()).await
+    /// Connects to the current process, if one answers, and takes copies of its listening sockets. It answers the request
+    /// `identify` with its build and those sockets.
+    pub async fn adopt(
+        &self,
+        identify: &impl Serialize,
+        listeners: &mut Listeners,
+    ) -> io::Result<Option<(Subprocess, Build)>> {
+        let Some(mut process) = Subprocess::connect(&self.control_socket()).await? else {
+            return Ok(None);
+        };
+        match process.channel.call_with_sockets(identify, &[]).await {
+            Ok((build, sockets)) => {
+                listeners.adopt(sockets);
+                Ok(Some((process, build)))
+            }
+            Err(error) => {
+                process.kill_if_hung(&error).await;
+                Ok(None)
+            }
+        }
     }
 
     /// Starts a process. The caller configures it, and passes the result to [`Self::promote`].

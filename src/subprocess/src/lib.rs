@@ -9,9 +9,11 @@ mod listeners;
 mod privileges;
 mod program;
 mod sandbox;
+mod subscriber;
 
 pub use channel::Channel;
 pub use launcher::{Candidate, Launcher, Subprocess};
 pub use listeners::Listeners;
 pub use program::{Build, Program};
 pub use sandbox::Sandbox;
+pub use subscriber::subscriber;

@@ -30,7 +30,7 @@ impl Listeners {
     }
 
     /// Adds the sockets of a running process. Their addresses are read from the kernel, as the process is not trusted.
-    pub fn adopt(&mut self, sockets: Vec<OwnedFd>) {
+    pub(crate) fn adopt(&mut self, sockets: Vec<OwnedFd>) {
         for listener in sockets.into_iter().map(TcpListener::from) {
             if getsockopt(&listener, sockopt::AcceptConn) == Ok(true)
                 && let Ok(address) = listener.local_addr()

@@ -1,13 +1,9 @@
 //! Limits the requests of each client to a route, by the generic cell rate algorithm (GCRA).
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv6Addr},
-    sync::Mutex,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::IpAddr, sync::Mutex, time::Duration};
 
 use fizz_model::spec::RateLimit;
+use fizz_subprocess::subscriber;
 use tokio::time::Instant;
 
 use super::error::Error;
@@ -55,14 +51,6 @@ impl Clients {
         let has_room = self.restored_at.len() < RATE_LIMITED_CLIENTS_MAX
             || self.restored_at.contains_key(&Some(client));
         self.restored_at.entry(has_room.then_some(client)).or_insert(now)
-    }
-}
-
-/// An IPv6 client can choose any address in its /64 network, so the network counts as one client.
-fn subscriber(client: IpAddr) -> IpAddr {
-    match client {
-        IpAddr::V4(_) => client,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
     }
 }
 
