@@ -1,7 +1,7 @@
 //! Carries packets between two TUN devices, and delays and drops them.
 //!
 //! The devices pass TCP segments of up to 64 kB unsplit, each with a header that says how to split it. So a gigabit takes
-//! little processor time, and a loss hits several packets at once.
+//! little CPU time, and a loss hits several packets at once.
 
 use std::{
     fs::File,
