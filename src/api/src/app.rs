@@ -3,7 +3,12 @@
 //!
 //! "The node" is this daemon's state machine, which decides about every change. Handlers send it [`Request`]s.
 
-use std::{fmt::Display, io, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    io,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use axum::{
     body::Body,
@@ -94,7 +99,7 @@ pub(super) struct App {
     /// Cancelled when the server stops.
     pub(super) shutdown: CancellationToken,
     /// The OpenAPI document.
-    pub(super) document: Arc<str>,
+    pub(super) document: &'static LazyLock<String>,
     /// The role and the projects that each route requires of an access token.
     pub(super) rights: Arc<Rights>,
     /// The node that answers each route.
@@ -108,7 +113,7 @@ impl App {
     pub(super) fn new(
         backend: DaemonHandle,
         limits: Limits,
-        document: Arc<str>,
+        document: &'static LazyLock<String>,
         rights: Rights,
         responders: Responders,
     ) -> Self {

@@ -63,5 +63,5 @@ pub use volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply};
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.
 #[must_use]
 pub fn document() -> utoipa::openapi::OpenApi {
-    table::build(routes::table()).document
+    table::document(routes::table())
 }

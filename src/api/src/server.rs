@@ -8,7 +8,10 @@
 //!
 //! A *grant* is the stored permissions of an access token.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+};
 
 use axum::{
     Router,
@@ -53,6 +56,10 @@ Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: 1
 \"detail\":\"the daemon has reached its connection limit\",\
 \"hint\":\"close connections, or try again in a moment\",\"problems\":[]}";
 
+/// The OpenAPI document. Most daemons are never asked for it, and building it takes more memory than all else in them.
+static DOCUMENT: LazyLock<String> =
+    LazyLock::new(|| table::document(routes::table()).to_json().unwrap_or_default());
+
 /// Serves until `shutdown` resolves, and then lets requests in flight finish within [`Limits::shutdown_timeout`].
 /// Streams of events end at once, and other streams end with an error.
 pub async fn serve(
@@ -63,11 +70,10 @@ pub async fn serve(
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) {
-    // The OpenAPI document, and for each route the permissions that it needs and the node that answers it.
-    let table::RouteTable { router, document, rights, responders, audit_rules } =
+    // For each route, the permissions that it needs and the node that answers it.
+    let table::RouteTable { router, rights, responders, audit_rules } =
         table::build(routes::table());
-    let document = document.to_json().unwrap_or_default().into();
-    let app = App::new(backend, limits, document, rights, responders);
+    let app = App::new(backend, limits, &DOCUMENT, rights, responders);
     let router = add_middleware(router, &app, Auditor::new(&app, audit_rules));
     let mut connections = JoinSet::new();
     tokio::pin!(shutdown);

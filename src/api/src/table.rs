@@ -44,8 +44,11 @@ pub(super) struct Route {
     audit: AuditRule,
     handler: MethodRouter<App>,
     operation: OperationBuilder,
-    schemas: Vec<(String, RefOr<Schema>)>,
+    /// Functions that add the schemas which the operation refers to. Together these take megabytes.
+    schemas: Vec<fn(&mut NamedSchemas)>,
 }
+
+type NamedSchemas = Vec<(String, RefOr<Schema>)>;
 
 /// A type-erased handler, so that axum's generic code is compiled once, not for each route.
 #[derive(Clone)]
@@ -256,8 +259,10 @@ impl Route {
     }
 
     fn add_schema<T: ToSchema>(mut self) -> Self {
-        self.schemas.push((T::name().into_owned(), T::schema()));
-        T::schemas(&mut self.schemas);
+        self.schemas.push(|schemas| {
+            schemas.push((T::name().into_owned(), T::schema()));
+            T::schemas(schemas);
+        });
         self
     }
 }
@@ -277,8 +282,6 @@ fn binary_content() -> Content {
 pub(super) struct RouteTable {
     /// The router of all routes.
     pub(super) router: Router<App>,
-    /// The OpenAPI document of all routes.
-    pub(super) document: OpenApi,
     /// The right that each route requires of a remote client.
     pub(super) rights: Rights,
     /// The node that answers each route.
@@ -287,18 +290,28 @@ pub(super) struct RouteTable {
     pub(super) audit_rules: AuditRules,
 }
 
-/// Builds the router, the document and the rights.
+/// Builds the router and the rights.
 pub(super) fn build(routes: Vec<Route>) -> RouteTable {
-    let (mut router, mut paths, mut rights) = (Router::new(), Paths::new(), Rights::default());
+    let (mut router, mut rights) = (Router::new(), Rights::default());
     let (mut responders, mut audit_rules) = (Responders::default(), AuditRules::default());
-    let mut components = ComponentsBuilder::new().security_scheme(TOKEN_SCHEME, token_scheme());
     for route in routes {
         router = router.route(route.path, route.handler);
         rights.add(route.path, method_of(&route.method), route.right);
         responders.add(route.path, method_of(&route.method), route.responder);
         audit_rules.add(route.path, method_of(&route.method), route.audit);
+    }
+    RouteTable { router, rights, responders, audit_rules }
+}
+
+/// Builds the OpenAPI document.
+pub(super) fn document(routes: Vec<Route>) -> OpenApi {
+    let mut paths = Paths::new();
+    let mut components = ComponentsBuilder::new().security_scheme(TOKEN_SCHEME, token_scheme());
+    for route in routes {
         paths.add_path_operation(route.path, vec![route.method], route.operation.build());
-        components = components.schemas_from_iter(route.schemas);
+        let mut schemas = vec![];
+        route.schemas.iter().for_each(|add| add(&mut schemas));
+        components = components.schemas_from_iter(schemas);
     }
     let info = InfoBuilder::new()
         .title("Fizz")
@@ -312,12 +325,12 @@ pub(super) fn build(routes: Vec<Route>) -> RouteTable {
         SecurityRequirement::default(),
         SecurityRequirement::new(TOKEN_SCHEME, std::iter::empty::<String>()),
     ];
-    let document = OpenApiBuilder::new()
+    OpenApiBuilder::new()
         .info(info)
         .paths(paths)
         .security(Some(security))
-        .components(Some(components.build()));
-    RouteTable { router, document: document.build(), rights, responders, audit_rules }
+        .components(Some(components.build()))
+        .build()
 }
 
 /// The name of the security scheme for access tokens.

@@ -37,7 +37,7 @@ pub(super) async fn version(State(app): State<App>) -> Json<wire::Version> {
 }
 
 pub(super) async fn document(State(app): State<App>) -> Response {
-    ([(header::CONTENT_TYPE, JSON)], app.document.to_string()).into_response()
+    ([(header::CONTENT_TYPE, JSON)], app.document.as_str()).into_response()
 }
 
 pub(super) async fn metrics(State(app): State<App>, headers: HeaderMap) -> ApiResult<Response> {

@@ -180,7 +180,7 @@ impl ClusterState {
     fn merge(&mut self, write: Write, outcome: &MergeOutcome, update: &mut StateUpdate) {
         let (dot, record_key) = (write.dot, write.change.key());
         if outcome.is_live {
-            self.collections.insert(&write, &outcome.superseded);
+            self.collections.insert(&write, Some(outcome));
             update.writes.push(write);
         } else {
             let superseded = outcome.superseded.iter();
@@ -457,7 +457,7 @@ fn has_left_state(record: &NodeRecord) -> bool {
 /// Restores a state from its rows on disk.
 impl ClusterState {
     pub(super) fn restore_write(&mut self, write: &Write) {
-        self.collections.insert(write, &[]);
+        self.collections.insert(write, None);
         self.update_member_encoding_version(&write.change.key());
         self.context.restore_live(write.dot, write.change.key());
     }

@@ -49,10 +49,10 @@ macro_rules! derive_collections {
             }
 
             /// Inserts a write, and removes those that it supersedes.
-            pub(super) fn insert(&mut self, write: &Write, superseded: &[Dot]) {
+            pub(super) fn insert(&mut self, write: &Write, outcome: Option<&MergeOutcome>) {
                 match &write.change {
                     $(Change::$Kind($($key,)? value) => {
-                        self.$name.0.insert(key_or_unit!($($key.clone())?), sibling(write, value), superseded);
+                        self.$name.0.insert(key_or_unit!($($key.clone())?), sibling(write, value), outcome);
                     })*
                 }
             }

@@ -36,13 +36,15 @@ pub(super) struct MergeOutcome {
     pub(super) is_live: bool,
     /// The siblings that it supersedes.
     pub(super) superseded: Vec<Dot>,
+    /// Whether it supersedes all siblings, or there are none.
+    pub(super) supersedes_all: bool,
 }
 
 /// A map from keys to their live writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DottedMap<K: Ord, V> {
     /// A persistent map. Copies of the state share it, and a write copies only the path to its key.
-    siblings: RedBlackTreeMapSync<K, Vec<Sibling<V>>>,
+    siblings: RedBlackTreeMapSync<K, Box<[Sibling<V>]>>,
     /// The keys that have only tombstones.
     tombstone_only_keys: BTreeSet<K>,
     /// The garbage-collected tombstones and their causal pasts.
@@ -81,38 +83,45 @@ impl<K: Ord + Clone, V> DottedMap<K, V> {
     /// The siblings of a key.
     #[must_use]
     pub fn siblings_of(&self, key: &K) -> &[Sibling<V>] {
-        self.siblings.get(key).map_or(&[], Vec::as_slice)
+        self.siblings.get(key).map_or(&[], Box::as_ref)
     }
 
     /// All keys with their siblings, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &[Sibling<V>])> {
-        self.siblings.iter().map(|(key, siblings)| (key, siblings.as_slice()))
+        self.siblings.iter().map(|(key, siblings)| (key, &**siblings))
     }
 
     /// The keys from this one on with their siblings, sorted by key.
     pub fn from(&self, first: K) -> impl Iterator<Item = (&K, &[Sibling<V>])> {
-        self.siblings.range(first..).map(|(key, siblings)| (key, siblings.as_slice()))
+        self.siblings.range(first..).map(|(key, siblings)| (key, &**siblings))
     }
 
     /// The outcome of merging a write that was not seen yet.
     pub(super) fn merge_outcome(&self, key: &K, dot: Dot, past: &VersionVector) -> MergeOutcome {
         let siblings = self.siblings_of(key);
-        let superseded = siblings
+        let superseded: Vec<Dot> = siblings
             .iter()
             .map(|sibling| sibling.dot)
             .filter(|&other| supersedes(dot, past, other))
             .collect();
         MergeOutcome {
             is_live: !siblings.iter().any(|sibling| sibling.supersedes(dot)),
+            supersedes_all: superseded.len() == siblings.len(),
             superseded,
         }
     }
 
-    /// Inserts a write, and removes those that it supersedes.
-    pub(super) fn insert(&mut self, key: K, sibling: Sibling<V>, superseded: &[Dot]) {
-        let remaining = self.siblings_of(&key).iter();
-        let remaining = remaining.filter(|other| !superseded.contains(&other.dot));
-        let mut siblings: Vec<Sibling<V>> = remaining.cloned().collect();
+    /// Inserts a write, and removes those that it supersedes. Without an outcome it supersedes none.
+    pub(super) fn insert(&mut self, key: K, sibling: Sibling<V>, outcome: Option<&MergeOutcome>) {
+        if outcome.is_some_and(|outcome| outcome.supersedes_all) {
+            return self.set(key, vec![sibling]);
+        }
+        let superseded = outcome.map_or(&[][..], |outcome| &outcome.superseded);
+        let remaining =
+            self.siblings_of(&key).iter().filter(|other| !superseded.contains(&other.dot));
+        // A vector that grows would make room for four.
+        let mut siblings = Vec::with_capacity(remaining.clone().count() + 1);
+        siblings.extend(remaining.cloned());
         let index = siblings.partition_point(|other| other.dot < sibling.dot);
         siblings.insert(index, sibling);
         self.set(key, siblings);
@@ -134,7 +143,7 @@ impl<K: Ord + Clone, V> DottedMap<K, V> {
         if siblings.is_empty() {
             self.siblings.remove_mut(&key);
         } else {
-            self.siblings.insert_mut(key, siblings);
+            self.siblings.insert_mut(key, siblings.into_boxed_slice());
         }
     }
 

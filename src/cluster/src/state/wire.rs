@@ -32,6 +32,9 @@ use super::{
 /// The maximum length of a write. The API accepts deployments of up to 16 MiB, and their records have some parts twice.
 pub const WRITE_BYTES_MAX: usize = 24 << 20;
 
+/// The room that a write's buffer has from the start. Growing to it byte by byte would take longer than encoding.
+const USUAL_WRITE_BYTES: usize = 256;
+
 /// The maximum length of a version vector.
 pub const VECTOR_BYTES_MAX: usize = 1 << 20;
 
@@ -78,12 +81,14 @@ pub fn encode_write_in(
     let encoding_version = encoding_version.max(write.change.encoding_version_min());
     let record_key = RecordKeyEncoding::from(&write.change.key());
     let (writer, sequence) = (write.dot.writer.0, write.dot.sequence);
+    let mut bytes = Vec::with_capacity(USUAL_WRITE_BYTES);
+    bytes.push(encoding_version.0);
     let bytes = if encoding_version == EncodingVersion::FIRST {
-        append_encoded(vec![encoding_version.0], &(record_key, writer, sequence))?
+        append_encoded(bytes, &(record_key, writer, sequence))?
     } else {
         // The key has its length, so that members that do not know the collection can skip it.
         let record_key = Bytes(append_encoded(vec![], &record_key)?);
-        append_encoded(vec![encoding_version.0], &(record_key, writer, sequence))?
+        append_encoded(bytes, &(record_key, writer, sequence))?
     };
     with_checked_length(append_body(write, bytes)?, WRITE_BYTES_MAX)
 }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use fizz_cluster::{
     gossip::{ClusterSecret, Fetched, JoinRequest, JoinResponse, Key, SyncStep, Token, Welcome},
-    state::{Admission, ApplyOutcome, ClusterState, StateUpdate, WriterId},
+    state::{Admission, ClusterState, StateUpdate, WriterId},
 };
 use fizz_model::{ClusterId, NodeName, WallTime};
 use fizz_node::{AdmitNodeRequest, Request};
@@ -195,13 +195,9 @@ async fn receive_state(
             SyncStep::Ended(fetched) => break fetched,
             SyncStep::Refused(why) => return Err(why),
         };
-        for write in writes {
-            match state.apply(write, now) {
-                ApplyOutcome::Applied(update) => updates.push(update),
-                ApplyOutcome::AlreadySeen => {}
-                ApplyOutcome::Dropped => has_dropped_writes = true,
-            }
-        }
+        let (update, has_applied_all) = state.apply_all(writes, now);
+        updates.push(update);
+        has_dropped_writes |= !has_applied_all;
     };
     match fetched {
         Fetched::Full(inventory) if !has_dropped_writes => {

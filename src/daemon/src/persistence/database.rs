@@ -15,7 +15,7 @@ use redb::{
 };
 
 /// The size of redb's page cache. It is small, as the state is only read once, at the start.
-const CACHE_BYTES_MAX: usize = 2 << 20;
+const CACHE_BYTES_MAX: usize = 1 << 20;
 
 /// The database file of a node.
 #[derive(Debug)]

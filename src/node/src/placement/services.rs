@@ -125,10 +125,16 @@ fn place_group(
         let replica = Assignment { slot: assignment.slot, node: assignment.node };
         placements.assign(assignment.service, replica);
     }
+    // The replicas of a service mostly have the same reason.
+    let mut last_reason: Arc<str> = Arc::default();
     for unplaced_slot in placement.unplaced {
         let is_temporary =
             unplaced_slot.rejections.iter().any(|(_, rejection)| rejection.is_temporary());
-        let reason = store.node_cache.describe_rejections(&unplaced_slot.rejections).into();
+        let reason = store.node_cache.describe_rejections(&unplaced_slot.rejections);
+        if *last_reason != reason {
+            last_reason = reason.into();
+        }
+        let reason = Arc::clone(&last_reason);
         let (slot, node) = (unplaced_slot.slot, unplaced_slot.node);
         let unplaced = Unplaced { slot, node, reason, is_temporary };
         placements.add_unplaced(unplaced_slot.service, unplaced);

@@ -26,7 +26,7 @@ type NodeClaim = Option<(NodeId, Arc<ResourceClaim>)>;
 pub(crate) struct ClusterContainers {
     tracked: BTreeMap<ContainerId, TrackedContainer>,
     by_project: BTreeMap<ProjectName, BTreeMap<ServiceName, BTreeSet<ContainerId>>>,
-    by_name: BTreeMap<ContainerName, BTreeSet<ContainerId>>,
+    by_name: BTreeSet<(ContainerName, ContainerId)>,
     usage: Usage,
     /// The resource claims that containers have made or released since they were last taken.
     changed_claims: Vec<Arc<ResourceClaim>>,
@@ -76,7 +76,7 @@ impl ClusterContainers {
                 self.remove_from_service(&before.record);
             }
             if record.as_ref().is_none_or(|(container, _)| container.name != before.record.name) {
-                self.remove_name(&before.record);
+                self.by_name.remove(&(before.record.name.clone(), id));
             }
         }
         if let Some((record, resource_claim)) = record {
@@ -86,7 +86,7 @@ impl ClusterContainers {
             self.usage.add(record.node, tracked.as_placed());
             self.tracked.insert(id, tracked);
             self.add_to_service(id, &record.service);
-            self.by_name.entry(record.name.clone()).or_default().insert(id);
+            self.by_name.insert((record.name.clone(), id));
         }
         before.map(|tracked| tracked.record)
     }
@@ -145,14 +145,6 @@ impl ClusterContainers {
         }
     }
 
-    fn remove_name(&mut self, record: &ContainerRecord) {
-        let Some(ids) = self.by_name.get_mut(&record.name) else { return };
-        ids.remove(&record.id);
-        if ids.is_empty() {
-            self.by_name.remove(&record.name);
-        }
-    }
-
     /// The containers of a project.
     pub(crate) fn of_project<'a>(
         &'a self,
@@ -196,8 +188,8 @@ impl ClusterContainers {
         &'a self,
         name: &ContainerName,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
-        let ids = self.by_name.get(name).into_iter().flatten();
-        ids.filter_map(|id| Some(&self.tracked.get(id)?.record))
+        let [first, last] = [0, u128::MAX].map(|id| (name.clone(), ContainerId(id)));
+        self.by_name.range(first..=last).filter_map(|(_, id)| Some(&self.tracked.get(id)?.record))
     }
 
     /// Whether all created replicas of these services are on the same node, or there are none.
