@@ -13,24 +13,29 @@ use std::{
     time::Duration,
 };
 
+use nix::libc::{SOCK_CLOEXEC, SOCK_NONBLOCK};
+use socket2::SockRef;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     runtime::{self, Handle},
-    sync::Semaphore,
+    sync::{Semaphore, mpsc},
     task::JoinSet,
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use crate::{
     config::Scheme,
     server::{ConnectionPermit, Server, serve_connection},
+    sync::spawn,
 };
 
 /// The pause after `accept` has failed, as it does while descriptors or memory are short.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
+/// How long a worker counts as busy after a new connection. It is shorter than the timeouts of connections.
+const BUSY_PERIOD: Duration = Duration::from_secs(1);
+
 pub(super) struct Workers {
-    server: &'static Server,
     /// At least one.
     workers: Vec<Worker>,
     /// One permit for each client connection that may still be accepted.
@@ -40,14 +45,21 @@ pub(super) struct Workers {
 
 struct Worker {
     runtime: Handle,
+    /// The connections that the worker has yet to take. Unlike a spawn from another thread, sending wakes it only once for
+    /// all that arrive in the meantime.
+    accepted: mpsc::Sender<Accepted>,
     /// Each of the worker's connections holds a clone, so the reference count is its load.
     load: Arc<()>,
 }
 
+type Accepted = (ConnectionPermit, Scheme, TcpStream, SocketAddr);
+
 impl Worker {
-    fn start(index: usize) -> io::Result<Self> {
+    fn start(server: &'static Server, index: usize, connections_max: u32) -> io::Result<Self> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-        let worker = Self { runtime: runtime.handle().clone(), load: Arc::default() };
+        let (accepted, queue) = mpsc::channel(connections_max as usize);
+        runtime.spawn(serve_accepted(server, queue));
+        let worker = Self { runtime: runtime.handle().clone(), accepted, load: Arc::default() };
         let thread = thread::Builder::new().name(format!("http-worker-{index}"));
         thread.spawn(move || runtime.block_on(pending::<()>()))?;
         Ok(worker)
@@ -58,11 +70,26 @@ impl Worker {
     }
 }
 
+/// Starts a task for each connection that a worker gets.
+async fn serve_accepted(server: &'static Server, mut queue: mpsc::Receiver<Accepted>) {
+    loop {
+        // Tokio makes a system call for each new timer that is due before all others. While the worker is busy, this one is.
+        let next = match timeout(BUSY_PERIOD, queue.recv()).await {
+            Ok(next) => next,
+            Err(_) => queue.recv().await,
+        };
+        let Some((permit, scheme, stream, peer)) = next else { return };
+        spawn(serve_connection(server, permit, scheme, stream, peer));
+    }
+}
+
 impl Workers {
     pub(super) fn start(server: &'static Server, connections_max: u32) -> io::Result<Self> {
-        let workers = (0..server.workers()).map(Worker::start).collect::<io::Result<_>>()?;
+        let workers = (0..server.workers())
+            .map(|index| Worker::start(server, index, connections_max))
+            .collect::<io::Result<_>>()?;
         let capacity = Arc::new(Semaphore::new(connections_max as usize));
-        Ok(Self { server, workers, capacity, connections_max })
+        Ok(Self { workers, capacity, connections_max })
     }
 
     pub(super) fn connections(&self) -> u64 {
@@ -93,16 +120,16 @@ impl Workers {
             let index = indices.min_by_key(|index| self.workers[*index].connections()).unwrap_or(0);
             let worker = &self.workers[index];
             let permit = ConnectionPermit::new(index, permit, Arc::clone(&worker.load));
-            worker.runtime.spawn(serve_connection(self.server, permit, scheme, stream, peer));
+            // The queue has room for all permits.
+            drop(worker.accepted.try_send((permit, scheme, stream, peer)));
         }
     }
 }
 
 /// Accepts a connection without registering it with this thread's event loop, which tokio's listener would do.
 fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    let (stream, peer) = listener.accept()?;
-    stream.set_nonblocking(true)?;
-    Ok((stream, peer))
+    let (socket, peer) = SockRef::from(listener).accept4(SOCK_NONBLOCK | SOCK_CLOEXEC)?;
+    Ok((socket.into(), peer.as_socket().ok_or(io::ErrorKind::InvalidData)?))
 }
 
 /// The listening sockets, and a task for each.

@@ -9,7 +9,7 @@ use fizz_io::early_response::linger;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::TokioExecutor;
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{Instant, sleep_until, timeout},
 };
@@ -30,6 +30,9 @@ use crate::{
         PENDING_RESETS_MAX, STALL_TIMEOUT, STREAM_ERRORS_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX,
     },
 };
+
+/// How much is read to find the protocol of a connection without TLS. Most requests fit, and so take one read.
+const FIRST_READ_BYTES: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
@@ -69,10 +72,10 @@ async fn handshake(
     }
     if scheme == Scheme::Http {
         // The preface of HTTP/2 looks like a request with this reserved method (RFC 9113, section 3.4).
-        let mut start = [0; 4];
-        stream.peek(&mut start).await?;
-        let protocol = if start == *b"PRI " { Protocol::Http2 } else { Protocol::Http1 };
-        return Ok(Some((transport::boxed(stream), protocol)));
+        let mut start = Vec::with_capacity(FIRST_READ_BYTES);
+        stream.read_buf(&mut start).await?;
+        let protocol = if start.starts_with(b"PRI ") { Protocol::Http2 } else { Protocol::Http1 };
+        return Ok(Some((transport::resumed(start.into(), stream), protocol)));
     }
     let mut stream = Box::pin(server.acceptor.accept(stream)).await?;
     let protocol = match stream.get_ref().1.alpn_protocol() {

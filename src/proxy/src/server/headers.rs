@@ -153,7 +153,9 @@ impl Origin {
         let (open, close): (&[u8], &[u8]) =
             if self.client.is_ipv6() { (b"\"[", b"]\"") } else { (b"", b"") };
         let is_authority = |text: &&[u8]| Authority::try_from(*text).is_ok();
-        let authority = elements(headers, &X_FORWARDED_HOST).next().filter(is_authority);
+        let authority =
+            self.is_relayed.then(|| elements(headers, &X_FORWARDED_HOST).next()).flatten();
+        let authority = authority.filter(is_authority);
         let (authority, scheme) =
             (authority.unwrap_or(host.authority.as_bytes()), self.scheme.as_str().as_bytes());
         let forwarded =

@@ -6,13 +6,22 @@ use std::{
     task::{Context, Poll},
 };
 
+use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The size up to which several buffers are copied into one before they are written.
+const JOINED_BYTES_MAX: usize = 1024;
 
 pub(super) type Io = TokioIo<Transport>;
 
 pub(super) fn boxed(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Io {
-    TokioIo::new(Transport(Box::pin(stream)))
+    resumed(Bytes::new(), stream)
+}
+
+/// A stream whose `start` has been read already.
+pub(super) fn resumed(start: Bytes, stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Io {
+    TokioIo::new(Transport { start, stream: Box::pin(stream) })
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send {}
@@ -21,7 +30,10 @@ impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
 
 /// With a bare trait object, rustc cannot prove that a future with hyper's connection is `Send`
 /// (rust-lang/rust#102211).
-pub(super) struct Transport(Pin<Box<dyn Stream>>);
+pub(super) struct Transport {
+    start: Bytes,
+    stream: Pin<Box<dyn Stream>>,
+}
 
 impl AsyncRead for Transport {
     fn poll_read(
@@ -29,7 +41,16 @@ impl AsyncRead for Transport {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_read(context, buffer)
+        if self.start.is_empty() {
+            return self.stream.as_mut().poll_read(context, buffer);
+        }
+        let length = self.start.len().min(buffer.remaining());
+        buffer.put_slice(&self.start.split_to(length));
+        if self.start.is_empty() {
+            // This frees the buffer.
+            self.start = Bytes::new();
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -39,7 +60,7 @@ impl AsyncWrite for Transport {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.0.as_mut().poll_write(context, bytes)
+        self.stream.as_mut().poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -47,18 +68,30 @@ impl AsyncWrite for Transport {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.0.as_mut().poll_write_vectored(context, slices)
+        // The kernel takes less time for one buffer than for a list, even a list of one.
+        if let [slice] = slices {
+            return self.poll_write(context, slice);
+        }
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() <= JOINED_BYTES_MAX {
+            let (mut joined, mut length) = ([0; JOINED_BYTES_MAX], 0);
+            for slice in slices {
+                joined[length..][..slice.len()].copy_from_slice(slice);
+                length += slice.len();
+            }
+            return self.poll_write(context, &joined[..length]);
+        }
+        self.stream.as_mut().poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_flush(context)
+        self.stream.as_mut().poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_shutdown(context)
+        self.stream.as_mut().poll_shutdown(context)
     }
 }
