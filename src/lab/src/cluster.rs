@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fizz_client::{Client, Error, Route};
 use fizz_wire::{Node, NodeState};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::{process::Command, time::Instant};
 
 use super::{
@@ -16,6 +17,10 @@ use super::{
 /// How long it may take until every node sees all nodes alive, and the interval of checking.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How many nodes join at the same time. Each member then changes its network once for several of them. With many more, the
+/// others leave the first node too little CPU time to answer.
+const JOINS_MAX: usize = 8;
 
 /// How long a daemon may take to answer one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,10 +34,10 @@ pub async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), Error> {
     }
     let token = run_fizz(paths, first, &["token", "create", "--uses", "0", "--ttl", "1h"]).await?;
     let address = first.cluster_address(record.number).to_string();
-    for node in record.nodes().into_iter().filter(|node| *node != first) {
-        run_fizz(paths, node, &["join", &address, "--token", token.trim()]).await?;
-    }
-    Ok(())
+    let join = ["join", &address, "--token", token.trim()];
+    let others = stream::iter(record.nodes().into_iter().filter(|node| *node != first));
+    let joins = others.map(|node| run_fizz(paths, node, &join)).buffer_unordered(JOINS_MAX);
+    joins.try_for_each(|_| std::future::ready(Ok(()))).await
 }
 
 /// Waits until every node sees every node alive.
