@@ -79,8 +79,9 @@ impl NodeView {
 
     /// The nodes that are unreachable or dead.
     pub fn unreachable(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let nodes = self.state.nodes().iter().map(|(id, _)| *id);
-        nodes.filter(|node| self.unreachable_state(*node).is_some())
+        let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
+        let unreachable = members.filter(|(_, member)| member.is_unreachable()).map(|(id, _)| *id);
+        unreachable.filter(|id| self.state.nodes().get(id).is_some())
     }
 
     /// Whether another view has the same state, projects and unreachable members. Most views differ only in counters.
@@ -89,6 +90,22 @@ impl NodeView {
         Arc::ptr_eq(&self.state, &other.state)
             && self.projects.values().map(Arc::as_ptr).eq(other.projects.values().map(Arc::as_ptr))
             && self.unreachable().eq(other.unreachable())
+    }
+
+    /// Whether another view has the same topology, the same states of members, services and the runtime, and the same
+    /// work in progress. Tasks that wait for a new view wait for one of these.
+    #[must_use]
+    pub fn has_same_decisions(&self, other: &Self) -> bool {
+        let members = |view: &Self| {
+            let cluster = view.cluster.as_ref()?;
+            let states = cluster.members.iter().map(|(id, member)| (*id, member.state));
+            Some((cluster.ready, states.collect::<Vec<_>>()))
+        };
+        self.has_same_topology(other)
+            && (&self.activities, &self.stuck, &self.ready)
+                == (&other.activities, &other.stuck, &other.ready)
+            && (&self.runtime, &self.volume_tasks) == (&other.runtime, &other.volume_tasks)
+            && members(self) == members(other)
     }
 
     /// Whether a node is dead.
@@ -118,10 +135,7 @@ impl NodeView {
     #[must_use]
     pub fn unreachable_state(&self, node: NodeId) -> Option<NodeState> {
         let member = self.cluster.as_ref()?.members.get(&node)?;
-        match member.state {
-            NodeState::Unreachable | NodeState::Dead => Some(member.state),
-            NodeState::Joining | NodeState::Alive | NodeState::Left | NodeState::JoinFailed => None,
-        }
+        member.is_unreachable().then_some(member.state)
     }
 }
 
@@ -183,6 +197,18 @@ pub struct MemberStatus {
     pub state_since: WallTime,
     /// The round-trip time to the member.
     pub round_trip: Option<Millis>,
+}
+
+impl MemberStatus {
+    /// Whether the member is unreachable or dead.
+    fn is_unreachable(&self) -> bool {
+        match self.state {
+            NodeState::Unreachable | NodeState::Dead => true,
+            NodeState::Joining | NodeState::Alive | NodeState::Left | NodeState::JoinFailed => {
+                false
+            }
+        }
+    }
 }
 
 /// Counters since the node was started.

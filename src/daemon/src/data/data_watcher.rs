@@ -20,7 +20,7 @@ use fizz_runtime::{
 use fizz_storage::probe::{probe_path, probe_volume};
 use tokio::{
     sync::{Mutex, Semaphore, mpsc, watch},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::debug;
 
@@ -72,7 +72,14 @@ impl DataWatcher {
     /// Reports until the daemon stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut last_report: Option<(Instant, Situation)> = None;
+        let mut views = self.view.clone();
         loop {
+            // Only the first write to new data comes without a new view.
+            if let Some((time, _)) =
+                last_report.as_ref().filter(|_| unused_records(&self.view()).is_empty())
+            {
+                drop(timeout_at(*time + REPORT_INTERVAL - CHANGE_INTERVAL, views.changed()).await);
+            }
             sleep(CHANGE_INTERVAL).await;
             let view = self.view();
             if view.runtime != RuntimeStatus::Up {
@@ -130,9 +137,7 @@ impl DataWatcher {
 
     /// Whether data that was empty so far has content. The runtime is not asked.
     async fn has_new_content(&self, view: &NodeView) -> bool {
-        let unused = own_records(view, |_, record| {
-            !record.is_used && record.condition != DataCondition::Released
-        });
+        let unused = unused_records(view);
         if unused.is_empty() {
             return false;
         }
@@ -261,6 +266,11 @@ fn own_records(view: &NodeView, is_selected: impl Fn(&str, &DataRecord) -> bool)
         .all_data()
         .filter(|(key, record)| key.node == view.me && is_selected(&key.name, record));
     own.map(|(key, record)| (key.name.clone(), Arc::clone(record))).collect()
+}
+
+/// The records of this node's data that was empty so far.
+fn unused_records(view: &NodeView) -> Records {
+    own_records(view, |_, record| !record.is_used && record.condition != DataCondition::Released)
 }
 
 fn situation(view: &NodeView) -> Situation {

@@ -18,7 +18,10 @@ use fizz_model::ContainerId;
 use fizz_network::{Gateway, Namespace, NetworkError, VethPair};
 use fizz_node::NodeView;
 use ipnet::IpNet;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 use crate::host::link_names::{GATEWAY, container_link};
 
@@ -47,12 +50,20 @@ pub(super) struct Attachments {
     configured: watch::Sender<BTreeMap<Ipv4Addr, bool>>,
     /// The containers that this daemon has attached.
     attached: Mutex<BTreeMap<Ipv4Addr, Attachment>>,
+    has_attached: Notify,
 }
 
 impl Attachments {
     pub(super) fn new(host: Arc<Namespace>, plan: AddressLayout, mtu: u32) -> Self {
         let configured = watch::Sender::new(BTreeMap::new());
-        Self { host, plan, mtu, configured, attached: Mutex::default() }
+        Self {
+            host,
+            plan,
+            mtu,
+            configured,
+            attached: Mutex::default(),
+            has_attached: Notify::new(),
+        }
     }
 
     /// Creates or updates the link that is the containers' gateway, with its addresses.
@@ -110,7 +121,13 @@ impl Attachments {
         let attachment =
             Attachment { container, namespace: namespace_path.to_owned(), netns_cookie };
         self.attached.lock().unwrap_or_else(PoisonError::into_inner).insert(address, attachment);
+        self.has_attached.notify_one();
         Ok(())
+    }
+
+    /// Waits until a container has been attached since the last call.
+    pub(super) async fn next_attachment(&self) {
+        self.has_attached.notified().await;
     }
 
     /// The attached containers that still have their addresses, with the view (snapshot of this node's state) in which

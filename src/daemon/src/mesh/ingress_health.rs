@@ -36,7 +36,14 @@ impl MeshController {
     ) {
         let (mut reads, mut probes) = (new_interval(READ_INTERVAL), new_interval(PROBE_INTERVAL));
         let mut probe_offset = 0;
+        let mut has_ports = self.0.has_published_ports.subscribe();
         loop {
+            if !*has_ports.borrow() {
+                let published = async { has_ports.wait_for(|has_ports| *has_ports).await.is_ok() };
+                stop.run_until_cancelled(published).await;
+                // The addresses of earlier backends may belong to other containers by now.
+                drop(self.0.programs.lock().await.health_changes());
+            }
             let result = tokio::select! {
                 () = stop.cancelled() => return,
                 _ = reads.tick() => {

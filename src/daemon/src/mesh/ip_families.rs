@@ -13,15 +13,19 @@ use fizz_cluster::state::{ContainerRecord, IpAllocation};
 use fizz_model::{ContainerId, WallTime};
 use fizz_network::{Namespace, NetworkError, sockets};
 use fizz_node::{Event, NodeView};
+use futures_util::future::OptionFuture;
 use tokio::{
     sync::{mpsc, watch},
-    time::Instant,
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::{MeshController, attachments::Attachment, new_interval};
+use super::{MeshController, attachments::Attachment};
 use crate::tasks;
+
+/// How long to wait for further changes before the containers are looked at.
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// The interval of checks after a container's state has changed.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(250);
@@ -58,18 +62,25 @@ impl MeshController {
     /// Reports containers whose IPv6 status differs from the replicated state, until the daemon stops.
     pub(super) async fn watch_ip_families(
         &self,
-        view: watch::Receiver<Arc<NodeView>>,
+        mut views: watch::Receiver<Arc<NodeView>>,
         events: &mpsc::Sender<Event>,
         stop: &CancellationToken,
     ) {
         let mut schedules: BTreeMap<ContainerId, CheckSchedule> = BTreeMap::new();
-        let mut interval = new_interval(CHECK_INTERVAL_MIN);
+        let mut next_check: Option<Instant> = None;
         loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = interval.tick() => {}
+            let due = async {
+                tokio::select! {
+                    Ok(()) = views.changed() => {}
+                    () = self.0.attachments.next_attachment() => {}
+                    Some(()) = OptionFuture::from(next_check.take().map(sleep_until)) => return,
+                }
+                sleep(DEBOUNCE).await;
+            };
+            if stop.run_until_cancelled(due).await.is_none() {
+                return;
             }
-            let (view, attachments) = self.0.attachments.current(&view);
+            let (view, attachments) = self.0.attachments.current(&views);
             let attached: BTreeSet<ContainerId> =
                 attachments.values().map(|attachment| attachment.container).collect();
             schedules.retain(|id, _| attached.contains(id));
@@ -91,6 +102,7 @@ impl MeshController {
                     // Checks again soon, until the replicated state has the new status.
                     schedule.interval = CHECK_INTERVAL_MIN;
                 }
+                next_check = next_check.into_iter().chain([schedule.next]).min();
             }
         }
     }

@@ -97,6 +97,8 @@ struct Inner {
     programs: tokio::sync::Mutex<IngressPrograms>,
     /// The replicated state that this node's network configuration matches.
     applied: watch::Sender<Option<Arc<ClusterState>>>,
+    /// Whether any port is published.
+    has_published_ports: watch::Sender<bool>,
     /// The state of the DNS server.
     dns_status: Mutex<DnsStatus>,
     /// The open ports of the imports on this node, once its relay has reported them.
@@ -145,6 +147,7 @@ impl MeshController {
             ingress_driver: config.network.ingress,
             programs: tokio::sync::Mutex::default(),
             applied: watch::Sender::new(None),
+            has_published_ports: watch::Sender::new(false),
             dns_status: Mutex::default(),
             import_ports: watch::Sender::new(None),
         };
@@ -336,6 +339,7 @@ impl MeshController {
             (applied.mesh, applied.next_underlay_check) = (Some(topology.mesh().clone()), None);
         }
         let pools = topology.ingress();
+        inner.has_published_ports.send_replace(!pools.is_empty());
         let mut programs = inner.programs.lock().await;
         programs.update_port_conflicts(&inner.member_ports, view, &topology, &pools).await;
         let links = host::all_links(&inner.host).await?;

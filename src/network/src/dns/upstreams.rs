@@ -7,7 +7,9 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt, io,
+    fmt,
+    fs::File,
+    io::{self, Read},
     net::IpAddr,
     path::PathBuf,
     sync::{Arc, Mutex},
@@ -28,9 +30,8 @@ use hickory_resolver::{
 };
 use rand_core::{OsRng, RngCore};
 use tokio::{
-    fs::File,
-    io::AsyncReadExt,
     sync::Notify,
+    task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 use tracing::{debug, info, warn};
@@ -234,13 +235,14 @@ impl Upstreams {
 
     /// The content of the file. It is empty if the file cannot be read; then it is read again soon.
     async fn read_resolv_conf(&self) -> Vec<u8> {
-        let read = async {
+        let path = self.resolv_conf.clone();
+        // Tokio's own files would wake another thread for each system call.
+        let read = spawn_blocking(move || {
             let mut content = vec![];
-            let file = File::open(&self.resolv_conf).await?;
-            file.take(RESOLV_CONF_BYTES_MAX).read_to_end(&mut content).await?;
+            File::open(path)?.take(RESOLV_CONF_BYTES_MAX).read_to_end(&mut content)?;
             Ok::<_, io::Error>(content)
-        };
-        read.await.unwrap_or_default()
+        });
+        read.await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Sends a loop probe to each resolver. Returns whether the list of usable resolvers has changed.
