@@ -107,6 +107,9 @@ runtime:
   # `docker-credential-NAME`, which must be in the daemon's $PATH and logged in. If the helper returns no credentials,
   # and for all other registries, the node uses the credentials of the user who ran `fizz up`. Default: none.
   #credential_helpers: {123456789012.dkr.ecr.eu-central-1.amazonaws.com: ecr-login}
+  # Whether the node may make the request of a health check itself, if the check only runs `curl`, `wget` or `nc -z`
+  # against localhost. That saves CPU time. The command still runs first, from time to time, and before any failure counts.
+  direct_checks: true
 
 # GPUs and other devices that services can reserve.
 devices:

@@ -84,6 +84,8 @@ DEEP=(
     daemon::disk::a_disk_that_became_read_only
     # runtime:: tests what Fizz needs of an engine, and runs on each of them.
     cluster::meshed::on_containerd cluster::meshed::on_podman
+    # The same test runs on Docker.
+    cluster::health::direct_checks_on_other
     # ingress::forwarding:: runs with the firewall, too.
     cluster::meshed::ingress::with_the_firewall
     # The tests of fizz_alerts have the turns and those of fizz_history the copies. Another test has one real node.

@@ -300,6 +300,7 @@ impl SimulatedNode {
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::PrefetchImage(_)
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => None,

@@ -190,6 +190,7 @@ impl Simulation {
             Effect::FetchLockKey(lock) => self.fetch_lock_key(index, run_id, lock),
             Effect::SetSecretsKey(_) => {}
             Effect::ReattachOverlay { .. } => self.counters.count("containers reattached"),
+            Effect::PrefetchImage(_) => self.counters.count("images prefetched"),
             Effect::LeftCluster => self.wipe_machine(index),
             effect @ (Effect::Launch(_)
             | Effect::Start(_)

@@ -55,6 +55,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::ReattachOverlay { .. }
         | Effect::WrapKey(..)
         | Effect::RotateKey
+        | Effect::PrefetchImage(_)
         | Effect::FetchLockKey(_)
         | Effect::SetSecretsKey(_)
         | Effect::LeftCluster => None,

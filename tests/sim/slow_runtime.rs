@@ -80,6 +80,7 @@ impl Simulation {
             | Effect::ReattachOverlay { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
+            | Effect::PrefetchImage(_)
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => return,

@@ -43,6 +43,7 @@ use crate::{
     },
     data::{data_watcher::DataWatcher, volume_backups},
     host::{
+        allocator,
         disks::{self, Disks},
         host_info,
         host_stats::HostStats,
@@ -134,7 +135,7 @@ pub(super) async fn assemble(
         commits: Commits::new(Arc::clone(&data.store), Arc::clone(&backend.metrics)),
         members,
         executor,
-        prober: Prober::new(Arc::clone(&runtime), events.clone(), tasks),
+        prober: Prober::new(runtime.clone(), events.clone(), config.runtime.direct_checks, tasks),
         view: view_sender,
         log,
         metrics: Arc::clone(&backend.metrics),
@@ -189,8 +190,8 @@ fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     })
 }
 
-/// Starts to watch this node's data, to order certificates, to keep copies of images, and to remove unused ones. A new
-/// binary that an upgrade runs as a test (a trial) does none of that.
+/// Starts to watch this node's data, to order certificates, to keep copies of images, to remove unused ones, and to
+/// return free memory. A new binary that an upgrade runs as a test (a trial) does none of that.
 fn start_background_tasks(
     config: &Config,
     shared: &ExecutorContext,
@@ -210,6 +211,7 @@ fn start_background_tasks(
     let (runtime, pull_times) = (Arc::clone(&shared.runtime), Arc::clone(&shared.pull_times));
     let collector = ImageCollector { images, runtime, pull_times, views, keep: config.images.keep };
     tasks.spawn("image gc", collector.run());
+    tasks.group(1).spawn("free memory", allocator::release_periodically());
 }
 
 /// The API's backend, which shares most of its parts with the executor.

@@ -85,6 +85,8 @@ pub(super) struct EventLoop {
 pub(super) enum DeferredAction {
     /// Publish this view of the node.
     PublishView(Arc<NodeView>),
+    /// Publish this view, which only the passing of time has caused. If only its measurements are new, no task is woken.
+    RefreshView(Arc<NodeView>),
     /// Carry out this effect.
     Effect(Effect),
 }
@@ -261,7 +263,7 @@ impl EventLoop {
     ) -> Option<StopReason> {
         let start = self.clock.now().monotonic;
         let event_count = batch.len();
-        let mut view_changed = *last_view + VIEW_INTERVAL <= start;
+        let mut view_changed = false;
         let mut deferred = vec![];
         while let Some(event) = batch.pop_front() {
             // Frequent events such as ticks and datagrams change the view only if they have effects.
@@ -288,9 +290,14 @@ impl EventLoop {
         }
         self.metrics.record_loop_iteration((event_count - batch.len()) as u64);
         let mut actions = vec![];
-        if view_changed {
+        if view_changed || *last_view + VIEW_INTERVAL <= start {
             *last_view = start;
-            actions.push(DeferredAction::PublishView(Arc::new(self.node.view())));
+            let publish = if view_changed {
+                DeferredAction::PublishView
+            } else {
+                DeferredAction::RefreshView
+            };
+            actions.push(publish(Arc::new(self.node.view())));
         }
         actions.extend(deferred.into_iter().map(DeferredAction::Effect));
         let mut stop_reason = None;
@@ -321,6 +328,12 @@ impl EventLoop {
         let effect = match action {
             DeferredAction::PublishView(view) => {
                 self.view.send_replace(view);
+                return None;
+            }
+            DeferredAction::RefreshView(view) => {
+                self.view.send_if_modified(|current| {
+                    !std::mem::replace(current, view).has_same_decisions(current)
+                });
                 return None;
             }
             DeferredAction::Effect(effect) => effect,
@@ -375,6 +388,7 @@ impl EventLoop {
             | Effect::Remove { .. }
             | Effect::TearDown { .. }
             | Effect::ReattachOverlay { .. }
+            | Effect::PrefetchImage(_)
             | Effect::Inspect(..)) => self.executor.execute(effect),
         }
         None

@@ -1,12 +1,13 @@
 //! Network namespaces (network_namespaces(7)), and how to run code in one.
 //!
-//! A netlink socket belongs to the namespace of the thread that made it, and then works from any thread. So a temporary
+//! A socket belongs to the namespace of the thread that made it, and then works from any thread. So a temporary
 //! thread enters the namespace, makes the socket there and ends. All other threads of the daemon stay in the host's
 //! namespace.
 
 use std::{
     fs::{self, File},
     io,
+    net::SocketAddr,
     os::fd::{AsRawFd, RawFd},
     path::{Path, PathBuf},
     thread,
@@ -19,7 +20,10 @@ use nix::{
     sys::statfs::{FsType, statfs},
 };
 use rtnetlink::Handle;
-use tokio::runtime;
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    runtime,
+};
 
 use super::error::{LinkError, NetworkError};
 
@@ -93,6 +97,12 @@ impl Namespace {
     /// The namespace of this thread.
     pub fn current() -> Result<Self, NetworkError> {
         Self::open(Path::new("/proc/thread-self/ns/net"))
+    }
+
+    /// Opens a TCP connection from this namespace.
+    pub async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let open = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
+        self.run(open)?.connect(address).await
     }
 
     pub(super) fn fd(&self) -> RawFd {

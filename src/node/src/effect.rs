@@ -106,6 +106,8 @@ pub enum Effect {
     },
     /// Inspect a container in the runtime. Answered by [`super::Event::ContainerObserved`].
     Inspect(ContainerId, RuntimeId),
+    /// Pull a service's images if they are missing, as this node may soon run it. This has no answer.
+    PrefetchImage(ServiceKey),
     /// Send an encrypted datagram to a member.
     Send {
         /// The member's address.

@@ -16,6 +16,9 @@ const TIMEOUT: Millis = Millis::from_secs(30);
 const START_INTERVAL: Millis = Millis::from_secs(5);
 const RETRIES: u32 = 3;
 
+/// The delay before the first early check, and the shortest one before each further one.
+const EARLY_DELAY: Millis = Millis(50);
+
 // The check of a routed port.
 const PORT_START_PERIOD: Millis = Millis::from_secs(120);
 const PORT_START_INTERVAL: Millis = Millis(250);
@@ -73,6 +76,8 @@ pub struct Monitor {
     /// Whether the container has not passed a check yet.
     is_starting: bool,
     start_period_end: MonotonicTime,
+    /// When the process started and when its first regular check is due, if it is checked early.
+    early_checks: Option<(MonotonicTime, MonotonicTime)>,
     /// The number of failures in a row.
     failures: u32,
     /// When the next check is due; `None` while one runs.
@@ -150,6 +155,7 @@ impl Monitor {
             check,
             is_starting: true,
             start_period_end,
+            early_checks: None,
             failures: 0,
             due: None,
             has_verdict: false,
@@ -157,6 +163,15 @@ impl Monitor {
         };
         monitor.due = Some(started + monitor.interval(started));
         monitor
+    }
+
+    /// Also checks the container before its first regular check is due, with delays that double. These checks can only
+    /// make it healthy earlier: their failures do not count, and the regular check keeps its time.
+    #[must_use]
+    pub fn with_early_checks(mut self, started: MonotonicTime) -> Self {
+        self.early_checks = self.due.map(|regular| (started, regular));
+        self.due = Some(self.next_due(started));
+        self
     }
 
     /// A monitor for a container that has run for `uptime`, for instance under an earlier daemon. Its first
@@ -173,6 +188,7 @@ impl Monitor {
             check,
             is_starting,
             start_period_end,
+            early_checks: None,
             failures: 0,
             due: Some(now),
             has_verdict: false,
@@ -198,6 +214,19 @@ impl Monitor {
         self.due.filter(|_| !self.is_finished)
     }
 
+    /// Whether the check that is due or runs is an [early one](Self::with_early_checks).
+    #[must_use]
+    pub fn is_early(&self) -> bool {
+        self.early_checks.is_some()
+    }
+
+    /// The time limit of a check that starts now. An early one ends before the first regular one is due.
+    #[must_use]
+    pub fn timeout(&self, now: MonotonicTime) -> Millis {
+        let time_left = self.early_checks.map(|(_, regular)| (regular - now).max(EARLY_DELAY));
+        time_left.map_or(self.check.timeout, |left| left.min(self.check.timeout))
+    }
+
     /// Marks a check as running.
     pub fn start_check(&mut self) {
         self.due = None;
@@ -205,7 +234,7 @@ impl Monitor {
 
     /// Ends a check without a result. The next one is due after the usual interval.
     pub fn skip_check(&mut self, now: MonotonicTime) {
-        self.due = Some(now + self.interval(now));
+        self.due = Some(self.next_due(now));
     }
 
     /// Ends a check with a result.
@@ -214,9 +243,9 @@ impl Monitor {
         let passed =
             passed || (self.check.purpose == Purpose::ReadinessHint && !is_in_start_period);
         let verdict = if passed {
-            (self.is_starting, self.failures) = (false, 0);
+            (self.is_starting, self.failures, self.early_checks) = (false, 0, None);
             Verdict::Passed
-        } else if is_in_start_period {
+        } else if is_in_start_period || self.is_early() {
             Verdict::Undecided
         } else {
             self.failures = self.failures.saturating_add(1);
@@ -228,7 +257,7 @@ impl Monitor {
                 Verdict::Undecided
             }
         };
-        self.due = Some(now + self.interval(now));
+        self.due = Some(self.next_due(now));
         self.is_finished = passed && self.check.purpose != Purpose::Health;
         self.has_verdict |= verdict != Verdict::Undecided;
         verdict
@@ -236,6 +265,16 @@ impl Monitor {
 
     fn is_in_start_period(&self, now: MonotonicTime) -> bool {
         self.is_starting && now < self.start_period_end
+    }
+
+    /// When the next check is due. Ends the early checks if it is a regular one.
+    fn next_due(&mut self, now: MonotonicTime) -> MonotonicTime {
+        let Some((started, regular)) = self.early_checks else { return now + self.interval(now) };
+        let early = now + (now - started).max(EARLY_DELAY);
+        if regular <= early {
+            self.early_checks = None;
+        }
+        early.min(regular)
     }
 
     /// The time until the next check.
@@ -295,6 +334,23 @@ mod tests {
         assert_eq!(monitor.due(), Some(MonotonicTime(140)));
         assert_eq!(monitor.record_result(false, MonotonicTime(140)), Verdict::Undecided);
         assert_eq!(monitor.record_result(false, MonotonicTime(240)), Verdict::BecameUnhealthy);
+    }
+
+    #[test]
+    fn only_the_passes_of_early_checks_count() {
+        let check = HealthCheck { interval: Millis(1000), ..check() };
+        let mut monitor = Monitor::new(check, MonotonicTime(0)).with_early_checks(MonotonicTime(0));
+        let mut early = monitor.clone();
+        assert_eq!(early.timeout(MonotonicTime(50)), Millis(950));
+        let mut times = vec![];
+        while !monitor.has_verdict() {
+            let now = monitor.due().unwrap();
+            times.push(now.0);
+            monitor.record_result(false, now);
+        }
+        assert_eq!(times, [50, 100, 200, 400, 800, 1000, 2000]);
+        assert_eq!(early.record_result(true, MonotonicTime(60)), Verdict::Passed);
+        assert_eq!(early.due(), Some(MonotonicTime(1060)));
     }
 
     #[test]

@@ -115,6 +115,7 @@ use agent::{
 };
 use gc::GarbageCollector;
 use host::overlay::AddressAllocator;
+use placement::prefetch::ImagePrefetcher;
 use store::Store;
 use volumes::VolumeController;
 
@@ -126,6 +127,7 @@ pub struct Node {
     agent: ContainerAgent,
     volumes: VolumeController,
     gc: GarbageCollector,
+    prefetcher: ImagePrefetcher,
     /// Whether the node leaves its cluster once the current event is handled.
     is_leaving: bool,
 }
@@ -142,6 +144,7 @@ impl Node {
             store,
             volumes: VolumeController::default(),
             gc: GarbageCollector::default(),
+            prefetcher: ImagePrefetcher::default(),
             is_leaving: false,
         }
     }
@@ -260,7 +263,7 @@ impl Node {
 
     /// Reconciles the desired with the observed state, and starts the health checks that are due.
     fn reconcile_due(&mut self, now: Now) {
-        let Self { store, agent, volumes, .. } = self;
+        let Self { store, agent, volumes, prefetcher, .. } = self;
         // After parsing a large project, reconciling is left to the next event.
         let may_reconcile_projects = store.decode_due_projects(now);
         store.advertise_taken_ports_and_container_names(now);
@@ -272,6 +275,7 @@ impl Node {
         volumes.reconcile_volumes(store, now);
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);
+            prefetcher.prefetch_images(store, now);
         }
         store.write_own_record(now);
         // The copies, moves and deletions of volumes that the daemon is to carry out.

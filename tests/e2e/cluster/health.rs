@@ -1,8 +1,9 @@
-//! Changes of a health check whose containers run on several nodes.
+//! Health checks: changes while containers run on several nodes, and requests that the daemon makes in place of a command.
 
 use std::fs;
 
 use super::{TempFile, nodes::Nodes};
+use crate::harness::EngineKind;
 
 /// Writes a Compose file with one container on each node, which has this health check.
 fn write_compose_file(file: &TempFile, check: &str) {
@@ -55,4 +56,58 @@ fn a_changed_health_check_applies_on_every_node() {
     deploy("c");
     assert_eq!(states("c"), ["running"; 3]);
     nodes.wait_until("a reports the same", || states("a") == ["running"; 3]);
+}
+
+/// Two web servers that `wget` checks. The environment of one names a proxy, which its own server plays.
+const CHECKED_BY_WGET: &str = r#"
+name: checks
+services:
+  web: &web
+    image: busybox
+    command: ["sh", "-c", "mkdir /www; echo ok >/www/index.html; exec httpd -f -h /www"]
+    stop_grace_period: 0s
+    healthcheck: {test: "/bin/wget -q -O /dev/null http://127.0.0.1/ || exit 1", interval: 200ms, retries: 1}
+    x-fizz: {health: {failed_after: 1000}}
+  proxied:
+    <<: *web
+    environment: {all_proxy: "http://127.0.0.1"}
+"#;
+
+fn direct_checks_change_no_outcome(engine: EngineKind) {
+    let nodes = Nodes::cluster_on(1, engine);
+    nodes.load_busybox(&["a".to_owned()]);
+    let file = TempFile::new(&format!("direct-{}.yaml", engine.name()));
+    fs::write(&file.0, CHECKED_BY_WGET).unwrap();
+    nodes.run("a", &["-f", &file.0, "up", "-d"]);
+    let container = |service| nodes.run_json("a", &["-p", "checks", "ps", "-a", service])[0].take();
+    let is_direct = |service| container(service)["health"].to_string().contains("with status 200");
+    let exec = |script| nodes.run("a", &["-p", "checks", "exec", "-T", "web", "sh", "-c", script]);
+    let fails_with = |text: &str| {
+        nodes.wait_until(text, || {
+            let web = container("web");
+            web["state"] == "unhealthy" && web["reason"].to_string().contains(text)
+        });
+    };
+    nodes.wait_until("it is checked directly", || is_direct("web"));
+
+    exec("mv /www/index.html /www/away");
+    fails_with("wget: server returned error");
+    nodes.wait_until("only the command runs", || !is_direct("web"));
+    exec("mv /www/away /www/index.html");
+    nodes.wait_until("it is checked directly again", || is_direct("web"));
+
+    exec("rm /bin/wget");
+    fails_with("wget: not found");
+    assert!(container("proxied")["state"] == "healthy" && !is_direct("proxied"));
+}
+
+#[test]
+fn direct_checks_on_docker() {
+    direct_checks_change_no_outcome(EngineKind::Docker);
+}
+
+#[test]
+fn direct_checks_on_other_engines() {
+    direct_checks_change_no_outcome(EngineKind::Podman);
+    direct_checks_change_no_outcome(EngineKind::Containerd);
 }

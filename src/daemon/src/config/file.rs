@@ -103,6 +103,7 @@ pub(super) struct RuntimeFile {
     #[serde(deserialize_with = "absolute_path")]
     pub(super) socket: Option<PathBuf>,
     pub(super) credential_helpers: Option<BTreeMap<String, String>>,
+    pub(super) direct_checks: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]

@@ -143,6 +143,8 @@ pub struct RuntimeSettings {
     pub socket: Option<PathBuf>,
     /// Credential helpers by registry, like `credHelpers` in Docker's configuration.
     pub credential_helpers: BTreeMap<String, String>,
+    /// Whether the daemon itself may make the request of a health check that runs `curl`, `wget` or `nc`.
+    pub direct_checks: bool,
 }
 
 /// The API.
@@ -251,6 +253,7 @@ impl Config {
                     .map(absolute_path)
                     .transpose()?,
                 credential_helpers: file.runtime.credential_helpers.unwrap_or_default(),
+                direct_checks: file.runtime.direct_checks.unwrap_or(true),
             },
             images: ImageSettings::new(&file.images)?,
             history_bytes_max: file.history.max_size.unwrap_or(HISTORY_BYTES_DEFAULT),

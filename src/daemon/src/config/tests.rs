@@ -1,7 +1,7 @@
 //! Tests of the configuration: its example, its errors, and the order of its sources.
 
 use super::{
-    file::{ClusterFile, HttpFile, LoggingFile, NetworkFile, NodeFile, RuntimeFile, parse_file},
+    file::{ClusterFile, HttpFile, LoggingFile, NetworkFile, NodeFile, parse_file},
     *,
 };
 use crate::config::membership::MembershipFile;
@@ -69,10 +69,7 @@ fn the_example_has_every_key() {
     else {
         panic!("{network:?}")
     };
-    let RuntimeFile { kind: Some(_), socket: Some(_), credential_helpers: Some(_) } = runtime
-    else {
-        panic!("{runtime:?}")
-    };
+    assert!(!format!("{runtime:?}").contains("None"), "{runtime:?}");
     let ApiFile {
         socket: Some(_),
         group: Some(_),

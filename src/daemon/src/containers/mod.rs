@@ -6,6 +6,7 @@ pub(crate) mod container_runtime;
 pub(crate) mod devices;
 pub(crate) mod executor;
 pub(crate) mod file_servers;
+pub(crate) mod main_process;
 pub(crate) mod observer;
 pub(crate) mod pauses;
 pub(crate) mod prober;

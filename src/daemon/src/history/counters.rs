@@ -5,9 +5,10 @@
 
 use std::{
     fs,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+
+use crate::containers::main_process::MainProcess;
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -45,13 +46,9 @@ enum Cgroup {
 
 impl Source {
     /// Finds the counters of the container with this main process and this id in the runtime.
-    pub(super) fn find(pid: u32, id: &str) -> Option<Self> {
-        let cgroup = Cgroup::parse(&read(format!("/proc/{pid}/cgroup")), id)?;
-        let namespace = |process: &str| {
-            fs::metadata(format!("/proc/{process}/ns/net")).ok().map(|file| file.ino())
-        };
-        let network = namespace(&pid.to_string()).filter(|inode| namespace("self") != Some(*inode));
-        Some(Self { pid, cgroup, network })
+    pub(super) fn find(process: &MainProcess, id: &str) -> Option<Self> {
+        let cgroup = Cgroup::parse(&read(format!("/proc/{}/cgroup", process.pid)), id)?;
+        Some(Self { pid: process.pid, cgroup, network: process.network_inode() })
     }
 
     /// Reads the counters. Several containers can share a network, so the caller chooses one that counts it.

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
 use super::counters::{self, Counters, Source};
-use crate::{config::Config, host::disks::Disks, tasks};
+use crate::{config::Config, containers::main_process::MainProcess, host::disks::Disks, tasks};
 
 /// How long the runtime and the proxy may take to answer.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -85,11 +85,8 @@ impl Sampler {
         let found = stream::iter(running).filter_map(|(run, record)| async move {
             let id = record.runtime_id.as_ref()?;
             let description = backend.runtime.inspect(id).await.ok()?;
-            // The first is the format of Docker and Podman, the second that of containerd.
-            let pid = ["/State/Pid", "/task/pid"]
-                .iter()
-                .find_map(|path| description.pointer(path)?.as_u64());
-            let source = pid.and_then(|pid| Source::find(u32::try_from(pid).ok()?, &id.0));
+            let process = MainProcess::of(id, &description);
+            let source = process.and_then(|process| Source::find(&process, &id.0));
             Some((run, Watched { service: record.service.to_string(), source, previous: None }))
         });
         self.containers.extend(found.take_until(sleep(QUERY_TIMEOUT)).collect::<Vec<_>>().await);

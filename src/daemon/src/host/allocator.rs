@@ -3,8 +3,15 @@
 //! Once a large block has been freed, glibc by default keeps up to twice its size in each arena for good. The daemon frees
 //! such blocks when it has loaded its eBPF programs, for which it parses all types of the kernel.
 
+use std::time::Duration;
+
 #[cfg(target_env = "gnu")]
 use nix::libc;
+use tokio::time::sleep;
+
+/// When the free pages are returned: once the state is read and reconciled, and then at an interval.
+const FIRST_RELEASE_DELAY: Duration = Duration::from_secs(3);
+const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The size from which a block has its own mapping, and the free memory that an arena may keep at its end.
 #[cfg(target_env = "gnu")]
@@ -16,6 +23,15 @@ pub(crate) fn configure() {
     for parameter in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {
         // SAFETY: the call takes only numbers, and locks the allocator.
         unsafe { libc::mallopt(parameter, THRESHOLD_BYTES) };
+    }
+}
+
+/// Returns free pages until the daemon stops.
+pub(crate) async fn release_periodically() {
+    sleep(FIRST_RELEASE_DELAY).await;
+    loop {
+        release_free_memory();
+        sleep(RELEASE_INTERVAL).await;
     }
 }
 

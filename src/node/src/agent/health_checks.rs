@@ -5,9 +5,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use fizz_cluster::state::ContainerRecord;
 use fizz_model::{
-    ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, ProjectName, ServiceName,
-    spec::HealthTest,
+    ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, NodeState, ProjectName,
+    ServiceName, spec::HealthTest,
 };
 
 use super::{ContainerAgent, local_container::REPLACEMENT_BACKOFF_MIN};
@@ -38,7 +39,11 @@ impl ContainerAgent {
     pub(super) fn start_monitoring(&mut self, store: &Store, id: ContainerId, now: Now) {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
-        local_container.health_monitor = check.map(|check| Monitor::new(check, now.monotonic));
+        let monitor = check.map(|check| Monitor::new(check, now.monotonic));
+        local_container.health_monitor = match replaces_lost_replica(store, id) {
+            true => monitor.map(|monitor| monitor.with_early_checks(now.monotonic)),
+            false => monitor,
+        };
     }
 
     /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
@@ -117,8 +122,8 @@ impl ContainerAgent {
         else {
             return;
         };
-        // A failure does not count if the container was paused or asked to stop in the meantime.
-        let result = result.filter(|result| result.passed || is_checkable);
+        // A failure does not count if the container was paused or asked to stop in the meantime, or if it is early.
+        let result = result.filter(|result| result.passed || (is_checkable && !monitor.is_early()));
         let Some(HealthCheckResult { passed, output }) = result else {
             monitor.skip_check(now.monotonic);
             return;
@@ -164,4 +169,17 @@ impl ContainerAgent {
             local_container.back_off(Some(REPLACEMENT_BACKOFF_MIN), attempts, now.monotonic);
         }
     }
+}
+
+/// Whether a container is on its first run in place of a healthy one of the same template, whose node has died.
+fn replaces_lost_replica(store: &Store, id: ContainerId) -> bool {
+    let is_first_run =
+        |new: &&Arc<ContainerRecord>| new.restart_count == 0 && new.one_off.is_none();
+    store.state.container(id).filter(is_first_run).is_some_and(|new| {
+        store.containers.of_service(&new.service).any(|old| {
+            (old.slot, old.template_hash) == (new.slot, new.template_hash)
+                && old.is_healthy()
+                && store.cluster.node_state(old.node) == Some(NodeState::Dead)
+        })
+    })
 }

@@ -113,7 +113,7 @@ impl LocalContainers {
             };
             monitor.start_check();
             local_container.is_probing = true;
-            let (test, timeout) = (monitor.check().test.clone(), monitor.check().timeout);
+            let (test, timeout) = (monitor.check().test.clone(), monitor.timeout(now));
             let address = local_container.address;
             checks.push(Effect::Probe { container, runtime_id, address, test, timeout });
         }

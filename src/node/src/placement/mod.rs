@@ -6,5 +6,6 @@
 pub(super) mod container_sync;
 mod data_waits;
 pub(super) mod inputs;
+pub(super) mod prefetch;
 pub(super) mod rebalance;
 pub(super) mod services;

@@ -43,6 +43,9 @@ use shared_pulls::SharedPulls;
 /// The largest number of concurrent operations. Most of them wait for images or for containers to stop.
 const OPERATIONS_MAX: usize = 512;
 
+/// How many services have their images pulled ahead of a failover at the same time.
+const PREFETCHES_MAX: usize = 4;
+
 /// How many containers are created, started or removed at the same time, for each core and at most. Each of these
 /// operations loads the runtime, which must not slow down the running containers.
 const WORKERS_PER_CORE: usize = 4;
@@ -97,6 +100,7 @@ struct ExecutorState {
     /// Limits how many containers are created, started or removed at the same time.
     worker_permits: Semaphore,
     tasks: Tasks,
+    prefetches: Tasks,
 }
 
 /// An operation on a container.
@@ -119,6 +123,7 @@ impl Executor {
             resource_locks: KeyedLocks::default(),
             worker_permits: Semaphore::new(worker_count()),
             tasks: tasks.group(OPERATIONS_MAX),
+            prefetches: tasks.group(PREFETCHES_MAX),
         }))
     }
 
@@ -178,6 +183,9 @@ impl Executor {
                         inner.send_event(Event::ContainerObserved(container, observation)).await;
                     }
                 });
+            }
+            Effect::PrefetchImage(service) => {
+                self.0.prefetches.spawn("prefetch", Arc::clone(&self.0).prefetch_images(service));
             }
             Effect::Persist(_)
             | Effect::Reply(..)

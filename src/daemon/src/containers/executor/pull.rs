@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fizz_api::PullTimes as _;
 use fizz_model::{
-    BlobDigest, ClusterImage, ImageId,
+    BlobDigest, ClusterImage, ImageId, ServiceKey,
     registry::familiar_name,
     spec::{MountKind, PullPolicy},
 };
@@ -16,8 +16,11 @@ use fizz_registry::engine_name;
 use fizz_runtime::Progress;
 use fizz_wire as wire;
 use futures_util::FutureExt;
-use tokio::{sync::mpsc, time::Instant};
-use tracing::{info, warn};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+use tracing::{debug, info, warn};
 
 use super::{
     ExecutorState,
@@ -30,6 +33,9 @@ const PROGRESS_QUEUE_MAX: usize = 64;
 
 /// The shortest interval between progress events of a layer. A change of its status is reported at once.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a pull continues for which no container waits.
+const PREFETCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where an image is pulled from.
 #[derive(Clone, Copy)]
@@ -82,6 +88,18 @@ impl ExecutorState {
             self.pull(launch, reference).await?;
         }
         Ok(None)
+    }
+
+    /// Pulls the images of a service that this node may soon run. A launch then joins the pull, or finds the images.
+    pub(super) async fn prefetch_images(self: Arc<Self>, service: ServiceKey) {
+        // The node may have answered again while this waited for its turn.
+        let launch = Some(Arc::clone(&self.context.view.borrow()))
+            .filter(|view| view.unreachable().next().is_some())
+            .and_then(|view| view.trial_launch(&service));
+        let Some(launch) = launch else { return };
+        if let Ok(Err(failure)) = timeout(PREFETCH_TIMEOUT, self.ensure_images(&launch)).await {
+            debug!(%service, reason = %failure.reason, "can't pull an image ahead of a failover");
+        }
     }
 
     /// Pulls exactly the deployed image. Returns false if that is impossible: the pull policy forbids it, the image is

@@ -185,7 +185,7 @@ impl Harness {
             }
             Effect::Persist(updates) => self.persist(&updates),
             Effect::Reply(_, reply) => self.reply = Some(reply),
-            Effect::Notify(_) => {}
+            Effect::Notify(_) | Effect::PrefetchImage(_) => {}
             Effect::Send { .. }
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)

@@ -45,6 +45,8 @@ pub(super) struct Cluster {
     partitions: Partitions,
     stops_hang: bool,
     start_count: u32,
+    /// The machines that have prefetched images.
+    prefetches: Vec<usize>,
     kill_count: u32,
     running_max: usize,
     /// The duration of a commit to the disk, in milliseconds.
@@ -126,6 +128,7 @@ impl Cluster {
             partitions: Partitions::default(),
             stops_hang: false,
             start_count: 0,
+            prefetches: vec![],
             kill_count: 0,
             running_max: 1,
             commit_delay: 0,
@@ -371,6 +374,10 @@ impl Cluster {
         self.machines.iter_mut().map(|machine| std::mem::take(&mut machine.api_events)).collect()
     }
 
+    pub(super) fn prefetches(&self) -> &[usize] {
+        &self.prefetches
+    }
+
     pub(super) fn kill_count(&self) -> u32 {
         self.kill_count
     }
@@ -533,6 +540,7 @@ impl Cluster {
                 }
             }
             Effect::Fetch(fetch) => self.fetch(index, fetch),
+            Effect::PrefetchImage(_) => self.prefetches.push(index),
             Effect::ReattachOverlay { .. } => {}
             Effect::LeftCluster => self.machines[index].api_events.push("left".to_owned()),
             Effect::UnwrapKey(..)

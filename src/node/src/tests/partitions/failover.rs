@@ -72,3 +72,51 @@ fn a_service_restarts_when_the_node_with_its_data_returns() {
     cluster.advance(40_000);
     assert_eq!(cluster.running(), [node], "{}", cluster.describe());
 }
+
+#[test]
+fn the_node_that_will_take_over_pulls_the_image_before_the_other_is_dead() {
+    let (mut cluster, node) = cluster_with(json!({"web": {"image": "web"}}));
+    cluster.power_off(node);
+    cluster.advance(3_500);
+    assert_eq!((cluster.prefetches().len(), cluster.start_count()), (1, 1));
+    cluster.advance(10_000);
+    assert_eq!(cluster.running(), cluster.prefetches());
+}
+
+#[test]
+fn no_image_is_pulled_for_a_service_that_stays_with_its_data() {
+    let mut services = available_service("always");
+    services["db"]["x-fizz"] = json!({});
+    let (mut cluster, node) = cluster_with(services);
+    cluster.add_volume(node, "shop_data");
+    cluster.advance(3_000);
+    cluster.power_off(node);
+    cluster.advance(10_000);
+    assert_eq!(cluster.prefetches(), [0; 0]);
+}
+
+#[test]
+fn only_the_replacement_of_a_lost_replica_is_checked_before_its_interval() {
+    let healthcheck = json!({"test": ["CMD-SHELL", "true"], "interval": "30s"});
+    let (mut cluster, node) =
+        cluster_with(json!({"web": {"image": "web", "healthcheck": healthcheck}}));
+    let survivor = (node + 1) % 3;
+    assert!(!cluster.is_ready(survivor));
+    cluster.advance(30_000);
+    assert!(cluster.is_ready(survivor));
+    cluster.power_off(node);
+    cluster.advance(8_000);
+    assert_eq!(cluster.start_count(), 2);
+    assert!(cluster.is_ready(survivor), "{}", cluster.describe());
+}
+
+#[test]
+fn a_node_that_is_cut_off_pulls_no_images_ahead() {
+    let (mut cluster, node) = cluster_with(json!({"web": {"image": "web"}}));
+    let other = (node + 1) % 3;
+    cluster.power_off((node + 2) % 3);
+    cluster.advance(10_000);
+    cluster.partition(&[other]);
+    cluster.advance(30_000);
+    assert_eq!(cluster.prefetches(), [0; 0]);
+}

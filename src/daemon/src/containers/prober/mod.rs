@@ -3,6 +3,9 @@
 //! A check that exceeds its time limit has failed, and its command is killed. But if the runtime does not answer, the
 //! check has no result, as the container may be healthy. The node then repeats the check.
 
+mod direct;
+mod local_request;
+
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -28,6 +31,8 @@ use tracing::debug;
 
 use super::commands;
 use crate::tasks::Tasks;
+use direct::{DirectChecks, HEALTH_USER_AGENT};
+use local_request::LocalRequest;
 
 /// The limit of concurrent checks.
 const PROBES_MAX: usize = 32;
@@ -44,6 +49,8 @@ const EXEC_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Prober {
     runtime: Arc<dyn Runtime>,
     events: mpsc::Sender<Event>,
+    /// `None` if every command must run.
+    direct: Option<Arc<DirectChecks>>,
     tasks: Tasks,
 }
 
@@ -67,9 +74,11 @@ impl Prober {
     pub(crate) fn new(
         runtime: Arc<dyn Runtime>,
         events: mpsc::Sender<Event>,
+        allows_direct_checks: bool,
         tasks: &Tasks,
     ) -> Self {
-        Self { runtime, events, tasks: tasks.group(PROBES_MAX) }
+        let direct = allows_direct_checks.then(Arc::default);
+        Self { runtime, events, direct, tasks: tasks.group(PROBES_MAX) }
     }
 
     /// Starts a check. This node's state machine gets the result as [`Event::HealthChecked`].
@@ -83,7 +92,28 @@ impl Prober {
         });
     }
 
+    /// Checks a container [directly](direct) if possible, and else runs the test.
     async fn probe(
+        &self,
+        target: &ProbeTarget,
+        test: HealthTest,
+        time_limit: Millis,
+    ) -> Option<HealthCheckResult> {
+        let Some((direct, request)) = self.direct.as_ref().zip(LocalRequest::of(&test)) else {
+            return self.run_test(target, test, time_limit).await;
+        };
+        let id = &target.runtime_id;
+        if let Some(message) = direct.check(id, &request, Duration::from_millis(time_limit.0)).await
+        {
+            return Some(HealthCheckResult { passed: true, output: message.into() });
+        }
+        let result = self.run_test(target, test, time_limit).await;
+        let has_passed = result.as_ref().is_some_and(|result| result.passed);
+        direct.record_command(&*self.runtime, id, request, has_passed).await;
+        result
+    }
+
+    async fn run_test(
         &self,
         target: &ProbeTarget,
         test: HealthTest,
@@ -233,7 +263,7 @@ async fn request_status(
     let stream = TcpStream::connect(to).await?;
     let path = if check.path.is_empty() { "/" } else { &check.path };
     let host = check.host.clone().unwrap_or_else(|| host_and_port(to));
-    let request = Request::get(path).header(HOST, host).header("user-agent", "fizz-health");
+    let request = Request::get(path).header(HOST, host).header("user-agent", HEALTH_USER_AGENT);
     let request = request.body(Empty::<Bytes>::new())?;
     Ok(http_client::send(stream, request).await?.status().as_u16())
 }
