@@ -1,4 +1,4 @@
-//! The HTTP proxy beside nginx, HAProxy and Caddy: processor time a request, memory, and the answers to malformed requests.
+//! The HTTP proxy beside nginx, HAProxy and Caddy: CPU time and system calls a request, memory, and the answers to malformed requests.
 //!
 //! `cargo bench --bench http [-- TABLE]` prints the tables whose names contain the word. It needs the three proxies, wrk and
 //! h2load (Debian: `apt-get install nginx-light haproxy caddy wrk nghttp2-client`), and uses only loopback. Another nginx is the
@@ -9,7 +9,7 @@
 
 use std::{
     fs,
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     os::unix::fs::PermissionsExt,
     path::PathBuf,
@@ -29,6 +29,8 @@ use nix::{
 };
 use serde_json::json;
 
+#[path = "binary.rs"]
+mod binary;
 #[path = "../proxy/corpus.rs"]
 mod corpus;
 #[path = "goals.rs"]
@@ -60,8 +62,16 @@ const LOADS: [(&str, &[&str], Scheme, &str); 5] = [
     ("100 kB", WRK, Scheme::Http, "/large"),
 ];
 
+/// The most system calls for a request of the first two loads.
+const CALLS_MAX: [f64; 2] = [4.5, 11.0];
+
 fn main() {
-    goals::print_tables(&[("time", time), ("memory", memory), ("malformed", malformed)]);
+    goals::print_tables(&[
+        ("time", time),
+        ("calls", calls),
+        ("memory", memory),
+        ("malformed", malformed),
+    ]);
 }
 
 fn time(_: u64) {
@@ -92,6 +102,20 @@ fn time(_: u64) {
         );
     }
     println!("\nLoad average: {}", fs::read_to_string("/proc/loadavg").unwrap().trim());
+}
+
+/// Counts system calls, which vary far less than times. Needs strace and root.
+fn calls(_: u64) {
+    let bench = Bench::new();
+    let proxies = [bench.start_fizz(1), bench.start_nginx(1)];
+    println!("| System calls a request | Fizz | nginx | Limit |\n|---|---|---|---|");
+    for ((name, command, scheme, path), limit) in LOADS.into_iter().zip(CALLS_MAX) {
+        let [fizz, nginx] = proxies
+            .each_ref()
+            .map(|proxy| proxy.calls_a_request(&bench, || proxy.run_load(command, scheme, path)));
+        println!("| {name} | {fizz:.1} | {nginx:.1} | {limit} |");
+        assert!(fizz <= limit, "{name}: too many system calls");
+    }
 }
 
 fn memory(_: u64) {
@@ -166,6 +190,23 @@ impl Server {
             .into_iter()
             .map(|process| Duration::from(time(process)).as_secs_f64() * 1e6)
             .sum()
+    }
+
+    /// The system calls while a load runs, for each of its requests.
+    fn calls_a_request(&self, bench: &Bench, run_load: impl FnOnce() -> f64) -> f64 {
+        let (report, processes) = (bench.write("calls", ""), self.processes());
+        let mut strace = Command::new("strace");
+        strace.args(["-fc", "-U", "calls", "-o", &report]).stderr(Stdio::piped());
+        let mut strace = strace.args(processes.iter().map(|id| format!("-p{id}"))).spawn().unwrap();
+        // It reports each process that it has attached to.
+        let mut messages = BufReader::new(strace.stderr.take().unwrap()).lines();
+        for message in messages.by_ref().take(processes.len()).map(Result::unwrap) {
+            assert!(message.contains("attached"), "{message}");
+        }
+        let requests = run_load();
+        kill(Pid::from_raw(strace.id().cast_signed()), Signal::SIGINT).unwrap();
+        strace.wait().unwrap();
+        number_beside(&fs::read_to_string(report).unwrap(), "total", -1) / requests
     }
 
     fn memory_mb(&self, field: &str) -> f64 {
@@ -288,8 +329,7 @@ impl Bench {
             .map(|(scheme, address)| Listen { scheme, address });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let applied = runtime.block_on(async {
-            let mut supervisor =
-                Supervisor::new(env!("CARGO_BIN_EXE_fizz"), self.directory.join("fizz"));
+            let mut supervisor = Supervisor::new(binary::path(), self.directory.join("fizz"));
             supervisor.apply(&listen, &routes, Some(&certificates)).await
         });
         server.process = applied.unwrap().process;

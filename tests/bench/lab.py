@@ -72,7 +72,7 @@ class Lab:
         if busybox is None:
             raise RuntimeError("busybox is missing: install busybox-static")
         shutil.copy(busybox, root / "bin")
-        for name in ("date", "false", "httpd", "sh", "sleep", "tail", "test", "true"):
+        for name in ("date", "false", "httpd", "sh", "sleep", "tail", "test", "true", "wget"):
             (root / "bin" / name).symlink_to("busybox")
         (root / "www/index.html").write_text("served\n")
         archive = root.with_suffix(".tar")

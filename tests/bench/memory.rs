@@ -31,6 +31,8 @@ use fizz::{
 };
 use serde_json::json;
 
+#[path = "binary.rs"]
+mod binary;
 #[path = "goals.rs"]
 #[allow(dead_code, reason = "shared with benches that have tables")]
 mod goals;
@@ -62,7 +64,8 @@ fn main() {
         let [rss, anonymous] = daemon.memory();
         let baseline = *empty_anonymous.get_or_insert(anonymous);
         let container_bytes = (anonymous - baseline) * 1e6 / f64::from(containers.max(1));
-        let listed_containers = daemon.get("/v1/containers").matches("\"runtime_id\"").count();
+        let listed_containers =
+            daemon.get("/v1/containers").matches(r#""state":"healthy""#).count();
         assert_eq!(listed_containers, containers as usize, "all containers are kept");
         sleep(IDLE_PERIOD);
         println!(
@@ -246,7 +249,7 @@ impl Daemon {
     /// Starts a daemon, and waits until it responds.
     fn start(daemon_dir: &DaemonDir) -> Self {
         let log = fs::File::create(daemon_dir.0.join("fizz.log")).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_fizz"))
+        let process = Command::new(binary::path())
             .args(["daemon", "--config", "/dev/null", "--node-name", "bench"])
             .args(["--runtime", "none", "--api-socket"])
             .arg(daemon_dir.socket())

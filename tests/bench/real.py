@@ -206,20 +206,20 @@ class Lab:
         return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
 
     def memory_mib(self, node):
-        """RSS and PSS of a node's daemon, in MiB."""
+        """RSS, PSS and anonymous memory of a node's daemon, in MiB."""
         lines = Path(f"/proc/{self.nodes[node]['daemon']}/smaps_rollup").read_text().splitlines()[1:]
         kibibytes = {line.split(":")[0]: int(line.split()[1]) for line in lines}
-        return kibibytes["Rss"] / 1024, kibibytes["Pss"] / 1024
+        return kibibytes["Rss"] / 1024, kibibytes["Pss"] / 1024, kibibytes["Anonymous"] / 1024
 
 
 def form(lab):
-    """Forms the cluster twice: the nodes join one after the other, and then all at once."""
+    """Forms the cluster twice: the nodes join a few at a time, and then all at once."""
     print(f"form: {lab.options.nodes} nodes", flush=True)
     if lab.nodes:
         lab.fizz("lab", "down", "--name", lab.options.name)
     seconds = lab.boot()
     print(
-        f"  `lab up`, one joining after the other, until all see all alive: {seconds:.1f} s   (load {load_average()})",
+        f"  `lab up`, a few joining at a time, until all see all alive: {seconds:.1f} s   (load {load_average()})",
         flush=True,
     )
     lab.fizz("lab", "down", "--name", lab.options.name)
@@ -250,7 +250,7 @@ def wait(condition_text, condition, timeout=120.0, interval=0.05):
 
 def idle(lab):
     """The cost of each daemon in an idle cluster."""
-    print("idle: each daemon, for 60 s; goal: 40 MB RSS, 1 % of a core")
+    print("idle: each daemon, for 60 s; goal: 15 MB of anonymous memory, 0.1 % of a core")
     time.sleep(15)
     traffic_before = lab.metric_sums("fizz_datagrams_sent_bytes_total", "fizz_datagrams_sent_total")
     start_time = time.monotonic()
@@ -259,12 +259,13 @@ def idle(lab):
     seconds = time.monotonic() - start_time
     cpu_shares = sorted((lab.cpu_seconds(node) - cpu_before[node]) / seconds * 100 for node in lab.nodes)
     memory = [lab.memory_mib(node) for node in lab.nodes]
-    rss, pss = sorted(sizes[0] for sizes in memory), sorted(sizes[1] for sizes in memory)
+    rss, pss, anonymous = map(sorted, zip(*memory))
     traffic = lab.metric_sums(*traffic_before)
-    for name, figures, unit in [("CPU", cpu_shares, "%"), ("RSS", rss, "MiB"), ("PSS", pss, "MiB")]:
+    rows = [("CPU", cpu_shares, "%"), ("RSS", rss, "MiB"), ("PSS", pss, "MiB"), ("anonymous", anonymous, "MiB")]
+    for name, figures, unit in rows:
         median, smallest, largest = statistics.median(figures), figures[0], figures[-1]
         print(
-            f"  {name}  median {median:6.2f} {unit}, max {largest:6.2f}, min {smallest:6.2f}, sum {sum(figures):7.1f}"
+            f"  {name:<9} median {median:6.2f} {unit}, max {largest:6.2f}, min {smallest:6.2f}, sum {sum(figures):7.1f}"
         )
     rates = [(traffic[metric] - traffic_before[metric]) / seconds / len(lab.nodes) for metric in traffic_before]
     print(
