@@ -44,7 +44,7 @@ def with_fizz(lab: Lab) -> float:
     }
     lab.fizz("-p", "checked", "up", "-f", lab.compose_file("checked", {"web": service}), "--wait")
     percent = percent_of_a_core(CHECKS * INTERVAL_SECONDS)
-    assert [container["state"] for container in lab.json("ps")] == ["healthy"] * CONTAINERS
+    assert [container["state"] for container in lab.json("-p", "checked", "ps")] == ["healthy"] * CONTAINERS
     lab.fizz("-p", "checked", "down")
     return percent
 
