@@ -87,21 +87,30 @@ impl Listeners {
         wanted: SocketAddr,
         is_ignored: impl Fn(IpAddr) -> bool,
     ) -> FactResult<Holder> {
-        let sockets = if protocol == "TCP" { &self.tcp } else { &self.udp };
-        let mut sockets = sockets.iter().filter(|socket| !is_ignored(socket.address));
+        let mut sockets = self.sockets(protocol).filter(|socket| !is_ignored(socket.address));
         let Some(socket) = sockets.find(|socket| conflicts_with(socket, wanted)) else {
             return Ok(Holder::Nobody);
         };
-        match find_process(socket.inode) {
-            Some((_, true)) => Ok(Holder::Fizz),
-            Some((process, false)) => Ok(Holder::Other(process)),
-            // The kernel's WireGuard device listens without a process.
-            None if protocol == "UDP" && if_nametoindex(MESH).is_ok() => Ok(Holder::Fizz),
-            None if is_root() => {
-                Ok(Holder::Other("the kernel or a process in another namespace".into()))
-            }
-            None => Err(format!("it is in use, and {ONLY_ROOT}")),
+        if let Some((process, is_fizz)) = find_process(socket.inode) {
+            return Ok(if is_fizz { Holder::Fizz } else { Holder::Other(process) });
         }
+        // The kernel's WireGuard device listens without a process.
+        if protocol == "UDP" && if_nametoindex(MESH).is_ok() {
+            return Ok(Holder::Fizz);
+        }
+        let current = Self::read();
+        if current.sockets(protocol).all(|other| other.inode != socket.inode) {
+            // The socket was closed after this snapshot was read.
+            current.find_holder(protocol, wanted, is_ignored)
+        } else if is_root() {
+            Ok(Holder::Other("the kernel or a process in another namespace".into()))
+        } else {
+            Err(format!("it is in use, and {ONLY_ROOT}"))
+        }
+    }
+
+    fn sockets(&self, protocol: &str) -> impl Iterator<Item = &Listener> {
+        if protocol == "TCP" { self.tcp.iter() } else { self.udp.iter() }
     }
 
     /// The process that holds a port of this host, if it is not Fizz. With `ignores_loopback`, a process that listens
@@ -226,7 +235,20 @@ mod tests {
         let wanted = socket.local_addr().unwrap();
         let Holder::Other(process) = holder("UDP", wanted).unwrap() else { panic!("not found") };
         assert!(process.ends_with(&format!("(process {})", std::process::id())), "{process}");
+    }
+
+    #[test]
+    fn a_socket_that_was_closed_after_the_snapshot_has_no_holder() {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let (wanted, snapshot) = (socket.local_addr().unwrap(), Listeners::read());
         drop(socket);
-        assert_eq!(holder("UDP", wanted), Ok(Holder::Nobody));
+        // A program that another test starts has a copy of the socket for a moment.
+        let is_closed =
+            || Listeners::read().udp.iter().all(|socket| !conflicts_with(socket, wanted));
+        assert!((0..6000).any(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            is_closed()
+        }));
+        assert_eq!(snapshot.find_holder("UDP", wanted, |_| false), Ok(Holder::Nobody));
     }
 }
