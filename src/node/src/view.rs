@@ -101,10 +101,27 @@ impl NodeView {
             let states = cluster.members.iter().map(|(id, member)| (*id, member.state));
             Some((cluster.ready, states.collect::<Vec<_>>()))
         };
+        // All fields are named, so that a new one can't be forgotten.
+        let Self {
+            activities,
+            stuck,
+            ready,
+            runtime,
+            volume_tasks,
+            // Compared by the functions.
+            state: _,
+            projects: _,
+            cluster: _,
+            // These change only together with others, or are read only when they are needed.
+            me: _,
+            address_plan: _,
+            old_specs_with_routes: _,
+            checks: _,
+            lock_keys: _,
+        } = self;
         self.has_same_topology(other)
-            && (&self.activities, &self.stuck, &self.ready)
-                == (&other.activities, &other.stuck, &other.ready)
-            && (&self.runtime, &self.volume_tasks) == (&other.runtime, &other.volume_tasks)
+            && (activities, stuck, ready) == (&other.activities, &other.stuck, &other.ready)
+            && (runtime, volume_tasks) == (&other.runtime, &other.volume_tasks)
             && members(self) == members(other)
     }
 
