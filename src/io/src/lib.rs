@@ -6,4 +6,5 @@ pub mod credential_helper;
 pub mod early_response;
 pub mod http_client;
 pub mod platform;
+pub mod tick;
 pub mod tls;

@@ -12,6 +12,7 @@ use std::{
 use fizz_alerts::{LocalFacts, Outbox, Tracker, Transition, conditions};
 use fizz_api::{self as api, EventLog};
 use fizz_history::History;
+use fizz_io::tick;
 use fizz_model::{ChannelName, WallTime};
 use fizz_node::NodeView;
 use fizz_wire::{Alert, Event, EventKind};
@@ -62,7 +63,7 @@ impl AlertManager {
         tasks.spawn("alerts", async move {
             loop {
                 manager.check(&manager.view());
-                sleep(CHECK_INTERVAL).await;
+                sleep(tick::until_next(CHECK_INTERVAL)).await;
             }
         });
         duty::spawn("notifications", Arc::clone(self), self.view.clone(), tasks);

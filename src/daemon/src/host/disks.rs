@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use fizz_doctor::FileSystem;
+use fizz_io::tick;
 use fizz_runtime::Runtime;
 use tokio::{
     sync::watch,
@@ -38,7 +39,7 @@ pub(crate) fn watch(config: &Config, runtime: Arc<dyn Runtime>, tasks: &Tasks) -
             if let Ok(found) = tasks::blocking(move || doctor::file_systems(&config, &root)).await {
                 sender.send_replace(found.into_iter().flatten().collect());
             }
-            sleep(INTERVAL).await;
+            sleep(tick::until_next(INTERVAL)).await;
         }
     });
     disks

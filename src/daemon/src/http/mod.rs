@@ -18,6 +18,7 @@ use std::{
 };
 
 use fizz_api::EventLog;
+use fizz_io::tick;
 use fizz_model::{NodeId, NodeName};
 use fizz_node::{ApiEvent, EventSubject, NodeView};
 use fizz_proxy::{self as proxy, Routes, Supervisor};
@@ -158,7 +159,9 @@ impl HttpLoop {
                     self.inner.applied.send_replace(Some(Arc::clone(&view)));
                 }
                 let has_failed = state.error.is_some() && !state.is_outdated;
-                next_check.set(sleep(if has_failed { RETRY_INTERVAL } else { CHECK_INTERVAL }));
+                let delay =
+                    if has_failed { RETRY_INTERVAL } else { tick::until_next(CHECK_INTERVAL) };
+                next_check.set(sleep(delay));
                 self.report(state);
             }
             last = Some(view);

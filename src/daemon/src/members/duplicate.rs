@@ -9,6 +9,7 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 use fizz_api as api;
 use fizz_cluster::state::ClusterState;
 use fizz_doctor::HeldCopy;
+use fizz_io::tick;
 use fizz_model::NodeState;
 use fizz_wire as wire;
 use tokio::time::{interval, sleep};
@@ -144,7 +145,7 @@ pub(crate) async fn watch(config: Config, admin: Arc<ClusterHandle>) {
     // A copy soon writes its own host name into the node's record.
     let name = admin.view().name_of(admin.view().me);
     loop {
-        sleep(WATCH_INTERVAL).await;
+        sleep(tick::until_next(WATCH_INTERVAL)).await;
         let view = admin.view();
         let is_cut_off = view.cluster.as_ref().is_some_and(|cluster| {
             !cluster.members.is_empty()

@@ -32,6 +32,7 @@ use fizz_cluster::{
     state::ClusterState,
     topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
 };
+use fizz_io::tick;
 use fizz_model::{ClusterId, ContainerId, NodeId, spec::Protocol};
 use fizz_network::{
     Namespace, NetworkError,
@@ -266,7 +267,8 @@ impl MeshController {
             }
             if applied.next_underlay_check.is_none_or(|time| time <= Instant::now()) {
                 self.check_underlay(&view, &applied, &mut underlay, events).await;
-                applied.next_underlay_check = Some(Instant::now() + underlay.check_interval());
+                applied.next_underlay_check =
+                    Some(Instant::now() + tick::until_next(underlay.check_interval()));
                 if underlay.has_lost_device() {
                     (applied.mesh, applied.inputs) = (None, None);
                 }
@@ -431,9 +433,9 @@ struct AppliedState {
     next_underlay_check: Option<Instant>,
 }
 
-/// An interval whose first tick is after one period. A late tick delays the following ones.
+/// An interval with the [common ticks](tick) of a period.
 fn new_interval(period: Duration) -> Interval {
-    let mut interval = tokio::time::interval_at(Instant::now() + period, period);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval_at(Instant::now() + tick::until_next(period), period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     interval
 }

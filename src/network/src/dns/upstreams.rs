@@ -17,6 +17,7 @@ use std::{
 };
 
 use fizz_cluster::topology::zone::{DnsName, Resolvers};
+use fizz_io::tick;
 use futures_util::future::join_all;
 use hickory_resolver::{
     Resolver, TokioResolver,
@@ -229,7 +230,7 @@ impl Upstreams {
             if is_probe_due && self.probe_all(&content).await {
                 return;
             }
-            sleep(Duration::from_millis(RESOLV_CONF_INTERVAL_MILLIS)).await;
+            sleep(tick::until_next(Duration::from_millis(RESOLV_CONF_INTERVAL_MILLIS))).await;
         }
     }
 

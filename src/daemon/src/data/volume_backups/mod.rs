@@ -16,6 +16,7 @@ mod verify;
 use std::{sync::Arc, time::Duration};
 
 use fizz_api::{BackupAction, BackupJob, BackupOptions, EventLog, Metrics};
+use fizz_io::tick;
 use fizz_model::spec::BackupRepository;
 use fizz_node::{BackupSource, NodeView, Request, RuntimeStatus, VolumeRequest};
 use fizz_storage::restic::Credentials;
@@ -127,7 +128,7 @@ impl Duty for VolumeBackups {
             // `create` publishes the result as an event.
             drop(self.create(&mut history, &source, None, BackupOptions::default(), true).await);
         }
-        Some(CHECK_INTERVAL)
+        Some(tick::until_next(CHECK_INTERVAL))
     }
 
     async fn recover(&self) {
