@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_model::WallTime;
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction};
 use tracing::warn;
 
@@ -84,6 +85,8 @@ pub(crate) enum Durability {
 pub(crate) struct Database {
     pub(crate) path: PathBuf,
     pub(crate) size_max: u64,
+    /// When no entry was too old, unless old ones were found since then.
+    pub(crate) expired_at: Option<WallTime>,
     connection: Option<Connection>,
     /// The number of transactions that were committed.
     changes: u64,
@@ -91,7 +94,7 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) fn new(path: PathBuf, size_max: u64) -> Self {
-        Self { path, size_max, connection: None, changes: 0 }
+        Self { path, size_max, expired_at: None, connection: None, changes: 0 }
     }
 
     pub(crate) fn changes(&self) -> u64 {

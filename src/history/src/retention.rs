@@ -21,6 +21,9 @@ const KEPT_MS: [(Kind, u64); 4] = [
     (Kind::Audit, 366 * DAY_MS),
 ];
 
+/// The time between two searches for old entries, once a search has found none.
+const EXPIRY_INTERVAL_MS: u64 = 60_000;
+
 /// How many rows one transaction removes. Each is about a mebibyte at most, so the write-ahead log stays small.
 const ENTRIES_PER_STEP: u32 = 128;
 const CHUNKS_PER_STEP: u32 = 16;
@@ -35,14 +38,19 @@ const FREE_BYTES_MIN: u64 = 128 << 20;
 /// Applies the limits of age and size. Old entries go a step at a time, so a clock that is wrong for a moment
 /// does not erase the history.
 pub(crate) fn enforce(database: &mut Database, now: WallTime) -> Result<(), Error> {
-    let size = size_of(database.connection()?)?;
+    let mut size = size_of(database.connection()?)?;
     let free = rustix::fs::statvfs(&database.path)
         .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     let limit = size_limit(database.size_max, size, free);
-    while limit < size_of(database.connection()?)?
-        && database.transaction(Durability::Eventual, |it| make_room(it, now))?
-    {}
-    database.transaction(Durability::Eventual, |transaction| expire(transaction, now))
+    while limit < size && database.transaction(Durability::Eventual, |it| make_room(it, now))? {
+        size = size_of(database.connection()?)?;
+    }
+    let is_recent = |at: WallTime| at.0.abs_diff(now.0) < EXPIRY_INTERVAL_MS;
+    if !database.expired_at.is_some_and(is_recent) {
+        let has_removed = database.transaction(Durability::Eventual, |it| expire(it, now))?;
+        database.expired_at = (!has_removed).then_some(now);
+    }
+    Ok(())
 }
 
 pub(crate) fn size_limit(size_max: u64, size: u64, free: u64) -> u64 {
@@ -55,13 +63,15 @@ fn size_of(connection: &Connection) -> Result<u64, Error> {
     Ok((value("page_count")? * value("page_size")?).unsigned_abs())
 }
 
-fn expire(connection: &Connection, now: WallTime) -> Result<(), Error> {
+/// Removes some of the rows that are too old. Returns whether there were any.
+fn expire(connection: &Connection, now: WallTime) -> Result<bool, Error> {
     let before = |kept_ms| now.0.saturating_sub(kept_ms);
-    remove_logs(connection, before(LOGS_KEPT_MS))?;
-    samples::roll_up(connection, before(SAMPLES_KEPT_MS))?;
-    KEPT_MS.iter().try_for_each(|(kind, kept_ms)| {
-        remove_entries(connection, *kind, before(*kept_ms)).map(drop)
-    })
+    let mut has_removed = remove_logs(connection, before(LOGS_KEPT_MS))?;
+    has_removed |= samples::roll_up(connection, before(SAMPLES_KEPT_MS))?;
+    for (kind, kept_ms) in KEPT_MS {
+        has_removed |= remove_entries(connection, kind, before(kept_ms))?;
+    }
+    Ok(has_removed)
 }
 
 /// Removes the oldest of the least important rows. Returns whether there were any.

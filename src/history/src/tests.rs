@@ -171,6 +171,19 @@ async fn each_kind_is_kept_for_its_time() {
 }
 
 #[tokio::test]
+async fn old_entries_are_removed_with_each_write_until_none_is_left() {
+    let node = Node::new("backlog", 1);
+    (1..=300).for_each(|id| node.record(id, "shop"));
+    node.history.flush().await.unwrap();
+    let now = node.set_time(32 * DAY_MS);
+    for _ in 0..3 {
+        node.history.record_sample(WallTime(now), &Sample::default());
+        node.history.flush().await.unwrap();
+    }
+    assert_eq!(node.event_ids(all()).await, [0; 0]);
+}
+
+#[tokio::test]
 async fn the_files_stay_within_the_limit_and_audit_entries_go_last() {
     let node = Node::new("limit", 1);
     node.history.record_audit(&AuditEntry { at_ms: START_MS, ..AuditEntry::default() });

@@ -7,14 +7,17 @@ use fizz_history::{CopyCursor, Kind};
 use fizz_model::NodeId;
 use fizz_node::{NOTIFICATIONS, NodeView};
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 /// What the first and the second holder get.
 const KINDS: [&[Kind]; 2] = [&[Kind::Audit, Kind::Exit, Kind::Event, Kind::Sample], &[Kind::Audit]];
 
-/// The shortest time between two rounds.
-const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause after a round is a multiple of its time, within limits. Each batch costs a handshake, so a busy node sends fewer
+/// and larger ones.
+const PAUSE_FACTOR: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -33,9 +36,9 @@ pub(super) async fn run(backend: DaemonHandle) {
                 ))
             }
         });
-        let rounds: Vec<_> = rounds.collect();
+        let (rounds, start): (Vec<_>, _) = (rounds.collect(), Instant::now());
         cursors = join_all(rounds).await.into_iter().flatten().collect();
-        sleep(ROUND_INTERVAL).await;
+        sleep((PAUSE_FACTOR * start.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
