@@ -14,8 +14,10 @@ use super::{
     spawn::own_binary,
 };
 
-/// How long it may take until every node sees all nodes alive, and the interval of checking.
+/// How long it may take until every node sees all nodes alive, and the interval of checking. Each node adds to the time, as
+/// all share this machine's cores.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIME_PER_NODE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How many nodes join at the same time. Each member then changes its network once for several of them. With many more, the
@@ -42,7 +44,8 @@ pub async fn create(paths: &LabPaths, record: LabRecord) -> Result<(), Error> {
 
 /// Waits until every node sees every node alive.
 pub async fn wait_until_all_alive(paths: &LabPaths, record: LabRecord) -> Result<(), Error> {
-    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+    let time_limit = CONVERGENCE_TIMEOUT + CONVERGENCE_TIME_PER_NODE * u32::from(record.nodes);
+    let deadline = Instant::now() + time_limit;
     for node in record.nodes() {
         let client = Client::for_host(&paths.host(node))?;
         loop {
@@ -58,7 +61,7 @@ pub async fn wait_until_all_alive(paths: &LabPaths, record: LabRecord) -> Result
                 return Err(Error::Failed(format!(
                     "node {node} sees {alive} of {} nodes alive after {} s; check its log: {}",
                     record.nodes,
-                    CONVERGENCE_TIMEOUT.as_secs(),
+                    time_limit.as_secs(),
                     paths.log_file(node, "fizz").display()
                 )));
             }
