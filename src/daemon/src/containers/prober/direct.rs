@@ -77,9 +77,12 @@ impl DirectChecks {
         request: &LocalRequest,
         time_limit: Duration,
     ) -> Option<String> {
-        let process = self.take_turn(id, request)?;
-        let check = async { send(&process.network()?, request).await };
-        let why = match timeout(DIRECT_TIMEOUT.min(time_limit / 2), check).await {
+        let Ok(network) = self.take_turn(id, request)?.network() else {
+            // The container has restarted. Its new process is looked up once the command has passed again.
+            self.passes().remove(id);
+            return None;
+        };
+        let why = match timeout(DIRECT_TIMEOUT.min(time_limit / 2), send(&network, request)).await {
             Ok(Ok(message)) => return Some(message),
             Ok(Err(error)) => error.to_string(),
             Err(elapsed) => elapsed.to_string(),
@@ -119,7 +122,8 @@ impl DirectChecks {
         let Ok(Ok(description)) = timeout(INSPECT_TIMEOUT, runtime.inspect(id)).await else {
             return;
         };
-        let process = MainProcess::of(id, &description).filter(|_| !uses_proxy(&description));
+        let process = MainProcess::of(id, &description)
+            .filter(|process| process.network().is_ok() && !uses_proxy(&description));
         let pass = Pass { request, at: Instant::now(), process, direct_checks: 0 };
         self.passes().insert(id.clone(), pass);
     }
@@ -220,10 +224,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_outside_the_container_is_not_checked() {
+    async fn a_process_outside_the_container_is_forgotten() {
         let (checks, id, request) = after_pass();
         assert_eq!(checks.check(&id, &request, Duration::from_secs(30)).await, None);
-        assert!(checks.take_turn(&id, &request).is_none());
+        assert!(checks.passes().is_empty());
     }
 
     async fn respond(listener: &TcpListener, response: &str) -> ! {
