@@ -93,9 +93,12 @@ class Lab:
         command = [self.daemon, "lab", "exec", "--name", self.name, "a", "--", self.cli, *words]
         return subprocess.run([str(word) for word in command], capture_output=True, text=True, input=stdin, check=False)
 
+    def machines(self) -> list[dict]:
+        """The nodes in `fizz lab status`, each with its socket (`host`) and the process id of its `daemon`."""
+        return json.loads(self.lab("status", "-o", "json"))["nodes"]
+
     def machine(self, node: str) -> dict:
-        """A node's entry in `fizz lab status`, with its socket (`host`) and the process id of its `daemon`."""
-        return next(it for it in json.loads(self.lab("status", "-o", "json"))["nodes"] if it["name"] == node)
+        return next(it for it in self.machines() if it["name"] == node)
 
     def json(self, *words: object) -> list[dict]:
         return json.loads(self.fizz(*words, "-o", "json"))
