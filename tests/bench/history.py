@@ -30,6 +30,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from lab import Lab, idle_service, report_figure, run, running_lab, wait_until
+from usage import anonymous_mb, cpu_seconds
 
 PROJECT = "shop"
 RUNS = 5
@@ -114,23 +115,17 @@ def idle_cost(options: argparse.Namespace, binary: Path, has_history: bool) -> t
     """The daemon's share of a core in percent, and its anonymous memory in MB."""
     with running_lab(f"{options.name}-recording", 1, binary) as lab:
         deploy(lab, service_names(options.containers))
-        process = Path("/proc", str(lab.machine("a")["daemon"]))
+        process = lab.machine("a")["daemon"]
         # The daemon finishes the work of the deployment, and frees its memory.
         time.sleep(options.seconds)
         before, started = cpu_seconds(process), time.monotonic()
         time.sleep(options.seconds)
         percent = 100 * (cpu_seconds(process) - before) / (time.monotonic() - started)
-        status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+        memory = anonymous_mb(process)
         if has_history:
             series = json.loads(lab.fizz("-p", PROJECT, "stats", "--since", "1h", "-o", "json"))["series"]
             require(len(series) == options.containers, f"only {len(series)} services were recorded")
-        return percent, int(status["RssAnon"].split()[0]) * 1024 / 1e6
-
-
-def cpu_seconds(process: Path) -> float:
-    """The sum of `utime` and `stime`: see proc_pid_stat(5)."""
-    fields = (process / "stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return percent, memory
 
 
 def queries(options: argparse.Namespace) -> list[bool]:

@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 from lab import Lab, running_lab
+from usage import anonymous_mb, cpu_seconds, status_field
 
 # The mesh checks new peers more often for a minute.
 SETTLE_SECONDS = 60
@@ -25,16 +26,6 @@ def seconds_to_boot(fizz: Path, nodes: int) -> float:
         return time.monotonic() - start
     finally:
         lab.down()
-
-
-def status_field(task: Path, name: str) -> int:
-    lines = (task / "status").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
-
-
-def cpu_seconds(pid: int) -> float:
-    """Reads the clock that clock_getcpuclockid(3) returns. The times in /proc are too coarse for an idle process."""
-    return time.clock_gettime(~pid << 3 | 2)
 
 
 def wake_ups(pid: int) -> dict[Path, int]:
@@ -55,7 +46,7 @@ def at_rest(daemons: list[int]) -> list[float]:
         (
             (cpu_seconds(pid) - cpu) / MEASURE_SECONDS * 100,
             sum(count - counts.get(task, 0) for task, count in wake_ups(pid).items()) / MEASURE_SECONDS,
-            status_field(Path(f"/proc/{pid}"), "RssAnon") * 1024 / 1e6,
+            anonymous_mb(pid),
         )
         for pid, (cpu, counts) in before.items()
     ]

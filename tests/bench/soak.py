@@ -18,6 +18,7 @@ from itertools import count
 from pathlib import Path
 
 from lab import Lab, running_lab, wait_until
+from usage import anonymous_mb
 
 # The life of a project. Each deployment and rollback replaces its container.
 LIFE = ["up", "up", "up", "rollback", "up", "build", "rollback", "up", "up", "down"]
@@ -64,12 +65,12 @@ def restart_daemon(lab: Lab, node: str) -> None:
 
 
 def report(lab: Lab, operations: int, seconds: float) -> None:
-    process = Path(f"/proc/{lab.machine('a')['daemon']}")
-    status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+    daemon = lab.machine("a")["daemon"]
+    descriptors = len(os.listdir(f"/proc/{daemon}/fd"))
     megabytes = lambda node, files: sum(file.stat().st_size for file in data_dir(lab, node).glob(files)) / 1e6
     print(
-        f"| {operations} | {seconds:.0f} | {int(status['RssAnon'].split()[0]) * 1024 / 1e6:.1f} "
-        f"| {len(list((process / 'fd').iterdir()))} | {megabytes('a', 'state.redb'):.1f} "
+        f"| {operations} | {seconds:.0f} | {anonymous_mb(daemon):.1f} "
+        f"| {descriptors} | {megabytes('a', 'state.redb'):.1f} "
         f"| {megabytes('b', 'images/**/*'):.1f} | {megabytes('a', 'history.db*'):.1f} |",
         flush=True,
     )
