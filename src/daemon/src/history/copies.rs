@@ -1,13 +1,16 @@
 //! Sends copies of this node's history to its *holders*: the first live nodes in an order that follows from its id.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, time::Duration};
 
 use fizz_api::{COPIES_PATH, DaemonHandle, post_bytes_to_member};
 use fizz_history::{CopyCursor, Kind};
 use fizz_model::NodeId;
 use fizz_node::{NOTIFICATIONS, NodeView};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use tracing::debug;
 
 /// What the first and the second holder get.
@@ -22,24 +25,47 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(backend: DaemonHandle) {
-    let (mut written, mut cursors) = (backend.history.written(), BTreeMap::new());
-    // Samples cause a round every ten seconds, which also repeats what has failed.
-    while written.changed().await.is_ok() {
-        let holders = holders(&backend.view.borrow().clone());
-        let rounds = holders.into_iter().zip(KINDS).map(|(node, kinds)| {
-            let (backend, cursor) = (&backend, cursors.remove(&node));
-            async move {
-                let cursor = send_all(backend, node, kinds, cursor).await;
-                Some((
-                    node,
-                    cursor.inspect_err(|why| debug!(%node, why, "can't copy the history")).ok()?,
-                ))
+    let send = |node, kinds, cursor| send_all(&backend, node, kinds, cursor);
+    send_rounds(backend.history.written(), backend.view.clone(), |view| holders(view), send).await;
+}
+
+/// Calls `send` after each write. Each holder has its own rounds, so that one that hangs does not delay the other.
+async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
+    written: watch::Receiver<()>,
+    view: watch::Receiver<View>,
+    holders: impl Fn(&View) -> Vec<NodeId>,
+    send: impl Fn(NodeId, &'static [Kind], Option<CopyCursor>) -> Sent,
+) {
+    let (holders, send) = (&holders, &send);
+    let rounds = KINDS.into_iter().enumerate().map(|(rank, kinds)| {
+        let (mut written, mut view) = (written.clone(), view.clone());
+        async move {
+            let holder = |view: &View| holders(view).get(rank).copied();
+            let mut last = None;
+            // Samples cause a round every ten seconds, which also repeats what has failed.
+            while written.changed().await.is_ok() {
+                let Some(node) = holder(&view.borrow()) else { continue };
+                let cursor = last.take().and_then(|(id, cursor)| (id == node).then_some(cursor));
+                let is_replaced =
+                    async { view.wait_for(|it| holder(it) != Some(node)).await.is_ok() };
+                tokio::select! {
+                    sent = then_pause(send(node, kinds, cursor)) => match sent {
+                        Ok(cursor) => last = Some((node, cursor)),
+                        Err(why) => debug!(%node, why, "can't copy the history"),
+                    },
+                    true = is_replaced => written.mark_changed(),
+                }
             }
-        });
-        let (rounds, start): (Vec<_>, _) = (rounds.collect(), Instant::now());
-        cursors = join_all(rounds).await.into_iter().flatten().collect();
-        sleep((PAUSE_FACTOR * start.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-    }
+        }
+    });
+    join_all(rounds).await;
+}
+
+async fn then_pause<T>(round: impl Future<Output = T>) -> T {
+    let start = Instant::now();
+    let result = round.await;
+    sleep((PAUSE_FACTOR * start.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    result
 }
 
 fn holders(view: &NodeView) -> Vec<NodeId> {
@@ -75,5 +101,62 @@ async fn send_all(
             timeout(BATCH_TIMEOUT, request).await.map_err(|_| "no response".to_owned())??;
         // Only the first answer counts. A holder that drops entries for lack of space must not get them again and again.
         cursor = Some(if cursor.is_some() { after } else { reported });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// When each round starts, as milliseconds, node and number of kinds. The history is written every second. Node 1 is the
+    /// first holder until `first_until`, and takes `first_takes` for a round. Node 2 answers at once.
+    async fn rounds(first_takes: Duration, first_until: Duration) -> Vec<(u128, u128, usize)> {
+        let (written, view) =
+            (watch::Sender::new(()), watch::Sender::new(vec![NodeId(1), NodeId(2)]));
+        let (start, rounds) = (Instant::now(), RefCell::new(vec![]));
+        let send = |node: NodeId, kinds: &[Kind], _| {
+            rounds.borrow_mut().push((start.elapsed().as_millis(), node.0, kinds.len()));
+            async move {
+                sleep(if node == NodeId(1) { first_takes } else { Duration::ZERO }).await;
+                Ok(CopyCursor::new())
+            }
+        };
+        let write = async {
+            for _ in 0..4 {
+                written.send_replace(());
+                sleep(SECOND).await;
+            }
+        };
+        let lose_first = async {
+            sleep(first_until).await;
+            view.send_replace(vec![NodeId(2)]);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            () = send_rounds(written.subscribe(), view.subscribe(), Vec::clone, send) => unreachable!(),
+            () = write => {}
+            () = lose_first => {}
+        }
+        rounds.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_holder_gets_fewer_rounds_and_does_not_delay_the_other() {
+        let rounds = rounds(SECOND / 2, 60 * SECOND).await;
+        let times =
+            |node| rounds.iter().filter(|it| it.1 == node).map(|it| it.0).collect::<Vec<_>>();
+        assert_eq!(times(1), [0, 2_500]);
+        assert_eq!(times(2), [0, 1_000, 2_000, 3_000]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_holder_does_not_wait_for_the_round_of_the_old_one() {
+        let rounds = rounds(BATCH_TIMEOUT, SECOND * 7 / 4).await;
+        assert!(rounds.contains(&(1_750, 2, KINDS[0].len())), "{rounds:?}");
     }
 }
