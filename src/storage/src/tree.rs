@@ -37,6 +37,8 @@ const FILLED_HOLE_BYTES_MAX: u64 = 1 << 20;
 /// The modification time of a file that rsync must compare, in Unix seconds. Any time that files rarely have would do.
 const STALE_TIME: i64 = 12_345;
 
+const STICKY_BIT: u32 = 0o1000;
+
 /// Work on a tree. It starts before it is polled, and is cancelled when it is dropped. Its error is text for users.
 pub type Job<T> = BoxFuture<'static, Result<T, String>>;
 
@@ -198,9 +200,12 @@ fn mark_stale(path: &Path) -> io::Result<()> {
     if !metadata.is_dir() && (!metadata.is_file() || 1 < metadata.nlink()) {
         return fs::remove_file(path);
     }
-    // rsync sets a wrong ACL on an entry from which it also removes the setuid, setgid or sticky bit.
-    if metadata.mode() & 0o7000 != 0 {
-        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & 0o777))?;
+    // rsync sets a wrong ACL on a file that also loses the setuid or setgid bit, and on a directory that also gains the
+    // sticky bit. The opposite changes work. A new directory is not here yet, so the next run of rsync corrects it.
+    let special_bits = if metadata.is_dir() { STICKY_BIT } else { 0 };
+    if metadata.mode() & 0o7000 != special_bits {
+        let mode = metadata.mode() & 0o777 | special_bits;
+        fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
     if metadata.is_dir() {
         return Ok(());

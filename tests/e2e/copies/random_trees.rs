@@ -26,6 +26,8 @@ use super::{Link, noise, rsync_pairs};
 const NAMES: [&[u8]; 10] =
     [b"d", b"d/e", b"a", b"b", b"system.c", b"d/a", b"d/b", b"d/e/a", b"d.-* [x]", b"d/\xff\n"];
 
+const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
+
 #[derive(Clone, Debug)]
 enum Change {
     Write {
@@ -149,9 +151,7 @@ fn apply(root: &Path, name: usize, change: &Change, is_hidden: bool) -> io::Resu
         Change::Rename(other) => fs::rename(&path, resolve(other)?)?,
         Change::Mode(_) | Change::Acl(_) if is_symlink => {}
         Change::Mode(mode) => fs::set_permissions(&path, PermissionsExt::from_mode(mode))?,
-        Change::Acl(user) => {
-            rustix::fs::setxattr(&path, "system.posix_acl_access", &acl(user), flags)?
-        }
+        Change::Acl(user) => rustix::fs::setxattr(&path, ACL_ATTRIBUTE, &acl(user), flags)?,
         Change::Owner(id) => lchown(&path, Some(id), Some(id + 1))?,
         Change::Attribute(name, 0..10) => rustix::fs::lremovexattr(&path, name)?,
         Change::Attribute(name, length) => {
@@ -177,6 +177,14 @@ fn create_tree(root: &Path) {
     }
 }
 
+/// If such a directory is new to the copy, rsync sets its ACL correctly only at the second attempt.
+fn has_sticky_directory_with_acl(root: &Path) -> bool {
+    (0..NAMES.len()).filter_map(|name| path_of(root, name)).any(|path| {
+        path.symlink_metadata().is_ok_and(|it| it.is_dir() && it.permissions().mode() & 0o1000 != 0)
+            && rustix::fs::getxattr(&path, ACL_ATTRIBUTE, &mut [0; 64]).is_ok()
+    })
+}
+
 #[test]
 fn random_trees_arrive_equal_at_the_first_attempt() {
     let changes = vec((0..NAMES.len(), change(), any::<bool>()), 0..12);
@@ -196,14 +204,17 @@ fn random_trees_arrive_equal_at_the_first_attempt() {
                 link.pass(PassKind::Full)
             }
             link.run_after_receiving("echo >> ../../../runs");
+            let mut runs_max = rounds.len() + 1;
             for (changes, is_last) in &rounds {
                 for (name, change, is_hidden) in changes {
                     drop(apply(&link.source(), *name, change, *is_hidden));
                 }
+                runs_max += usize::from(*is_last && has_sticky_directory_with_acl(&link.source()));
                 if *is_last { link.complete() } else { link.pass(PassKind::Changes) }
             }
             link.complete();
-            prop_assert_eq!(fs::read(link.directory.join("runs")).unwrap().len(), rounds.len() + 1);
+            let runs = fs::read(link.directory.join("runs")).unwrap().len();
+            prop_assert!((rounds.len() + 1..=runs_max).contains(&runs), "{runs} runs");
             Ok(())
         });
         result.unwrap_or_else(|error| panic!("{pair:?}: {error}"));
@@ -211,19 +222,42 @@ fn random_trees_arrive_equal_at_the_first_attempt() {
 }
 
 #[test]
-fn an_entry_that_loses_a_special_bit_gets_its_acl_at_the_first_attempt() {
+fn an_entry_gets_a_new_acl_at_the_first_attempt_however_its_special_bits_change() {
+    for pair in rsync_pairs() {
+        let mut link = Link::new(pair);
+        // A directory and a file for each combination of the bits before and after.
+        let mut entries = vec![];
+        for (before, after) in (0..8_u32).flat_map(|before| (0..8_u32).map(move |it| (before, it)))
+        {
+            let [directory, file] =
+                ["d", "f"].map(|it| link.source().join(format!("{it}{before}{after}")));
+            fs::create_dir(&directory).unwrap();
+            fs::write(&file, "").unwrap();
+            entries.extend([directory, file].map(|path| (path, before, after)));
+        }
+        let set_mode = |path: &Path, bits: u32| {
+            fs::set_permissions(path, PermissionsExt::from_mode(bits << 9 | 0o666)).unwrap();
+        };
+        entries.iter().for_each(|(path, before, _)| set_mode(path, *before));
+        link.pass(PassKind::Full);
+        link.run_after_receiving("echo >> ../../../runs");
+        for (path, _, after) in &entries {
+            rustix::fs::setxattr(path, ACL_ATTRIBUTE, &acl(1), XattrFlags::empty()).unwrap();
+            set_mode(path, *after);
+        }
+        link.complete();
+        assert_eq!(fs::read(link.directory.join("runs")).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_new_sticky_directory_gets_its_acl() {
     for pair in rsync_pairs() {
         let mut link = Link::new(pair);
         create_tree(&link.source());
-        let change = |link: &Link, names: &[usize], change: Change| {
-            names.iter().for_each(|name| apply(&link.source(), *name, &change, false).unwrap());
-        };
-        change(&link, &[0, 1, 2, 3], Change::Mode(0o2750));
-        link.pass(PassKind::Full);
-        link.run_after_receiving("echo >> ../../../runs");
-        change(&link, &[0, 2], Change::Mode(0o750));
-        change(&link, &[0, 1, 2, 3], Change::Acl(1));
+        for change in [Change::Mode(0o1777), Change::Acl(1)] {
+            apply(&link.source(), 0, &change, false).unwrap();
+        }
         link.complete();
-        assert_eq!(fs::read(link.directory.join("runs")).unwrap().len(), 1);
     }
 }
