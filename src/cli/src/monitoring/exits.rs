@@ -3,7 +3,7 @@
 use fizz_model::WallTime;
 use fizz_wire::ContainerExit;
 
-use crate::output::format::{ago, rfc3339};
+use crate::output::format::{ago, one_line, rfc3339};
 
 /// How many of a container's last health checks and log lines are shown.
 const CHECKS_SHOWN: usize = 3;
@@ -57,5 +57,5 @@ fn exit_text(exit: &ContainerExit, now: WallTime) -> String {
         });
     add("health:", checks.collect());
     add("log:", exit.logs[exit.logs.len().saturating_sub(LINES_SHOWN)..].to_vec());
-    lines.iter().map(|line| line.replace(['\n', '\r'], " ")).collect::<Vec<_>>().join("\n")
+    lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
 }

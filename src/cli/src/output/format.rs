@@ -197,6 +197,11 @@ pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
     truncated
 }
 
+/// Joins the lines of a text for a listing, in which a further line would look like a further entry.
+pub(crate) fn one_line(text: &str) -> String {
+    text.trim_end().replace(['\n', '\r'], " ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,7 +16,7 @@ use crate::{
     error::{CliError, EXIT_INTERRUPTED},
     invocation::Invocation,
     monitoring::period::{Period, lacks_history},
-    output::format::{now, rfc3339_ms},
+    output::format::{now, one_line, rfc3339_ms},
     signals::ShutdownSignals,
 };
 
@@ -213,7 +213,7 @@ fn event_text(event: &Event) -> String {
         ("reason", &event.reason),
     ] {
         let value = value.as_ref().filter(|value| !value.is_empty());
-        details.extend(value.map(|value| format!("{name}={value}")));
+        details.extend(value.map(|value| format!("{name}={}", one_line(value))));
     }
     details.extend(event.exit_code.map(|code| format!("exit_code={code}")));
     if !details.is_empty() {
@@ -318,5 +318,11 @@ mod tests {
             "1970-01-01T00:00:01.000Z container.state shop-web-1 failed (project=shop, service=web, \
              container=c, exit_code=1)"
         );
+    }
+
+    #[test]
+    fn the_output_of_a_health_check_stays_on_the_line_of_its_event() {
+        let event = Event { reason: Some("first\nsecond\r\n".into()), ..Event::default() };
+        assert!(event_text(&event).ends_with(" (reason=first second)"), "{}", event_text(&event));
     }
 }
