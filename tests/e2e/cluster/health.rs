@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{TempFile, nodes::Nodes};
+use super::{TempFile, meshed::nat::restart_daemon, nodes::Nodes};
 use crate::harness::EngineKind;
 
 /// Writes a Compose file with one container on each node, which has this health check.
@@ -110,4 +110,22 @@ fn direct_checks_on_docker() {
 fn direct_checks_on_other_engines() {
     direct_checks_change_no_outcome(EngineKind::Podman);
     direct_checks_change_no_outcome(EngineKind::Containerd);
+}
+
+#[test]
+fn a_setting_turns_direct_checks_off() {
+    let nodes = Nodes::cluster(1, "docker");
+    let config = fs::read_to_string(nodes.config_path("a")).unwrap();
+    let config = config.replace("runtime:", "runtime:\n  direct_checks: false");
+    fs::write(nodes.config_path("a"), config).unwrap();
+    restart_daemon(&nodes, "a");
+    nodes.load_busybox(&["a".to_owned()]);
+    let file = TempFile::new("not-direct.yaml");
+    fs::write(&file.0, CHECKED_BY_WGET).unwrap();
+    nodes.run("a", &["-f", &file.0, "up", "-d", "web"]);
+    nodes.wait_until("five checks in a row have passed", || {
+        let checks = nodes.run_json("a", &["-p", "checks", "ps", "-a"])[0]["health"].to_string();
+        assert!(!checks.contains("with status 200"), "{checks}");
+        checks.matches(r#""passed":true"#).count() == 5
+    });
 }
