@@ -44,8 +44,10 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
             let mut last = None;
             // Samples cause a round every ten seconds, which also repeats what has failed.
             while written.changed().await.is_ok() {
+                // A holder that was away may have lost entries, so its cursor is forgotten.
+                let previous = last.take();
                 let Some(node) = holder(&view.borrow()) else { continue };
-                let cursor = last.take().and_then(|(id, cursor)| (id == node).then_some(cursor));
+                let cursor = previous.and_then(|(id, cursor)| (id == node).then_some(cursor));
                 let is_replaced =
                     async { view.wait_for(|it| holder(it) != Some(node)).await.is_ok() };
                 tokio::select! {
@@ -158,5 +160,27 @@ mod tests {
     async fn a_new_holder_does_not_wait_for_the_round_of_the_old_one() {
         let rounds = rounds(BATCH_TIMEOUT, SECOND * 7 / 4).await;
         assert!(rounds.contains(&(1_750, 2, KINDS[0].len())), "{rounds:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_that_returns_is_asked_what_it_has() {
+        let (written, view) = (watch::Sender::new(()), watch::Sender::new(vec![]));
+        let has_cursor = RefCell::new(vec![]);
+        let send = |_, _, cursor: Option<CopyCursor>| {
+            has_cursor.borrow_mut().push(cursor.is_some());
+            async { Ok(CopyCursor::new()) }
+        };
+        let write = async {
+            for is_alive in [true, true, false, true] {
+                view.send_replace(Vec::from_iter(is_alive.then_some(NodeId(1))));
+                written.send_replace(());
+                sleep(SECOND).await;
+            }
+        };
+        tokio::select! {
+            () = send_rounds(written.subscribe(), view.subscribe(), Vec::clone, send) => unreachable!(),
+            () = write => {}
+        }
+        assert_eq!(has_cursor.into_inner(), [false, true, false]);
     }
 }
