@@ -28,7 +28,7 @@ fn exit_text(exit: &ContainerExit, now: WallTime) -> String {
     let mut lines = vec![format!("{} on {} ended {time}", exit.name, exit.node)];
     let mut add = |label: &str, texts: Vec<String>| {
         for (index, text) in texts.iter().enumerate() {
-            lines.push(format!("  {:9} {}", if index == 0 { label } else { "" }, text.trim_end()));
+            lines.push(format!("  {:9} {text}", if index == 0 { label } else { "" }));
         }
     };
     let code = exit.exit_code.map(|code| format!("status {code}"));

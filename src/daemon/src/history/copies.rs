@@ -44,7 +44,7 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
             let mut last = None;
             // Samples cause a round every ten seconds, which also repeats what has failed.
             while written.changed().await.is_ok() {
-                // A holder that was away may have lost entries, so its cursor is forgotten.
+                // A holder that was unreachable may have lost entries, so its cursor is forgotten.
                 let previous = last.take();
                 let Some(node) = holder(&view.borrow()) else { continue };
                 let cursor = previous.and_then(|(id, cursor)| (id == node).then_some(cursor));
