@@ -1,0 +1,71 @@
+"""The verdict of a run, and the waits and threads that end as soon as there is one."""
+
+import threading
+import time
+from collections.abc import Callable
+
+RULES = {1: "Writes", 2: "One writer", 3: "Truth", 4: "Recovery", 5: "Success means done"}
+
+
+class Violation(Exception):
+    """Fizz has broken a rule."""
+
+    def __init__(self, rule: int, evidence: str) -> None:
+        super().__init__(f"rule {rule} ({RULES[rule]}): {evidence}")
+        self.rule = rule
+
+
+class Over(Exception):
+    """Ends a thread whose run has ended."""
+
+
+class Judge:
+    def __init__(self, patience_seconds: float) -> None:
+        # The deadline for whatever the rules give no time for. Only a failing run waits that long.
+        self.patience_seconds = patience_seconds
+        self.error: Exception | None = None
+        self.ended = threading.Event()
+        self.threads: list[threading.Thread] = []
+
+    def spawn(self, work: Callable[[], None]) -> threading.Thread:
+        """Runs `work` in a thread. What it raises ends the run."""
+
+        def guarded() -> None:
+            try:
+                work()
+            except Exception as error:
+                self.end(error)
+
+        thread = threading.Thread(target=guarded, daemon=True)
+        self.threads.append(thread)
+        thread.start()
+        return thread
+
+    def end(self, error: Exception) -> None:
+        self.error = self.error or error
+        self.ended.set()
+
+    def close(self) -> None:
+        """Ends all threads, so that none of them boots a node of a lab that is being removed."""
+        self.end(Over())
+        for thread in self.threads:
+            thread.join()
+
+    def sleep(self, seconds: float) -> None:
+        if self.ended.wait(seconds):
+            raise self.error
+
+    def wait(self, is_reached: Callable[[], object], seconds: float | None = None, interval: float = 0.5) -> bool:
+        """Whether a state is reached in time. The last look begins after the deadline, however slow the machine is."""
+        deadline = time.monotonic() + (self.patience_seconds if seconds is None else seconds)
+        while True:
+            is_late = deadline <= time.monotonic()
+            if is_reached():
+                return True
+            if is_late:
+                return False
+            self.sleep(interval)
+
+    def expect(self, rule: int, is_reached: Callable[[], object], otherwise: str) -> None:
+        if not self.wait(is_reached):
+            raise Violation(rule, otherwise)

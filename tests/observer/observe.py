@@ -1,0 +1,141 @@
+#!/usr/bin/env python3
+"""Plays an operator on a lab, with random commands and faults, and judges Fizz by what can be seen from outside.
+
+    sudo tests/observer/observe.py target/debug/fizz --seeds 7 --steps 10
+
+docs/testing.md has the rules. The last line counts the seeds: `N passed, N failed`.
+"""
+
+import argparse
+import itertools
+import math
+import multiprocessing
+import multiprocessing.connection
+import random
+import shutil
+import signal
+import sys
+import tempfile
+from collections import Counter
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from failure import script, shorten
+from lab import remove_abandoned_labs
+from plan import SETUP, Plan, describe_choices, draw_plan, parse_assignments, parse_kind, parse_step
+from run import INTERRUPTIONS, Settings, run_plan
+from table import KINDS
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = parser.add_argument
+    add("fizz", type=Path, nargs="?", help="the binary to judge")
+    add("--list", action="store_true", help="list the setups, steps and faults")
+    add("--database", choices=["sqlite", "postgres"], default="sqlite")
+    add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
+    add("--labs", type=int, default=1, help="how many seeds run side by side")
+    add("--steps", type=int, default=10, help="how many steps each seed draws")
+    add("--seconds", type=float, default=math.inf, help="begin no further step in a lab after this time")
+    add("--only", nargs="+", default=list(KINDS), metavar="KIND", help="draw only these steps and faults")
+    add("--without", nargs="+", default=[], metavar="KIND", help="never draw these")
+    add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
+    add("--step", action="append", default=[], help="take this step instead of drawing any; can be repeated")
+    add("--all-rules", action="store_true", help="also judge rules 3 and 4")
+    add("--keep-going", action="store_true", help="after a violation, take the remaining steps in a new lab")
+    add("--replays", type=int, default=8, help="how many replays may shorten a failure")
+    add("--patience", type=float, default=240, metavar="SECONDS", help="the deadline wherever the rules set none")
+    add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
+    args = parser.parse_args()
+    if not args.list and not args.fizz:
+        parser.error("name the binary to judge")
+    try:
+        args.plans = plans(args)
+    except ValueError as error:
+        parser.error(str(error))
+    return args
+
+
+def plans(args: argparse.Namespace) -> list[Plan]:
+    excluded = [parse_kind(name) for name in args.without]
+    kinds = [kind for kind in map(parse_kind, args.only) if kind not in excluded]
+    seeds = args.seeds or random.sample(range(1000, 1000000), args.labs)
+    drawn = [draw_plan(seed, args.steps, kinds, parse_assignments(args.setup, SETUP)) for seed in dict.fromkeys(seeds)]
+    return [plan.with_steps([parse_step(text) for text in args.step]) if args.step else plan for plan in drawn]
+
+
+def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
+    """Runs in a process of its own, and exits with 0 if the seed has passed."""
+    settings = Settings(args.fizz.resolve(), args.database, args.all_rules, args.patience, args.seconds)
+    folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
+    replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
+    has_failed = False
+    while True:
+        outcome = replay(plan)
+        results.put(outcome.figures + Counter(violations=int(bool(outcome.violation))))
+        if outcome.violation:
+            has_failed = True
+            print(script(shorten(outcome, replay, args.replays), settings), flush=True)
+        remaining = plan.steps[len(outcome.plan.steps) :]
+        if not (args.keep_going and outcome.violation and outcome.plan.steps and remaining):
+            sys.exit(has_failed)
+        plan = Plan(plan.seed, plan.setup | {"start": "cluster"}, remaining)
+
+
+def judge_seeds(args: argparse.Namespace) -> int:
+    """Returns the number of seeds that have failed."""
+    context = multiprocessing.get_context("fork")
+    results = context.SimpleQueue()
+    workers = [context.Process(target=judge_seed, args=(plan, args, results)) for plan in args.plans]
+    waiting = list(workers)
+    figures = Counter()
+    try:
+        while waiting or context.active_children():
+            while waiting and len(context.active_children()) < args.labs:
+                waiting.pop(0).start()
+            multiprocessing.connection.wait([worker.sentinel for worker in context.active_children()], timeout=1)
+    finally:
+        for worker in context.active_children():
+            worker.terminate()
+        for worker in context.active_children():
+            worker.join()
+        remove_abandoned_labs(args.fizz.resolve())
+        while not results.empty():
+            figures += results.get()
+        print(", ".join(f"{name}: {count}" for name, count in figures.items()))
+    return sum(worker.exitcode != 0 for worker in workers)
+
+
+def interrupt(*_: object) -> None:
+    # Further signals must not interrupt the removal of the labs.
+    for number in INTERRUPTIONS:
+        signal.signal(number, lambda *_: None)
+    raise SystemExit(130)
+
+
+def main() -> None:
+    args = parse_arguments()
+    if args.list:
+        print(f"setup  {describe_choices(SETUP)}")
+        for kind in KINDS.values():
+            print(f"{'fault' if kind.is_fault else 'step':6} {kind.name} {describe_choices(kind.choices)}")
+        return
+    for number in INTERRUPTIONS:
+        signal.signal(number, interrupt)
+    remove_abandoned_labs(args.fizz.resolve())
+    is_temporary = args.logs is None
+    args.logs = args.logs or Path(tempfile.mkdtemp(prefix="fizz-observer-"))
+    failed = 0
+    try:
+        failed = judge_seeds(args)
+    finally:
+        if failed:
+            print(f"the logs are in {args.logs}")
+        elif is_temporary:
+            shutil.rmtree(args.logs)
+    print(f"{len(args.plans) - failed} passed, {failed} failed")
+    sys.exit(failed != 0)
+
+
+if __name__ == "__main__":
+    main()

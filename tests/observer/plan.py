@@ -1,0 +1,126 @@
+"""Draws a run's setup and steps from a seed, and converts them to and from text."""
+
+import random
+from dataclasses import dataclass, replace
+
+import steps  # noqa: F401 (fills the table)
+from table import KINDS, Kind
+
+SETUP = {
+    "start": ("cluster", "cluster", "cluster", "standalone"),
+    "standby": ("5m", "5m", "5m", "20s", "20s", "none"),
+    "sharing": ("unset", "unset", "unset", "per_replica", "per_replica", "per_node", "shared"),
+    "spread": ("no", "no", "yes"),
+    "snapshot": ("no", "yes"),
+    "backups": ("manual", "manual", "scheduled"),
+    "restart": ("always", "always", "unless-stopped", "unless-stopped", "unset"),
+}
+# When a fault strikes: seconds after the step's commands begin, when the database is paused, or when they have ended.
+MOMENTS = ("0", "0.5", "1", "2", "4", "8", "paused", "end")
+FAULT_SHARE = 0.3
+
+
+@dataclass(frozen=True)
+class Action:
+    kind: Kind
+    arguments: dict[str, str]
+
+    def __str__(self) -> str:
+        return f"{self.kind.name} {assignments(self.arguments)}".strip()
+
+
+@dataclass(frozen=True)
+class Step:
+    action: Action
+    fault: Action | None = None
+    moment: str = "0"
+
+    def __str__(self) -> str:
+        return f"{self.action} + {self.fault} @{self.moment}" if self.fault else str(self.action)
+
+    @property
+    def has_fault(self) -> bool:
+        return self.fault is not None or self.action.kind.is_fault
+
+    def without_fault(self) -> "Step":
+        return replace(self, fault=None)
+
+
+@dataclass(frozen=True)
+class Plan:
+    seed: int
+    setup: dict[str, str]
+    steps: list[Step]
+
+    def with_steps(self, steps: list[Step]) -> "Plan":
+        return replace(self, steps=steps)
+
+    def has(self, name: str) -> bool:
+        return any(action and action.kind.name == name for step in self.steps for action in (step.action, step.fault))
+
+
+def draw_plan(seed: int, count: int, kinds: list[Kind], setup: dict[str, str]) -> Plan:
+    """`setup` overrides what the seed draws."""
+    setup = draw_arguments(f"{seed} setup", SETUP) | setup
+    drawn = [draw_step(f"{seed} {index}", kinds) for index in range(count)]
+    if setup["start"] == "standalone" and drawn:
+        drawn[min(seed % 3, count - 1)] = draw_step(f"{seed} init", [KINDS["init"]])
+    return Plan(seed, setup, drawn)
+
+
+def draw_step(key: str, kinds: list[Kind]) -> Step:
+    action = draw_action(key, kinds)
+    faults = [kind for kind in kinds if kind.is_fault and kind != action.kind]
+    dice = random.Random(key)
+    if not faults or FAULT_SHARE <= dice.random():
+        return Step(action)
+    return Step(action, draw_action(f"{key} fault", faults), dice.choice(MOMENTS))
+
+
+def draw_action(key: str, kinds: list[Kind]) -> Action:
+    # Weighted rendezvous hashing: a new kind takes its share of the places, and the rest of a seed stays as it was.
+    kind = max(kinds, key=lambda it: random.Random(f"{key} {it.name}").random() ** (1 / it.weight) if it.weight else 0)
+    return Action(kind, draw_arguments(key, kind.choices))
+
+
+def draw_arguments(key: str, choices: dict[str, tuple[str, ...]]) -> dict[str, str]:
+    return {name: random.Random(f"{key} {name}=").choice(values) for name, values in choices.items()}
+
+
+def parse_step(text: str) -> Step:
+    """Reads what `str(step)` prints. An argument that is left out has its first value."""
+    actions, _, moment = text.partition("@")
+    action, _, fault = actions.partition("+")
+    step = Step(parse_action(action), parse_action(fault) if fault else None, moment.strip() or "0")
+    if step.moment not in MOMENTS or (step.fault and not step.fault.kind.is_fault):
+        raise ValueError(f"`{text}`: only a fault can follow `+`, at one of the moments {', '.join(MOMENTS)}")
+    return step
+
+
+def parse_action(text: str) -> Action:
+    name, _, arguments = text.strip().partition(" ")
+    kind = parse_kind(name)
+    defaults = {key: values[0] for key, values in kind.choices.items()}
+    return Action(kind, defaults | parse_assignments(arguments, kind.choices))
+
+
+def parse_kind(name: str) -> Kind:
+    if name not in KINDS:
+        raise ValueError(f"there is no step `{name}`; --list shows all")
+    return KINDS[name]
+
+
+def parse_assignments(text: str, choices: dict[str, tuple[str, ...]]) -> dict[str, str]:
+    pairs = dict(word.partition("=")[::2] for word in text.split())
+    for key, value in pairs.items():
+        if value not in choices.get(key, ()):
+            raise ValueError(f"`{key}={value}` is not among: {describe_choices(choices)}")
+    return pairs
+
+
+def assignments(pairs: dict[str, str]) -> str:
+    return " ".join(f"{key}={value}" for key, value in pairs.items())
+
+
+def describe_choices(choices: dict[str, tuple[str, ...]]) -> str:
+    return assignments({key: "|".join(dict.fromkeys(values)) for key, values in choices.items()})

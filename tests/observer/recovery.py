@@ -1,0 +1,81 @@
+"""Rule 4, and the repairs with which the operator ends every step, so that the next one finds a working shop."""
+
+import time
+
+from command_line import hinted_commands
+from judge import Violation
+from lab import NODES, LabError
+from shop import Shop
+
+RECOVERY_SECONDS = 60
+REPAIRS_MAX = 3
+# The hints that replace no data. Steps follow the others, because the ledger must know of them.
+HARMLESS_HINTS = ("start", "uncordon", "explain", "logs", "history", "ps", "notify test", "volume backup")
+
+
+def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
+    """Called after a step and its fault have ended. `is_complete` says whether all its commands succeeded."""
+    boot_all(shop)
+    faults_ended = time.time()
+    is_served = False
+    if is_complete or not shop.truth.is_outage_planned:
+        shop.truth.is_outage_planned = False
+        is_served = shop.judge.wait(lambda: shop.customer.is_served(faults_ended), RECOVERY_SECONDS)
+        if not is_served and shop.has_all_rules:
+            raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {status(shop)}")
+        if not is_served:
+            shop.journal.say(f"the site has not recovered by itself; {status(shop)}")
+    shop.judge.expect(4, shop.cluster.is_whole, "the nodes do not see each other alive after the last fault")
+    if follows_hints:
+        follow_hints(shop)
+    if not (is_complete and is_served and shop.judge.wait(lambda: has_all_servers(shop), RECOVERY_SECONDS / 2)):
+        repair(shop)
+    shop.truth.is_outage_planned = False
+    shop.truth.expect_page()
+
+
+def boot_all(shop: Shop) -> None:
+    """Two faults at once may have got in each other's way."""
+
+    def are_running() -> bool:
+        shop.lab.refresh()
+        if shop.lab.off or any(machine["state"] != "running" for machine in shop.lab.machines.values()):
+            shop.lab.boot(*NODES)
+        return not shop.lab.off
+
+    if not shop.judge.wait(are_running):
+        raise LabError(f"the nodes {shop.lab.off} do not boot")
+
+
+def has_all_servers(shop: Shop) -> bool:
+    wanted = {"database": 1, "web": shop.version.webs, "member": shop.version.members}
+    return all(len(shop.servers.of_kind(kind)) == count for kind, count in wanted.items())
+
+
+def follow_hints(shop: Shop) -> None:
+    for problem in shop.cluster.problems():
+        for words in hinted_commands(problem["hint"]):
+            command = " ".join(words[2:] if words[0] == "-p" else words) + " "
+            if any(command.startswith(f"{hint} ") for hint in HARMLESS_HINTS):
+                shop.fizz.attempt(*words)
+
+
+def repair(shop: Shop) -> None:
+    shop.edit_file(shop.version)
+    for _ in range(REPAIRS_MAX):
+        for node in shop.fizz.query("nodes") or []:
+            if node["availability"] != "open":
+                shop.fizz.attempt("uncordon", node["name"])
+        result = shop.fizz.attempt("up", "--wait", "--remove-orphans", "--wait-timeout", int(shop.judge.patience_seconds))
+        if result.status == 0:
+            shop.has_fault = False
+            shop.expect_version()
+            shop.judge.expect(5, lambda: has_all_servers(shop), "`fizz up --wait` succeeded, but not each replica runs once")
+            return
+        follow_hints(shop)
+        shop.judge.wait(lambda: has_all_servers(shop), RECOVERY_SECONDS / 2)
+    raise Violation(4, f"not even the operator gets the shop running: {result}; {status(shop)}")
+
+
+def status(shop: Shop) -> str:
+    return "status says: " + " ".join(shop.fizz.ask("status").text.split())

@@ -1,0 +1,155 @@
+"""Carries out one plan in a lab of its own."""
+
+import random
+import signal
+import time
+from collections import Counter
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+from command_line import Refused, hinted_commands
+from journal import Journal
+from judge import Judge, Violation
+from lab import Lab
+from plan import Action, Plan, Step, assignments
+from recovery import recover
+from shop import Shop
+from strike import strike
+from table import Skipped
+
+INTERRUPTIONS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
+COPY_SECONDS = 60
+LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --since 15m --until 0s")
+
+
+@dataclass(frozen=True)
+class Settings:
+    fizz: Path
+    engine: str
+    has_all_rules: bool
+    patience_seconds: float
+    # No step begins after this time.
+    seconds_max: float
+
+
+@dataclass
+class Outcome:
+    # The steps that were begun, and the actions of the setup and of each of those.
+    plan: Plan
+    actions: list[list[str]]
+    violation: Violation | None = None
+    figures: Counter = field(default_factory=Counter)
+
+
+def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
+    logs.mkdir(parents=True)
+    journal = Journal(logs / "observer.log", logs.name)
+    judge = Judge(settings.patience_seconds)
+    lab = Lab(settings.fizz, journal)
+    outcome = Outcome(plan.with_steps([]), journal.actions)
+    deadline = time.monotonic() + settings.seconds_max
+    journal.say(f"setup {assignments(plan.setup)}")
+    try:
+        lab.up()
+        if plan.has("full-disk"):
+            lab.give_nodes_small_disks()
+        shop = Shop(lab, judge, settings.engine, plan.setup, settings.has_all_rules)
+        try:
+            play(shop, plan, outcome, deadline)
+        except Violation as violation:
+            outcome.violation = violation
+            journal.say(f"VIOLATION of {violation}")
+            judge.close()
+            keep_evidence(shop, logs)
+        outcome.figures["rows acknowledged"] = len(shop.customer.acknowledged)
+        outcome.figures["rows lost to announced failures"] = len(shop.ledger.lost)
+    finally:
+        signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTIONS)
+        lab.keep_logs(logs)
+        judge.close()
+        lab.down()
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTIONS)
+    return outcome
+
+
+def play(shop: Shop, plan: Plan, outcome: Outcome, deadline: float) -> None:
+    try:
+        shop.install(plan.setup["start"] == "standalone")
+    except Refused as refusal:
+        raise Violation(5, f"the shop can't be installed on fresh nodes: {refusal}") from None
+    audit(shop)
+    for number, step in enumerate(plan.steps, 1):
+        if deadline < time.monotonic() and outcome.plan.steps:
+            return
+        outcome.plan.steps.append(step)
+        shop.journal.begin_step(f"step {number}: {step}")
+        try:
+            refusal = take_step(shop, step, plan.seed)
+            # A fault excuses a failing command, and so does a slow machine, but not twice.
+            if refusal and not step.has_fault and (refusal := take_step(shop, step, plan.seed)):
+                raise Violation(5, f"nothing is broken, and yet a command fails twice: {refusal}")
+            outcome.figures["steps"] += 1
+            outcome.figures["steps that a fault interrupted"] += bool(refusal and step.fault)
+        except Skipped as reason:
+            shop.journal.say(f"skipped: {reason}")
+            outcome.figures["steps skipped"] += 1
+
+
+def take_step(shop: Shop, step: Step, seed: int) -> Refused | None:
+    require(shop, step.action)
+    if step.fault and not is_possible(shop, step.fault):
+        step = step.without_fault()
+    # From the step and not from its position, so that a shortened plan makes the same choices.
+    dice = random.Random(f"{seed} {step.action}")
+    shop.fizz.nodes = dice.sample(sorted(shop.fizz.nodes), len(shop.fizz.nodes))
+    if shop.is_cluster and shop.version.standby != "none" and not shop.judge.wait(shop.cluster.standby_nodes, COPY_SECONDS):
+        shop.journal.say(f"there is no standby copy after {COPY_SECONDS} s")
+    shop.nodes = shop.cluster.roles()
+    shop.journal.log(assignments(shop.nodes))
+    shop.servers.recent_database_nodes = {shop.nodes["owner"]}
+    shop.has_fault = step.has_fault
+    shop.exposed = partial(strike, shop, step.fault, step.moment) if step.fault else nullcontext
+    shop.commands_ended.set()
+    refusal = None
+    try:
+        with shop.exposed() if step.action.kind.is_fault else nullcontext():
+            step.action.kind.run(shop, **step.action.arguments)
+    except Refused as error:
+        refusal = error
+        shop.journal.say(str(refusal))
+    except Skipped:
+        if shop.truth.is_outage_planned:
+            recover(shop, is_complete=False, follows_hints=False)
+            audit(shop)
+        raise
+    recover(shop, is_complete=refusal is None, follows_hints=dice.random() < 0.5)
+    audit(shop)
+    return refusal
+
+
+def require(shop: Shop, action: Action) -> None:
+    if not is_possible(shop, action):
+        raise Skipped(f"it needs {' and '.join(action.kind.needs)}")
+
+
+def is_possible(shop: Shop, action: Action) -> bool:
+    return all(shop.is_cluster if need == "cluster" else shop.fizz.has(need) for need in action.kind.needs)
+
+
+def audit(shop: Shop) -> None:
+    shop.writes.audit(shop.servers.recent_database_nodes)
+    shop.members.audit()
+    # The operator has read the notices about other things than lost writes, too.
+    for problem in shop.cluster.problems():
+        for words in hinted_commands(problem["hint"]):
+            if words[:2] == ["alert", "ack"] and problem["kind"] != "writes_lost":
+                shop.fizz.attempt(*words)
+
+
+def keep_evidence(shop: Shop, logs: Path) -> None:
+    # The run's judge has ended, and would end each command at once.
+    shop.fizz.judge = Judge(shop.judge.patience_seconds)
+    listings = [f"$ fizz {words}\n{shop.fizz.ask(*words.split()).text}" for words in LISTINGS]
+    (logs / "listings.txt").write_text("\n".join(listings))

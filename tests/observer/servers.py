@@ -1,0 +1,74 @@
+"""Rule 2: the servers' processes, as `ps` on each node shows them, and the directories that they run on."""
+
+import itertools
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from judge import Judge, Violation
+from lab import NODES, Lab
+
+INTERVAL_SECONDS = 0.5
+COMMAND = b"/bin/sh\0/app/server\0"
+
+
+@dataclass(frozen=True)
+class Server:
+    node: str
+    # On its node.
+    pid: int
+    kind: str
+    # The inode of its PID namespace. A shell's children have its command line for a moment, but are no further servers.
+    container: int
+    directory: tuple[int, int]
+
+
+class Servers:
+    def __init__(self, lab: Lab, judge: Judge) -> None:
+        self.lab = lab
+        self.judge = judge
+        self.members_may_share = False
+        self.recent_database_nodes: set[str] = set()
+        judge.spawn(self.watch)
+
+    def watch(self) -> None:
+        while True:
+            kinds = ("database",) if self.members_may_share else ("database", "member")
+            servers = [server for server in self.all() if server.kind in kinds]
+            self.recent_database_nodes |= {server.node for server in servers if server.kind == "database"}
+            for first, second in itertools.combinations(servers, 2):
+                is_shared = first.directory == second.directory and first.container != second.container
+                # The first one may have ended before the second one started.
+                if is_shared and self.inspect(first.node, first.pid) == first:
+                    pids = f"processes {first.pid} and {second.pid} on {first.node}"
+                    raise Violation(2, f"two {first.kind} servers run on one directory: {pids}")
+            self.judge.sleep(INTERVAL_SECONDS)
+
+    def of_kind(self, kind: str) -> list[Server]:
+        return list({server.container: server for server in reversed(self.all()) if server.kind == kind}.values())
+
+    def database_nodes(self) -> set[str]:
+        return {server.node for server in self.of_kind("database")}
+
+    def all(self) -> list[Server]:
+        found = (self.inspect(node, pid) for node in NODES for pid in self.pids(node))
+        return [server for server in found if server]
+
+    def pids(self, node: str) -> list[int]:
+        try:
+            return sorted(int(name) for name in os.listdir(self.lab.root(node) / "proc") if name.isdigit())
+        except OSError:
+            return []
+
+    def inspect(self, node: str, pid: int) -> Server | None:
+        process = Path(self.lab.root(node), "proc", str(pid))
+        try:
+            command = (process / "cmdline").read_bytes()
+            if not command.startswith(COMMAND):
+                return None
+            directory = (process / "cwd").stat()
+            container = (process / "ns/pid").stat().st_ino
+        except OSError:
+            return None
+        kind = command.removeprefix(COMMAND).rstrip(b"\0").decode()
+        return Server(node, pid, kind, container, (directory.st_dev, directory.st_ino))

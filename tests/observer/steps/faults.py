@@ -1,0 +1,159 @@
+"""What goes wrong without the operator. Two faults can overlap, so each tolerates a node that is off."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from judge import Violation
+from lab import OUTSIDE
+from pager import PORT as PAGER_PORT
+from shop import BACKUP_PORT, Shop
+from table import ROLES, fault
+
+# Over at once, until the node is dead, until about when the failover begins, or until that is done.
+LENGTHS = ("long", "long", "brief", "noticed", "borderline")
+FAILOVER_SECONDS = 30
+FAULT_SECONDS_MAX = 75
+SHUTDOWN_SECONDS = 60
+# Fizz gives up on a stalled pass after 10 s.
+FROZEN_SECONDS_MAX = 60
+
+
+@fault(4, node=ROLES, length=LENGTHS)
+def power_cut(shop: Shop, node: str, length: str) -> None:
+    name = shop.nodes[node]
+    with shop.failing(name):
+        shop.lab.power_off(name)
+        outlast(shop, name, length)
+        shop.lab.boot(name)
+
+
+@fault(1.5, last=ROLES, length=("brief", "long"))
+def blackout(shop: Shop, last: str, length: str) -> None:
+    """All nodes lose power, and one of them boots after the others."""
+    name = shop.nodes[last]
+    nodes = shop.fizz.nodes
+    with shop.failing(*nodes):
+        shop.lab.power_off(*nodes)
+        for other in nodes:
+            if other != name:
+                shop.lab.boot(other)
+        outlast(shop, name, length)
+        shop.lab.boot(name)
+
+
+@fault(2, node=ROLES, length=LENGTHS)
+def reboot(shop: Shop, node: str, length: str) -> None:
+    """The machine shuts down cleanly, but nobody has told Fizz."""
+    name = shop.nodes[node]
+    with shop.failing(name):
+        end_program(shop, name, b"fizz\0daemon\0")
+        end_program(shop, name, b"dockerd\0")
+        shop.lab.power_off(name)
+        outlast(shop, name, length)
+        shop.lab.boot(name)
+
+
+@fault(1.5, node=ROLES, program=("engine", "engine", "daemon"))
+def restart_program(shop: Shop, node: str, program: str) -> None:
+    name = shop.nodes[node]
+    with shop.failing(name):
+        end_program(shop, name, b"dockerd\0" if program == "engine" else b"fizz\0daemon\0")
+        shop.lab.boot(name)
+
+
+@fault(3, needs=("cluster",), node=ROLES, length=LENGTHS, direction=("both", "both", "in", "out"))
+def partition(shop: Shop, node: str, length: str, direction: str) -> None:
+    """The customer still reaches both sides."""
+    name = shop.nodes[node]
+    others = ",".join(other for other in sorted(shop.fizz.nodes) if other != name)
+    blocked = {"in": [f"{others}>{name}"], "out": [f"{name}>{others}"]}
+    with shop.failing(name):
+        shop.lab.act("partition", *blocked.get(direction, blocked["in"] + blocked["out"]))
+        outlast(shop, name, length)
+        shop.lab.act("heal")
+
+
+@fault(1.5, node=ROLES)
+def full_disk(shop: Shop, node: str) -> None:
+    name = shop.nodes[node]
+    filler = shop.lab.disk(name) / "filler"
+    shop.journal.action(f": fill the disk of {name}")
+    with shop.failing(name):
+        with filler.open("wb") as file:
+            for size in (1 << 28, 1 << 20, 1 << 12):
+                with suppress(OSError):
+                    while True:
+                        os.posix_fallocate(file.fileno(), filler.stat().st_size, size)
+        began = time.time()
+        shop.judge.wait(lambda: any(it["kind"] == "disk_full" for it in shop.pager.alerts(since=began)), FAULT_SECONDS_MAX)
+        shop.judge.wait(shop.commands_ended.is_set, FAILOVER_SECONDS)
+        shop.journal.action(f": free the disk of {name}")
+        filler.unlink()
+
+
+@fault(1.5, kind=("database", "web", "member"))
+def kill_process(shop: Shop, kind: str) -> None:
+    servers = shop.servers.of_kind(kind)
+    # Without a restart policy, a process that has failed is meant to stay down.
+    if servers and shop.version.restart != "unset":
+        shop.lab.act_on(servers[0].node, "kill", "-KILL", servers[0].pid)
+
+
+@fault(1)
+def receiver_down(shop: Shop) -> None:
+    with unreachable(shop, PAGER_PORT):
+        shop.judge.wait(shop.commands_ended.is_set, 2 * FAULT_SECONDS_MAX)
+
+
+@fault(1)
+def backup_target_down(shop: Shop) -> None:
+    began = time.time()
+    with unreachable(shop, BACKUP_PORT):
+        shop.judge.wait(lambda: shop.commands_ended.is_set() or began + 5 < shop.customer.last_success(), FROZEN_SECONDS_MAX)
+        is_frozen = shop.customer.last_success() < began + 5 and not shop.commands_ended.is_set()
+        if is_frozen and (paused := shop.cluster.containers_on(shop.nodes["owner"], "paused")):
+            raise Violation(4, f"the backup target is unreachable, and {paused} has been paused for {FROZEN_SECONDS_MAX} s")
+        shop.judge.wait(shop.commands_ended.is_set, FAILOVER_SECONDS)
+
+
+def outlast(shop: Shop, node: str, length: str) -> None:
+    """Waits while a node is off or cut off."""
+    if length == "brief" or not shop.is_cluster:
+        return
+    shop.judge.wait(lambda: shop.cluster.is_dead(node), FAILOVER_SECONDS)
+    dead_since = time.time()
+    can_fail_over = node in shop.servers.recent_database_nodes and shop.version.standby != "none"
+    if length == "borderline" and can_fail_over:
+        shop.judge.sleep(FAILOVER_SECONDS - 2)
+    elif length == "long":
+        has_taken_over = lambda: not can_fail_over or shop.servers.database_nodes() - {node}
+        is_done = lambda: has_taken_over() and dead_since + 10 < shop.customer.last_success()
+        shop.judge.wait(is_done, FAULT_SECONDS_MAX if can_fail_over else FAILOVER_SECONDS)
+
+
+def end_program(shop: Shop, node: str, command: bytes) -> None:
+    """Ends one of a node's programs as its service manager would."""
+
+    def is_program(pid: int) -> bool:
+        try:
+            words = (shop.lab.root(node) / f"proc/{pid}/cmdline").read_bytes()
+        except OSError:
+            return False
+        return words.removeprefix(words.partition(b"\0")[0].rpartition(b"/")[0] + b"/").startswith(command)
+
+    for pid in filter(is_program, shop.servers.pids(node)):
+        shop.lab.act_on(node, "kill", "-TERM", pid)
+        if not shop.judge.wait(lambda: not is_program(pid), SHUTDOWN_SECONDS):
+            shop.lab.act_on(node, "kill", "-KILL", pid)
+
+
+@contextmanager
+def unreachable(shop: Shop, port: int) -> Iterator[None]:
+    """The outside machine drops what a connection to a port sends, so that clients hang and no connect timeout helps."""
+    table = f"inet port{port}"
+    chain = f"chain input {{ type filter hook input priority 0; tcp dport {port} tcp flags & syn == 0 drop; }}"
+    shop.lab.act_on(OUTSIDE, "nft", f"table {table} {{ {chain}; }}")
+    yield
+    shop.lab.act_on(OUTSIDE, "nft", f"delete table {table}")

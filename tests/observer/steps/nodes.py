@@ -1,0 +1,90 @@
+"""Maintenance of the machines."""
+
+import time
+
+from application import MEMBER_VOLUME
+from image import load_image
+from judge import Violation
+from shop import Shop
+from table import ROLES, step
+
+from .backups import back_up, restore_backup
+
+# Longer than the nodes wait before they fail over.
+MAINTENANCE_SECONDS = 45
+SOME_REMAIN = 3
+
+
+@step(5, needs=("cluster",), node=ROLES, then=("uncordon", "stop", "power-off", "power-off"))
+def drain(shop: Shop, node: str, then: str) -> None:
+    name = shop.nodes[node]
+    with shop.exposed():
+        result = shop.fizz.must("drain", name, accept=(0, SOME_REMAIN))
+        if result.status == SOME_REMAIN and then != "uncordon":
+            shop.plan_outage()
+            result = shop.fizz.must("drain", "--stop", name, accept=(0, SOME_REMAIN))
+    if result.status == 0 and not shop.has_fault and (containers := shop.cluster.containers_on(name)):
+        raise Violation(5, f"`{result.command}` succeeded, but these containers still run there: {containers}")
+    shop.members.audit()
+    if then == "power-off" and name not in shop.servers.database_nodes():
+        power_off_for_maintenance(shop, name)
+    shop.fizz.must("uncordon", name)
+    if shop.truth.is_outage_planned:
+        shop.fizz.must("start", "--wait")
+    shop.expect_version()
+
+
+def power_off_for_maintenance(shop: Shop, node: str, with_others: bool = False) -> None:
+    """The database does not run on the node, so this is no failure that may lose writes. The node is the last to boot."""
+    others = [other for other in shop.fizz.nodes if other != node and with_others]
+    shop.lab.power_off(node, *others)
+    if others:
+        shop.lab.boot(*others)
+    if shop.is_cluster:
+        # Only the time shows that nothing fails over. A node without the data need only be missed.
+        has_data = shop.cluster.database_volume().get("node_name", node) == node and shop.version.standby != "none"
+        shop.judge.sleep(MAINTENANCE_SECONDS) if has_data else shop.judge.wait(lambda: shop.cluster.is_dead(node))
+    shop.lab.boot(node)
+    shop.judge.wait(shop.cluster.is_whole)
+
+
+@step(1, needs=("cluster",))
+def rebalance(shop: Shop) -> None:
+    with shop.exposed():
+        shop.fizz.must("rebalance")
+        shop.fizz.attempt("watch", "shop")
+    shop.expect_version()
+
+
+@step(2, needs=("cluster",), node=ROLES)
+def replace_node(shop: Shop, node: str) -> None:
+    """Follows "Replace a dead machine" in the guide."""
+    name = shop.nodes[node]
+    needs_backup = node == "owner" and not shop.cluster.standby_nodes()
+    snapshot = back_up(shop) if needs_backup else None
+    shop.plan_outage()
+    with shop.failing(name, has_lost_disk=True):
+        shop.lab.power_off(name)
+    shop.fizz.nodes = [other for other in shop.fizz.nodes if other != name]
+    shop.customer.entrances.discard(name)
+    shop.members.forget(node=name)
+    shop.judge.expect(3, lambda: shop.cluster.is_dead(name), f"{name} is off, but is not listed as dead")
+    if node == "owner" and not needs_backup:
+        now = time.time()
+        shop.judge.wait(lambda: shop.customer.is_served(now), 2 * MAINTENANCE_SECONDS)
+    shop.insist(lambda: shop.fizz.must("node", "rm", "--yes", name))
+    shop.lab.erase_disk(name)
+    shop.lab.boot(name)
+    load_image(shop.lab, name)
+    shop.insist(lambda: shop.join(name))
+    shop.customer.entrances.add(name)
+    if snapshot:
+        shop.insist(lambda: restore_backup(shop, snapshot, "--node", name))
+    lost = [it["name"] for it in shop.cluster.volumes() if it.get("data", {}).get("state") == "lost"]
+    for volume in dict.fromkeys(it for it in lost if it.startswith(MEMBER_VOLUME)):
+        shop.insist(lambda: shop.fizz.must("volume", "reset", "--yes", volume))
+    has_members = lambda: len(shop.servers.of_kind("member")) == shop.version.members
+    shop.judge.expect(5, has_members, f"{name} is replaced and its data is reset, but a replica of member does not start")
+    with shop.exposed():
+        shop.fizz.must("rebalance")
+    shop.expect_version()

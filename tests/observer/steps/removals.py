@@ -1,0 +1,87 @@
+"""Commands that delete things, and must not delete more than the operator asked for."""
+
+import json
+
+from application import ARCHIVE_VOLUME, PROJECT, VOLUME
+from image import IMAGE
+from judge import Violation
+from ledger import Contents
+from shop import Shop
+from table import Skipped, step
+
+# A node removes a copy that is no longer wanted within this time.
+CLEANUP_SECONDS = 10
+
+
+@step(2)
+def down(shop: Shop) -> None:
+    copies = standby_volumes(shop)
+    shop.plan_outage()
+    with shop.exposed():
+        result = shop.fizz.must("down")
+    if not shop.has_fault and (servers := shop.servers.all()):
+        raise Violation(5, f"`fizz down` succeeded, but these servers still run: {servers}")
+    is_copy_gone = lambda: not all(shop.cluster.has_volume(node, name) for name, node in copies)
+    if not shop.has_fault and "Data:" not in result.text and shop.judge.wait(is_copy_gone, CLEANUP_SECONDS):
+        raise Violation(1, f"`fizz down` removed the standby copy {copies}, and listed no data")
+    shop.deploy(shop.version)
+    shop.expect_version()
+
+
+@step(1)
+def down_with_volumes(shop: Shop) -> None:
+    """Deletes the shop's data, but not that of a profile that is not active."""
+    shop.fizz.must("--profile", "archive", "up", "--wait")
+    archive = next(it["node_name"] for it in shop.cluster.volumes() if it["name"] == ARCHIVE_VOLUME)
+    shop.plan_outage()
+    shop.members.forget()
+    shop.members.begin_placement()
+    with shop.ledger.returning_to(Contents(frozenset(), completed=0)):
+        shop.fizz.must("--profile", "debug", "down", "--volumes")
+    if not shop.cluster.has_volume(archive, ARCHIVE_VOLUME):
+        raise Violation(1, f"`fizz --profile debug down --volumes` deleted {ARCHIVE_VOLUME}, a volume of another profile")
+    shop.fizz.must("--profile", "archive", "down", "--volumes")
+    with shop.exposed():
+        shop.deploy(shop.next_version())
+    shop.expect_version()
+
+
+@step(1)
+def down_other_file(shop: Shop) -> None:
+    """Another file of the same project has none of the shop's services or volumes."""
+    tool = {"image": IMAGE, "volumes": ["scratch:/tmp"]}
+    other = {"name": PROJECT, "services": {"tool": tool}, "volumes": {"scratch": {}}}
+    (shop.lab.dir / "other.yaml").write_text(json.dumps(other))
+    with shop.exposed():
+        shop.fizz.must("-f", "other.yaml", "down", "--volumes")
+    if not shop.has_fault and not shop.cluster.has_volume(shop.nodes["owner"], VOLUME):
+        raise Violation(1, f"`fizz -f other.yaml down --volumes` deleted {VOLUME}, which is not in that file")
+
+
+@step(1, needs=("cluster",))
+def remove_standby_copy(shop: Shop) -> None:
+    copies = standby_volumes(shop)
+    if not copies:
+        raise Skipped("there is no standby copy")
+    name, node = copies[0]
+    with shop.exposed():
+        result = shop.fizz.attempt("volume", "rm", name, "--node", node)
+    if result.status == 0 and "standby" not in result.text:
+        raise Violation(1, f"`{result.command}` removed the only standby copy without a word about it")
+
+
+@step(1)
+def remove_earlier_copies(shop: Shop) -> None:
+    copies = shop.cluster.earlier_copies()
+    if not copies:
+        raise Skipped("there is no earlier copy")
+    with shop.exposed():
+        for name, node in copies:
+            shop.fizz.must("volume", "rm", name, "--node", node)
+    if remaining := [name for name, node in copies if shop.cluster.has_volume(node, name)]:
+        raise Violation(5, f"`fizz volume rm` succeeded, but these volumes remain: {remaining}")
+
+
+def standby_volumes(shop: Shop) -> list[tuple[str, str]]:
+    holders = shop.cluster.standby_nodes()
+    return [(f"{VOLUME}.fizz-copy", node) for node in holders if shop.cluster.has_volume(node, f"{VOLUME}.fizz-copy")]

@@ -1,0 +1,67 @@
+"""Stopping, starting and scaling services."""
+
+from judge import Violation
+from shop import Shop
+from table import Skipped, step
+
+from .nodes import power_off_for_maintenance
+
+
+@step(3, what=("database", "all"), power_off=("none", "none", "owner", "all"))
+def stop(shop: Shop, what: str, power_off: str) -> None:
+    services = [shop.version.database] if what == "database" else []
+    shop.plan_outage()
+    with shop.exposed():
+        shop.fizz.must("stop", *services)
+    if not shop.has_fault and (nodes := shop.servers.database_nodes()):
+        raise Violation(5, f"`fizz stop` succeeded, but the database still runs on {nodes}")
+    if power_off != "none":
+        power_off_for_maintenance(shop, shop.nodes["owner"], with_others=power_off == "all")
+    shop.fizz.must("start", "--wait", *services)
+    shop.expect_version()
+
+
+@step(2, what=("database", "web", "member", "all"))
+def restart(shop: Shop, what: str) -> None:
+    services = {"database": [shop.version.database], "all": []}.get(what, [what])
+    before = {server for server in shop.servers.all() if what in (server.kind, "all")}
+    with shop.exposed():
+        shop.fizz.must("restart", *services)
+    if not shop.has_fault and (remaining := before & set(shop.servers.all())):
+        raise Violation(5, f"`fizz restart` succeeded, but these servers were not restarted: {remaining}")
+    shop.expect_version()
+
+
+@step(1, replicas=("1", "3", "4"))
+def scale_web(shop: Shop, replicas: str) -> None:
+    shop.version = shop.version.changed(webs=int(replicas))
+    with shop.exposed():
+        scale(shop, "web", int(replicas))
+
+
+@step(1.5, needs=("cluster",))
+def scale_members(shop: Shop) -> None:
+    """Never more replicas than living nodes, as an explicit `scale` may then put two of them on one directory."""
+    shop.members.forget(above=2)
+    with shop.exposed():
+        scale(shop, "member", 2)
+    shop.judge.wait(shop.cluster.is_whole)
+    scale(shop, "member", 3)
+
+
+def scale(shop: Shop, service: str, replicas: int) -> None:
+    shop.edit_file(shop.version)
+    shop.fizz.must("scale", f"{service}={replicas}")
+    if not shop.has_fault:
+        is_scaled = lambda: len(shop.servers.of_kind(service)) == replicas
+        shop.judge.expect(5, is_scaled, f"`fizz scale {service}={replicas}` succeeded, but another number runs")
+
+
+@step(1)
+def idle(shop: Shop) -> None:
+    if not shop.has_all_rules:
+        raise Skipped("it only serves rule 3")
+    with shop.exposed():
+        shop.take_orders()
+    if not shop.has_fault:
+        shop.truth.expect_quiet()

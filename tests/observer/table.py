@@ -1,0 +1,46 @@
+"""The table of all steps and faults. A function enters it with `@step` or `@fault`."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+ROLES = ("owner", "owner", "standby", "third")
+YES_OR_NO = ("yes", "no")
+
+
+@dataclass(frozen=True)
+class Kind:
+    name: str
+    run: Callable
+    # How often it is drawn, compared with the others.
+    weight: float
+    # The values of each argument. One that is listed twice is drawn twice as often.
+    choices: dict[str, tuple[str, ...]]
+    # The command that a release must have, or `cluster` if it takes several nodes.
+    needs: tuple[str, ...]
+    is_fault: bool
+
+
+KINDS: dict[str, Kind] = {}
+
+
+class Skipped(Exception):
+    """A step has nothing to act on."""
+
+
+def step(weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
+    """Declares what an operator does. The function puts the commands that a fault may strike into `with shop.exposed()`."""
+    return declare(weight, needs, choices, is_fault=False)
+
+
+def fault(weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
+    """Declares a fault, which is a step by itself or strikes during another one. It has ended when the function returns."""
+    return declare(weight, needs, choices, is_fault=True)
+
+
+def declare(weight: float, needs: tuple[str, ...], choices: dict, is_fault: bool) -> Callable:
+    def register(function: Callable) -> Callable:
+        name = function.__name__.replace("_", "-")
+        KINDS[name] = Kind(name, function, weight, choices, needs, is_fault)
+        return function
+
+    return register
