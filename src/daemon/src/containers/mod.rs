@@ -8,6 +8,7 @@ pub(crate) mod executor;
 pub(crate) mod file_servers;
 pub(crate) mod main_process;
 pub(crate) mod observer;
+pub(crate) mod paused_pass;
 pub(crate) mod pauses;
 pub(crate) mod prober;
 pub mod pull_times;

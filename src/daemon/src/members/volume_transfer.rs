@@ -1,7 +1,10 @@
 //! Copies volumes between members (the cluster's nodes). Each stream has one request: a check of the receiver, or a
 //! *pass*, one run of rsync over a volume. `docs/protocol/volumes.md` has the messages.
 
-use std::{sync::atomic::AtomicU64, time::Duration};
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use fizz_cluster::state::EncodingVersion;
 use fizz_model::{NodeId, ServiceKey, WallTime};
@@ -11,6 +14,7 @@ use fizz_storage::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::oneshot, time::timeout};
+use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::{
     context::{MemberContext, StartCheck},
@@ -72,6 +76,8 @@ pub(crate) struct OutgoingPass<'a> {
     pub(crate) kind: PassKind,
     /// Counts the bytes that are sent.
     pub(crate) sent_bytes: &'a AtomicU64,
+    /// Counts all bytes of the stream in both directions. A side that is busy also sends some regularly.
+    pub(crate) stream_bytes: &'a AtomicU64,
 }
 
 impl MemberContext {
@@ -106,7 +112,11 @@ impl MemberContext {
             kind: outgoing.kind,
             standby_copy_ms: self.standby_copy(&source.volume, to).map(|time| time.0),
         };
-        let mut stream = self.offer(to, &source.volume, Request::Pass(pass.clone())).await?;
+        let stream = self.offer(to, &source.volume, Request::Pass(pass.clone())).await?;
+        let count = |bytes: &[u8]| {
+            outgoing.stream_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        };
+        let mut stream = InspectReader::new(InspectWriter::new(stream, count), count);
         let programs = Programs::installed(&self.admin.config().run_dir);
         let sender = volume_pass::Sender {
             programs: &programs,

@@ -64,7 +64,13 @@ impl VolumeManager {
         loop {
             progress.pass += 1;
             let (start, sent_bytes) = (self.clock.now(), AtomicU64::new(0));
-            let pass = OutgoingPass { to, began: start.wall, kind, sent_bytes: &sent_bytes };
+            let pass = OutgoingPass {
+                to,
+                began: start.wall,
+                kind,
+                sent_bytes: &sent_bytes,
+                stream_bytes: &AtomicU64::new(0),
+            };
             kind = PassKind::Changes;
             let outcome = self.send_with_progress(task, &sources, &pass, progress).await?;
             let duration = self.clock.now().monotonic - start.monotonic;
@@ -88,9 +94,25 @@ impl VolumeManager {
         task: &VolumeTask,
         to: NodeId,
     ) -> Result<WallTime, String> {
+        self.last_pass_reporting(task, to, &AtomicU64::new(0)).await
+    }
+
+    /// Like [`Self::last_pass`], and increases `progress` as long as the pass advances.
+    pub(super) async fn last_pass_reporting(
+        &self,
+        task: &VolumeTask,
+        to: NodeId,
+        progress: &AtomicU64,
+    ) -> Result<WallTime, String> {
         let sources = self.open_sources(task).await?;
         let (began, sent_bytes) = (self.clock.now().wall, AtomicU64::new(0));
-        let pass = OutgoingPass { to, began, kind: PassKind::Last, sent_bytes: &sent_bytes };
+        let pass = OutgoingPass {
+            to,
+            began,
+            kind: PassKind::Last,
+            sent_bytes: &sent_bytes,
+            stream_bytes: progress,
+        };
         self.send(&sources, &pass).await.map(|_| began)
     }
 

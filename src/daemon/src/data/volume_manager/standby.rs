@@ -6,12 +6,12 @@ use std::{sync::PoisonError, time::Duration};
 
 use fizz_model::{Millis, RuntimeId, RuntimeState, ServiceKey, WallTime};
 use fizz_node::VolumeRequest;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Refresh, VolumeManager};
-use crate::data::volume_pass::PassKind;
+use crate::{containers::paused_pass::PausedPass, data::volume_pass::PassKind};
 
 /// The longest time for which containers are paused.
 const PAUSE_MAX: Millis = Millis::from_secs(30);
@@ -103,21 +103,21 @@ impl VolumeManager {
         };
         let running = self.states_of(services).await?.into_iter().filter(is_running);
         let running: Vec<RuntimeId> = running.map(|(id, _)| id).collect();
+        let pass = PausedPass::begin(PAUSE_MAX);
         self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
         let copy = async {
             let before = self.states_of(services).await?;
-            let time = self.last_pass(task, to).await?;
+            let time = self.last_pass_reporting(task, to, &pass.progress).await?;
             if before.iter().any(is_running) || self.states_of(services).await? != before {
                 return Err("a container started during the final pass".to_owned());
             }
             Ok(time)
         };
-        match timeout(Duration::from_millis(PAUSE_MAX.0), unlisted.run_until_cancelled(copy)).await
-        {
+        match pass.watch(unlisted.run_until_cancelled(copy)).await {
             Ok(copied) => copied.transpose(),
-            Err(_) => Err(format!(
-                "the final pass takes longer than the {PAUSE_MAX} limit for pausing containers"
-            )),
+            Err(overrun) => {
+                Err(format!("the copy to {} failed: {overrun}", self.view().name_of(to)))
+            }
         }
     }
 
