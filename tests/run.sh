@@ -46,6 +46,8 @@ DEEP=(
     cluster::volume_backups::containers_are
     # These wait for a schedule or for restic's retries. cluster::backup_faults::a_missing has failing backups, too.
     cluster::backup_faults::a_schedule cluster::backup_faults::an_append_only
+    # storage::restic:: and the daemon's unit tests have the rules of retention, restores and pauses.
+    cluster::backup_mistakes:: cluster::paused_passes::
     # cluster::backup_faults::two_commands restores all lost data, too.
     cluster::backup_faults::replicas
     # The other test of cluster::federation:: shares a service, too, and fizz_federation and fizz_relay have the faults.

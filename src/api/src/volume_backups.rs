@@ -17,6 +17,8 @@ pub struct BackupJob {
     pub repository: Option<(BackupRepository, Credentials)>,
     /// How a backup is created.
     pub options: BackupOptions,
+    /// The name of a backup that is created.
+    pub name: Option<String>,
     /// What to do.
     pub action: BackupAction,
 }
@@ -42,9 +44,16 @@ pub enum BackupAction {
     Restore {
         /// The volume or path that the snapshot was made of.
         from: BackupSource,
-        /// The first digits of its id. `None`: the newest.
+        /// Its name, or the first digits of its id. `None`: the newest that has data.
         snapshot: Option<String>,
         /// Receives the result.
         reply: BackupReply<wire::VolumeRestored>,
+    },
+    /// Remove a backup.
+    Remove {
+        /// Its name, or the first digits of its id.
+        snapshot: String,
+        /// Receives the result.
+        reply: BackupReply<wire::VolumeBackupRemoved>,
     },
 }

@@ -65,13 +65,17 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
     Ok(DataFinding::Empty { identity, since: WallTime(u64::try_from(millis).unwrap_or_default()) })
 }
 
-/// Whether an entry of a directory is data. A new file system has `lost+found`, and what a server needs only while it
-/// runs is often in a directory that is cleared at each boot.
+/// Whether an entry of a directory is data.
 fn is_content(entry: &DirEntry) -> bool {
-    let name = entry.file_name();
-    let extension = Path::new(&name).extension().and_then(OsStr::to_str);
     let is_channel = entry.file_type().is_ok_and(|kind| kind.is_socket() || kind.is_fifo());
-    !(is_channel || name == "lost+found" || matches!(extension, Some("pid" | "lock")))
+    !is_channel && is_content_name(&entry.file_name())
+}
+
+/// Whether a file or directory of this name is data. A new file system has `lost+found`, and what a server needs only
+/// while it runs is often in a directory that is cleared at each boot.
+pub(crate) fn is_content_name(name: &OsStr) -> bool {
+    let extension = Path::new(name).extension().and_then(OsStr::to_str);
+    !(name == "lost+found" || matches!(extension, Some("pid" | "lock")))
 }
 
 /// The highest directory above a path that is on the same file system. Unlike the mount point, it does not depend on

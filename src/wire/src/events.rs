@@ -79,8 +79,8 @@ text_enum! {
         /// A network, volume or image could not be removed.
         /// State: `network`, `volume`, `image`.
         ResourceFailed = "resource.failed",
-        /// A backup of a volume or path ends.
-        /// State: `succeeded`, `failed`.
+        /// A backup of a volume or path ends, is marked because the data is empty or lost, or is removed.
+        /// State: `succeeded`, `failed`, `marked`, `removed`.
         VolumeBackup = "volume.backup",
         /// A restore of a volume or path ends.
         /// State: `succeeded`, `failed`.

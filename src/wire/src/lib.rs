@@ -126,8 +126,8 @@ pub use upgrade::{
     UpgradeVerb,
 };
 pub use volume_backups::{
-    LostCopy, VolumeBackedUp, VolumeBackupChecked, VolumeBackupRequest, VolumeProtection,
-    VolumeRestored, VolumeSnapshot,
+    LostCopy, SnapshotMark, VolumeBackedUp, VolumeBackupChecked, VolumeBackupRemoved,
+    VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot,
 };
 pub use volume_moves::{MoveState, MoveVolume, MovedService, Standby, VolumeLocation, VolumeMove};
 pub use volumes::Volume;

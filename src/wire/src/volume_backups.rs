@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::SecretValue;
+use super::{SecretValue, text_enum::text_enum};
 
-/// A request to back up a volume, to list its backups, or to restore one.
+/// A request to back up a volume, to list its backups, or to restore or remove one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeBackupRequest {
@@ -21,7 +21,8 @@ pub struct VolumeBackupRequest {
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub secrets: BTreeMap<String, SecretValue>,
-    /// For a restore: the snapshot's id, or a prefix of it. The default is the newest.
+    /// For a restore or a removal: the snapshot's name, its id, or a prefix of the id. A restore's default is the newest
+    /// snapshot without a `mark`.
     pub snapshot: Option<String>,
     /// For a restore: the volume or path that the snapshot was taken from. The default is `volume`.
     pub from: Option<String>,
@@ -37,6 +38,9 @@ pub struct VolumeBackupRequest {
     /// For a backup: continue even if the repository that was used before is missing or has been replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_repository: bool,
+    /// For a backup: a name for the snapshot, which is then kept until it is removed by request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// A volume or path that has `x-fizz.backup`, or that is lost.
@@ -91,6 +95,24 @@ pub struct VolumeSnapshot {
     pub node_name: String,
     /// The path of the data in the snapshot.
     pub path: String,
+    /// The size of all files. For a snapshot of a release before 0.4, it is absent until the node has measured it.
+    pub bytes: Option<u64>,
+    /// The name that it was given.
+    pub name: Option<String>,
+    /// Whether a schedule made it. Absent for a snapshot of a release before 0.4.
+    pub is_scheduled: Option<bool>,
+    /// Why it is not a backup of the data.
+    pub mark: Option<SnapshotMark>,
+}
+
+text_enum! {
+    /// Why a snapshot is not a backup of the data. Such a snapshot is restored only if a request names it.
+    pub enum SnapshotMark {
+        /// The data was empty.
+        Empty = "empty",
+        /// The data was lost, and other files were in its place.
+        Lost = "lost",
+    }
 }
 
 /// A backup that was just made.
@@ -115,7 +137,21 @@ pub struct VolumeBackedUp {
     /// Whether it was verified.
     #[serde(default)]
     pub is_verified: bool,
+    /// Why it is not a backup of the data.
+    pub mark: Option<SnapshotMark>,
+    /// The expired snapshots that were removed afterwards.
+    #[serde(default)]
+    pub removed: Vec<VolumeSnapshot>,
     /// Problems that did not prevent the backup.
+    pub warnings: Vec<String>,
+}
+
+/// A backup that was removed by request.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct VolumeBackupRemoved {
+    /// The backup.
+    pub snapshot: VolumeSnapshot,
+    /// Problems that did not prevent the removal.
     pub warnings: Vec<String>,
 }
 

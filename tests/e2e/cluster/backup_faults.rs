@@ -107,9 +107,24 @@ fn a_schedule_does_not_replace_a_backup_by_an_empty_one() {
     shop.up("a", &service(), &shop.extension("keep: 1, schedule: '* * * * *'"));
     wait_for_doctor(nodes, "a", "failed", "the data is unexpectedly empty");
     assert_eq!(shop.snapshots("a", "shop_data").len(), 1);
-    // A person may back it up, but that expires nothing.
-    nodes.run("a", &["volume", "backup", "shop_data"]);
+    // A person may back it up, but that does not count.
+    assert_eq!(nodes.run_json("a", &["volume", "backup", "shop_data"])["mark"], "empty");
     assert_eq!(shop.snapshots("a", "shop_data").len(), 2);
+    wait_for_doctor(nodes, "a", "failed", "the data is unexpectedly empty");
+}
+
+#[test]
+fn a_schedule_that_found_no_data_makes_a_backup_as_soon_as_there_is_some() {
+    let shop = Shop::new(Nodes::standalone_on(1, EngineKind::Docker), &["a"]);
+    let nodes = &shop.nodes;
+    // The schedule has one time today, which is between 10 and 70 s from now.
+    let minute = stdout_of(Command::new("date").args(["-u", "-d+70 seconds", "+%-M %-H"]));
+    shop.up("a", &service(), &shop.extension(&format!("schedule: '{minute} * * *'")));
+    let events = ["-p", "shop", "events", "--since", "1h", "--until", "0s", "--json"];
+    nodes.wait_until("the schedule has run", || nodes.run("a", &events).contains("marked"));
+    wait_for_doctor(nodes, "a", "ok", "has no backup yet");
+    shop.sh("a", "echo row > /data/table");
+    wait_for_doctor(nodes, "a", "ok", "shop_data was backed up");
 }
 
 #[test]
@@ -126,8 +141,8 @@ fn a_schedule_does_not_back_up_the_files_below_a_disk_that_is_not_mounted() {
     nodes.run("a", &backup);
 
     nodes.shell("a", "umount --lazy /run/disk");
-    // A person may back up these files, but that expires nothing, even before the node has noticed the loss.
-    nodes.run("a", &backup);
+    // A person may back up these files, but they are marked, even before the node has noticed the loss.
+    assert_eq!(nodes.run_json("a", &backup)["mark"], "lost");
     wait_for_doctor(nodes, "a", "failed", "/run/disk/db");
     let snapshots_with = |file: &str| {
         let found: Vec<Value> =
@@ -212,6 +227,10 @@ fn replicas_with_volumes_of_the_same_name_each_get_their_own_data_back() {
             nodes.run_for_stderr("a", &["volume", "ls"]) + &nodes.run("a", &["volume", "ls"]);
         names.iter().all(|node| listed.contains(&format!("on {node} had data, but is now empty")))
     });
+    assert_eq!(
+        nodes.run_json("a", &["volume", "backup", "shop_data", "--node", "b"])["mark"],
+        "empty"
+    );
     assert_eq!(nodes.run_json("a", &["volume", "restore", "--all"]).as_array().unwrap().len(), 2);
     nodes.run("a", &["-p", "shop", "start", "--wait"]);
     for node in names {
@@ -266,8 +285,9 @@ async fn an_append_only_repository_never_offers_a_rejected_snapshot() {
     let restic = open(&format!("rest:http://{address}/"));
     restic.init().await.unwrap();
     let (good, bad) = (back_up(&restic, &data).await, back_up(&restic, &data).await);
-    let expired = restic.apply_retention("v", "a", &[("last", 1)].into()).await;
-    assert!(matches!(expired, Err(ResticError::NotRemoved)), "{expired:?}");
+    let snapshots = restic.snapshots("v").await.unwrap();
+    let removed = restic.remove(&snapshots, |it| panic!("{it:?} is reported as gone")).await;
+    assert!(matches!(removed, Err(ResticError::NotRemoved)), "{removed:?}");
     restic.reject("v", "a", &bad).await.unwrap();
     let assert_only_good = async |restic: &Restic, count: usize| {
         let offered = restic.snapshots("v").await.unwrap();

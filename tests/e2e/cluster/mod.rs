@@ -2,6 +2,7 @@
 
 mod access;
 mod backup_faults;
+mod backup_mistakes;
 mod backups;
 mod compose_keys;
 mod contexts;
@@ -24,6 +25,7 @@ mod meshed;
 mod monitoring;
 mod network_volumes;
 pub(crate) mod nodes;
+mod paused_passes;
 mod replicas;
 mod scrapes;
 mod standby;

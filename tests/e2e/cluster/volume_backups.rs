@@ -292,8 +292,9 @@ fn a_schedule_dumps_backs_up_and_reports() {
     // The backup waits for one that is still in progress.
     nodes.run("a", &["volume", "backup", "shop_data"]);
     let snapshots = shop.snapshots("a", "shop_data");
-    assert_eq!((snapshots.len(), metric("failed")), (2, Some(0)));
-    let dump = shop.restore_by_restic(&snapshots[0]) + "/dump";
+    assert!(3 <= snapshots.len() && metric("failed") == Some(0), "{snapshots:?}");
+    assert_eq!([0, 1].map(|n| snapshots[n]["is_scheduled"].as_bool()), [Some(false), Some(true)]);
+    let dump = shop.restore_by_restic(&snapshots[1]) + "/dump";
     assert_eq!(fs::read_to_string(dump).unwrap(), "new\n");
     let events =
         nodes.run("a", &["-p", "shop", "events", "--since", "1h", "--until", "0s", "--json"]);
@@ -309,6 +310,7 @@ fn containers_are_unpaused_after_a_timeout_and_after_the_daemons_death() {
     let is_paused = || shop.inspect("{{.State.Paused}}") == "true";
     nodes.run_with_input("a", &["secret", "create", "word"], PASSWORD);
     shop.up("a", &service, &shop.extension("pause_timeout: 1ms"));
+    shop.sh("a", "echo row > /data/table");
     let error = nodes.expect_error("a", &["secret", "rm", "word"]);
     assert!(error.contains("is used by the backup of `shop_data`"), "{error}");
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data"]);

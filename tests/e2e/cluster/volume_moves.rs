@@ -14,7 +14,7 @@ pub(super) const HOST_PROGRAMS: &str = "'/usr/lib:/lib:ro', '/usr/lib64:/lib64:r
 /// number of each row that is committed.
 pub(super) struct Shop {
     pub(super) nodes: Nodes,
-    committed: TempFile,
+    pub(super) committed: TempFile,
 }
 
 impl Shop {
@@ -94,7 +94,7 @@ volumes:
     }
 
     /// Replaces rsync on one node by a script, until the node is powered off. `/run/rsync` is the real one.
-    fn replace_rsync(&self, node: &str, script: &str) {
+    pub(super) fn replace_rsync(&self, node: &str, script: &str) {
         let replace = format!(
             "[ -e /run/rsync ] || {{ cp /usr/bin/rsync /run/rsync; touch /run/script; chmod +x /run/script; \
              mount --bind /run/script /usr/bin/rsync; }}; cat > /run/script <<'END'\n{script}\nEND"

@@ -1,4 +1,4 @@
-//! `/v1/volume-backups`: makes, lists and restores backups of volumes, on the node that has the data.
+//! `/v1/volume-backups`: makes, lists, restores and removes backups of volumes, on the node that has the data.
 //!
 //! Only administrators may use these routes, as requests name paths of nodes and servers that nodes connect to.
 
@@ -33,6 +33,12 @@ const CREATE: &str = "/v1/volume-backups";
 const CHECK: &str = "/v1/volume-backups/check";
 const LIST: &str = "/v1/volume-backups/list";
 const RESTORE: &str = "/v1/volume-backups/restore";
+const REMOVE: &str = "/v1/volume-backups/remove";
+
+/// The word for a restore's default snapshot, as in restic.
+const LATEST: &str = "latest";
+
+const NAME_CHARS_MAX: usize = 64;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -55,6 +61,10 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Restores a volume or path that no running container uses, and sets its current data aside")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeRestored>("200", "The backup, and the location of the previous data"),
+        Route::post(REMOVE, ADMIN, remove)
+            .summary("Removes one backup of a volume or path from its repository")
+            .json_body::<VolumeBackupRequest>()
+            .response::<wire::VolumeBackupRemoved>("200", "The backup"),
     ]
 }
 
@@ -76,6 +86,7 @@ async fn create(
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
+    request.name.as_deref().map_or(Ok(()), check_name)?;
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
     run(&app, node, CREATE, request, BackupAction::Create).await
 }
@@ -85,9 +96,7 @@ async fn list(
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
-    let view = app.backend.view();
-    let data_nodes = DataNodes::find(&view, &request)?;
-    let node = data_nodes.requested.or(data_nodes.living.first().copied()).unwrap_or(view.me);
+    let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
     run(&app, node, LIST, request, BackupAction::List).await
 }
 
@@ -96,9 +105,33 @@ async fn restore(
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
-    let snapshot = request.snapshot.clone().filter(|id| id != "latest");
+    let snapshot = request.snapshot.clone().filter(|id| id != LATEST);
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
     run(&app, node, RESTORE, request, |reply| BackupAction::Restore { from, snapshot, reply }).await
+}
+
+async fn remove(
+    State(app): State<App>,
+    Json(request): Json<VolumeBackupRequest>,
+) -> ApiResult<Response> {
+    let (Some(snapshot), None) = (request.snapshot.clone(), &request.from) else {
+        return Err(invalid("a removal needs `snapshot`, and takes no `from`".to_owned()));
+    };
+    let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
+    run(&app, node, REMOVE, request, |reply| BackupAction::Remove { snapshot, reply }).await
+}
+
+fn check_name(name: &str) -> ApiResult<()> {
+    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+        && name.len() <= NAME_CHARS_MAX
+        && name != LATEST;
+    is_valid.then_some(()).ok_or_else(|| {
+        invalid(format!(
+            "{name:?} can't be the name of a backup; use up to {NAME_CHARS_MAX} letters, digits, `_`, `.` and `-`, \
+             begin with a letter or a digit, and do not use `{LATEST}`"
+        ))
+    })
 }
 
 fn refuse_restore_fields(request: &VolumeBackupRequest) -> ApiResult<()> {
@@ -123,6 +156,11 @@ impl<'a> DataNodes<'a> {
         let requested = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
         let (dead, living) = source.holders(view).into_iter().partition(|id| view.is_dead(*id));
         Ok(Self { view, source, requested: requested.map(|(id, _)| id), living, dead })
+    }
+
+    /// The node for a request that needs only the repository.
+    fn any_node(&self) -> NodeId {
+        self.requested.or(self.living.first().copied()).unwrap_or(self.view.me)
     }
 
     /// The node for a backup or a restore. Data that no node is known to have is looked for on this one.
@@ -165,15 +203,17 @@ async fn run<T: Serialize>(
 ) -> ApiResult<Response> {
     let (source, repository) = (parse_source(&request.volume)?, parse_repository(&request)?);
     let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
-    if (options.verify || options.new_repository) && path != CREATE {
-        return Err(invalid("`verify` and `new_repository` apply only to a backup".to_owned()));
+    if (options.verify || options.new_repository || request.name.is_some()) && path != CREATE {
+        return Err(invalid(
+            "`name`, `verify` and `new_repository` apply only to a backup".to_owned(),
+        ));
     }
     if node != app.backend.view().me {
         return forward(app, node, path, request).await;
     }
     let _permit = app.stream_permit()?;
     let (reply, result) = oneshot::channel();
-    let job = BackupJob { source, repository, options, action: action(reply) };
+    let job = BackupJob { source, repository, options, name: request.name, action: action(reply) };
     app.backend.backup_jobs.send(job).await.map_err(|_| ApiError::NodeStopping)?;
     let result = result.await.map_err(|_| ApiError::NodeStopping)?;
     Ok(axum::Json(result.map_err(ApiError::BackupFailed)?).into_response())

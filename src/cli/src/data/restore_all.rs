@@ -74,8 +74,9 @@ async fn restore_one(
         }
         let route = Route::new(&["volume-backups", "list"]);
         let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
-        let newest = snapshots.into_iter().rfind(|snapshot| snapshot.node_name == *former);
-        request.snapshot = Some(newest.ok_or_else(|| failed("has no backup"))?.id);
+        let mut with_data = snapshots.into_iter().filter(|snapshot| snapshot.mark.is_none());
+        let newest = with_data.rfind(|snapshot| snapshot.node_name == *former);
+        request.snapshot = Some(newest.ok_or_else(|| failed("has no backup with data"))?.id);
     }
     invocation.client.post(&Route::new(&["volume-backups", "restore"]), &request).await
 }

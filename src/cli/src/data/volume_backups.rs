@@ -1,9 +1,9 @@
-//! `fizz volume backup`, `backups` and `restore`: backups of volumes as snapshots in a restic repository.
+//! `fizz volume backup`, `backups`, `restore` and `rm-backup`: backups of volumes as snapshots in a restic repository.
 
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::Read,
+    io::{self, IsTerminal, Read},
     path::{Path, PathBuf},
 };
 
@@ -11,10 +11,13 @@ use clap::Args;
 use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::spec::S3Options;
-use fizz_wire::{SecretValue, VolumeBackedUp, VolumeBackupRequest, VolumeRestored, VolumeSnapshot};
+use fizz_wire::{
+    SecretValue, VolumeBackedUp, VolumeBackupRemoved, VolumeBackupRequest, VolumeRestored,
+    VolumeSnapshot,
+};
 
 use super::{
-    backup_text::{new_repository_text, note_restored, short_id},
+    backup_text::{new_repository_text, note_restored, short_id, snapshot_text},
     restore_all::restore_all,
 };
 use crate::{
@@ -32,6 +35,9 @@ use crate::{
 pub(crate) struct CreateBackupArgs {
     #[command(flatten)]
     data: BackupArgs,
+    /// Name the backup, and keep it until you remove it with `fizz volume rm-backup`
+    #[arg(long)]
+    name: Option<String>,
     /// Verify the new backup by restoring it to a temporary location and reading all of it
     #[arg(long)]
     verify: bool,
@@ -49,7 +55,19 @@ pub(crate) struct BackupArgs {
     common: RepositoryArgs,
 }
 
-/// The options of all three commands.
+/// `fizz volume rm-backup`.
+#[derive(Args, Debug)]
+pub(crate) struct RemoveBackupArgs {
+    #[command(flatten)]
+    data: BackupArgs,
+    /// Snapshot name or ID
+    snapshot: String,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// The options of all these commands.
 #[derive(Args, Debug)]
 struct RepositoryArgs {
     /// The node to use; by default the one that has the data
@@ -86,7 +104,7 @@ pub(crate) struct RestoreArgs {
     volume: Option<String>,
     #[command(flatten)]
     common: RepositoryArgs,
-    /// Snapshot ID; the newest by default
+    /// Snapshot name or ID; by default the newest that is not of empty or lost data
     snapshot: Option<String>,
     /// Restore from the backup of a different volume or path
     #[arg(long, value_name = "VOLUME")]
@@ -161,9 +179,13 @@ pub(crate) async fn backup(
     args: &CreateBackupArgs,
 ) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let &CreateBackupArgs { data: BackupArgs { ref volume, ref common }, verify, new_repository } =
-        args;
-    let request = VolumeBackupRequest { verify, new_repository, ..common.request(volume)? };
+    let BackupArgs { volume, common } = &args.data;
+    let request = VolumeBackupRequest {
+        name: args.name.clone(),
+        verify: args.verify,
+        new_repository: args.new_repository,
+        ..common.request(volume)?
+    };
     let backup: VolumeBackedUp = client.post(&Route::new(&["volume-backups"]), &request).await?;
     backup
         .repository_warning
@@ -178,7 +200,8 @@ pub(crate) async fn backup(
     }
     let paused = backup.paused_ms.map(|ms| format!("; containers were paused for {ms} ms"));
     output.note(&format!(
-        "Backed up {volume} on {}: {}, {} added{}.",
+        "{} {volume} on {}: {}, {} added{}.",
+        if backup.mark.is_some() { "Saved a marked snapshot of" } else { "Backed up" },
         backup.node_name,
         decimal_bytes(backup.bytes),
         decimal_bytes(backup.added_bytes),
@@ -186,6 +209,9 @@ pub(crate) async fn backup(
     ));
     if backup.is_verified {
         output.note("The backup is verified.");
+    }
+    for snapshot in &backup.removed {
+        output.note(&format!("Removed the expired {}.", snapshot_text(snapshot)));
     }
     output.line(short_id(&backup.snapshot))
 }
@@ -204,9 +230,44 @@ pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(
             rfc3339(snapshot.created_ms / 1000, ""),
             ago(now(), snapshot.created_ms),
             snapshot.node_name.clone(),
+            snapshot.bytes.map_or_else(|| "-".to_owned(), decimal_bytes),
+            kind_text(snapshot),
+            snapshot.name.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     });
-    invocation.output.line(&columns(["SNAPSHOT", "TIME", "CREATED", "NODE"], rows))
+    let headings = ["SNAPSHOT", "TIME", "CREATED", "NODE", "SIZE", "KIND", "NAME"];
+    invocation.output.line(&columns(headings, rows))
+}
+
+fn kind_text(snapshot: &VolumeSnapshot) -> String {
+    match (&snapshot.mark, snapshot.is_scheduled) {
+        (Some(mark), _) => format!("{mark} data"),
+        (None, Some(true)) => "scheduled".to_owned(),
+        (None, Some(false)) => "manual".to_owned(),
+        (None, None) => "-".to_owned(),
+    }
+}
+
+/// `fizz volume rm-backup`.
+pub(crate) async fn remove(
+    invocation: &Invocation,
+    args: RemoveBackupArgs,
+) -> Result<(), CliError> {
+    let Invocation { client, output, .. } = invocation;
+    let RemoveBackupArgs { data: BackupArgs { volume, common }, snapshot, yes } = args;
+    let question = format!("Remove the backup {snapshot} of {volume} for good?");
+    let request = VolumeBackupRequest { snapshot: Some(snapshot), ..common.request(&volume)? };
+    if !yes && io::stdin().is_terminal() && !output.confirm(&question)? {
+        return Err(CliError::Failed("nothing was removed".to_owned()));
+    }
+    let removed: VolumeBackupRemoved =
+        client.post(&Route::new(&["volume-backups", "remove"]), &request).await?;
+    removed.warnings.iter().for_each(|warning| output.warn(warning));
+    if common.listing.format == ListFormat::Json {
+        return output.json(&removed);
+    }
+    output.note(&format!("Removed {}.", snapshot_text(&removed.snapshot)));
+    Ok(())
 }
 
 /// `fizz volume restore`.

@@ -54,6 +54,8 @@ pub(crate) enum VolumeCommand {
     Backups(volume_backups::BackupArgs),
     /// Restore a volume or path from a backup; its current data is set aside, not deleted
     Restore(volume_backups::RestoreArgs),
+    /// Remove one backup of a volume or path from its repository
+    RmBackup(volume_backups::RemoveBackupArgs),
     /// Replace lost data with data already on a node, such as a disk from another machine
     Adopt(volume_recovery::AdoptArgs),
     /// Give up on lost data, so that its services start with empty volumes
@@ -150,6 +152,7 @@ pub(crate) async fn volume(
         VolumeCommand::Backup(args) => volume_backups::backup(invocation, &args).await,
         VolumeCommand::Backups(args) => volume_backups::list(invocation, &args).await,
         VolumeCommand::Restore(args) => volume_backups::restore(invocation, args).await,
+        VolumeCommand::RmBackup(args) => volume_backups::remove(invocation, args).await,
     }
 }
 

@@ -54,11 +54,12 @@ export function shop(release) {
     deploy: { replicas: 3, update_config: { monitor: "100ms", parallelism: 0 } },
     "x-fizz": { update: { canary: 1 }, http: [{ host: "shop.example.test", port: 80 }] },
   };
+  const db = { volumes: ["data:/data"], deploy: { placement: { constraints: ["node.hostname != a"] } } };
   const backup = { to: join(folder, "backups"), secrets: { password: "password" } };
   return {
     services: {
       web: service(web, String.raw`echo "release $$RELEASE"; printf '${MARKUP} \033]0;title\007 \033[31mred\033[0m\n'`),
-      db: service({ volumes: ["data:/data"], deploy: { placement: { constraints: ["node.hostname != a"] } } }),
+      db: service(db, "echo row > /data/table"),
     },
     volumes: { data: { "x-fizz": { backup } } },
     secrets: { password: { file: file("password", "correct-horse") } },

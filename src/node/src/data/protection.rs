@@ -115,7 +115,7 @@ fn backup_change(before: Option<&BackupSpec>, after: Option<&BackupSpec>) -> Opt
         ),
         (Some(before), Some(after)) if keeps_fewer(before, after) => (
             ProtectionReduced,
-            "fewer backups are kept; the next backup deletes the others".to_owned(),
+            "fewer backups are kept; later backups delete the others".to_owned(),
         ),
         (Some(_), Some(after)) => {
             (ProtectionChanged, format!("backups change: {}", describe(after)))

@@ -193,13 +193,15 @@ impl<'a> ConfiguredBackup<'a> {
         next.is_some_and(|tick| tick <= ScheduledTime::from_time(now))
     }
 
-    /// Whether a scheduled backup of this data should have succeeded more than six hours ago.
+    /// Whether a scheduled backup of this data should have succeeded more than six hours ago. Data that has always been
+    /// empty needs none.
     #[must_use]
     pub fn is_overdue(&self, view: &NodeView, data: &DataRecord, now: WallTime) -> bool {
         const GRACE_PERIOD_MS: u64 = 6 * 60 * 60 * 1000;
         let deployment = view.state.deployments().get(&self.project.name);
         let since = data.backup.last_success.or(deployment.map(|record| record.updated));
-        self.is_due(since.unwrap_or(now), WallTime(now.0.saturating_sub(GRACE_PERIOD_MS)))
+        data.is_needed()
+            && self.is_due(since.unwrap_or(now), WallTime(now.0.saturating_sub(GRACE_PERIOD_MS)))
     }
 }
 

@@ -3,20 +3,24 @@
 //! A backup may take two *passes*, each a run of `restic backup`: a first one while containers write, and a last one
 //! while they are paused.
 //!
-//! A snapshot has one absolute path, the node's name as its host, and the tag `fizz.volume=NAME`. The snapshot of a
-//! first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed or restored. If a bad snapshot
-//! can't be removed, a *marker* hides it: a snapshot with the tags `fizz.rejected=NAME` and `fizz.rejects=ID`. Nothing
-//! else is stored, so restic alone can restore all data.
+//! A snapshot has one absolute path, the node's name as its host, the tag `fizz.volume=NAME`, and the tags of its
+//! [`Description`]. The snapshot of a first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed
+//! or restored. If a bad snapshot can't be removed, a *marker* hides it: a snapshot with the tags `fizz.rejected=NAME`
+//! and `fizz.rejects=ID`. Nothing else is stored, so restic alone can restore all data.
 
+mod activity;
+mod inspection;
 mod process;
 mod removal;
 pub mod restored_files;
+mod retention;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod version;
 pub mod written_files;
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::atomic::AtomicU64, time::Duration};
 
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
@@ -24,9 +28,11 @@ use tokio::time::{Instant, sleep};
 pub use process::{Credentials, ResticError};
 use process::{Launcher, Output};
 use restored_files::SELINUX_ATTRIBUTE;
+pub use snapshot::{Description, Mark, Snapshot, Trigger};
+use snapshot::{INCOMPLETE_TAG, MARKED_TAG, REJECTED_TAG, REJECTS_TAG, VOLUME_TAG, tag_option};
 pub use version::Version;
 
-use fizz_model::{WallTime, spec::BackupRepository, url::percent_encode_path};
+use fizz_model::spec::BackupRepository;
 
 /// The time limit of commands that transfer no data. restic itself retries for a quarter of an hour.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -41,31 +47,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// The names of tags, which have the form `NAME=VALUE`.
-const VOLUME_TAG: &str = "fizz.volume";
-const INCOMPLETE_TAG: &str = "fizz.incomplete";
-const REJECTED_TAG: &str = "fizz.rejected";
-const REJECTS_TAG: &str = "fizz.rejects";
-
 /// A repository and its credentials.
 pub struct Restic(Launcher);
-
-/// A snapshot in a repository.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Snapshot {
-    /// Its id, in hexadecimal digits.
-    pub id: String,
-    /// When it was started.
-    #[serde(deserialize_with = "deserialize_time")]
-    pub time: WallTime,
-    /// The node that made it.
-    #[serde(default)]
-    pub hostname: String,
-    /// The paths that it has.
-    pub paths: Vec<String>,
-    #[serde(default)]
-    tags: Vec<String>,
-}
 
 /// One run of `restic backup`.
 #[derive(Clone, Copy, Debug)]
@@ -100,14 +83,6 @@ pub struct Summary {
     /// restic's message, if the snapshot lacks files that could not be read.
     #[serde(skip)]
     pub unreadable: Option<String>,
-}
-
-impl Snapshot {
-    /// The value of one of [`Pass::labels`].
-    #[must_use]
-    pub fn label(&self, name: &str) -> Option<&str> {
-        self.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='))
-    }
 }
 
 impl Restic {
@@ -145,10 +120,10 @@ impl Restic {
         }
     }
 
-    /// The backups of a volume, the oldest first.
+    /// The backups of a volume, including marked ones, the oldest first.
     pub async fn snapshots(&self, volume: &str) -> Result<Vec<Snapshot>, ResticError> {
-        let all =
-            self.list(&[VOLUME_TAG, REJECTED_TAG].map(|name| tag_option(name, volume))).await?;
+        let filters = [VOLUME_TAG, MARKED_TAG, REJECTED_TAG].map(|name| tag_option(name, volume));
+        let all = self.list(&filters).await?;
         let (markers, mut snapshots): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|snapshot| snapshot.label(REJECTED_TAG).is_some());
         let rejected: Vec<&str> = markers.iter().filter_map(|m| m.label(REJECTS_TAG)).collect();
@@ -169,16 +144,30 @@ impl Restic {
 
     /// Makes a snapshot.
     pub async fn backup(&self, pass: Pass<'_>) -> Result<Summary, ResticError> {
+        self.backup_described(pass, &Description::default(), &AtomicU64::new(0)).await
+    }
+
+    /// Makes a snapshot, which gets the description if the pass is a last one. If containers are paused, `progress`
+    /// increases as long as restic advances.
+    pub async fn backup_described(
+        &self,
+        pass: Pass<'_>,
+        description: &Description,
+        progress: &AtomicU64,
+    ) -> Result<Summary, ResticError> {
         let mut options = vec![
             format!("--host={}", pass.host),
-            tag_option(if pass.is_last { VOLUME_TAG } else { INCOMPLETE_TAG }, pass.volume),
             pass.parent.map_or_else(|| "--force".to_owned(), |id| format!("--parent={id}")),
         ];
+        match pass.is_last {
+            true => options.extend(description.tag_options(pass.volume)),
+            false => options.push(tag_option(INCOMPLETE_TAG, pass.volume)),
+        }
         options.extend(pass.labels.iter().map(|(name, value)| tag_option(name, value)));
         let mut arguments = vec!["backup", "--json", "--quiet", pass.path];
         arguments.extend(options.iter().map(String::as_str));
         let output = match pass.pause_timeout {
-            Some(time_limit) => self.0.run(&arguments, time_limit).await?,
+            Some(time_limit) => self.0.run_reporting(&arguments, time_limit, progress).await?,
             None => self.run_locking(&arguments).await?,
         };
         let summary = parse_last_line(&output)?;
@@ -238,10 +227,6 @@ impl Restic {
     }
 }
 
-fn tag_option(name: &str, value: &str) -> String {
-    format!("--tag={name}={}", percent_encode_path(value))
-}
-
 /// Parses the last line of JSON in restic's output. Some versions print notes in plain text, too.
 fn parse_last_line<T: serde::de::DeserializeOwned>(output: &Output) -> Result<T, ResticError> {
     let mut lines = output.stdout.rsplit(|byte| *byte == b'\n');
@@ -252,10 +237,4 @@ fn parse_last_line<T: serde::de::DeserializeOwned>(output: &Output) -> Result<T,
 fn parse<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, ResticError> {
     serde_json::from_slice(json)
         .map_err(|error| ResticError::Failed(format!("can't parse its output: {error}")))
-}
-
-fn deserialize_time<'de, D: serde::Deserializer<'de>>(input: D) -> Result<WallTime, D::Error> {
-    let time: jiff::Timestamp =
-        String::deserialize(input)?.parse().map_err(serde::de::Error::custom)?;
-    Ok(WallTime(u64::try_from(time.as_millisecond()).unwrap_or(0)))
 }

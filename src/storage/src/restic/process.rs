@@ -11,6 +11,7 @@ use std::{
     },
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
+    sync::atomic::AtomicU64,
     time::Duration,
 };
 
@@ -29,7 +30,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use super::Version;
+use super::{Version, activity};
 
 /// The values of the secrets that open a repository.
 pub type Credentials = BTreeMap<BackupCredential, Zeroizing<Vec<u8>>>;
@@ -119,6 +120,9 @@ pub(super) struct Launcher {
     directory: PathBuf,
     /// The password in the repository's URL, as `:PASSWORD@`.
     url_password: Option<Zeroizing<String>>,
+    /// The repository, if it is a directory.
+    repository_dir: Option<PathBuf>,
+    pub(super) cache_dir: PathBuf,
     version: OnceCell<Version>,
 }
 
@@ -145,12 +149,16 @@ impl Launcher {
             options: vec!["--cleanup-cache".to_owned()],
             directory: run_dir.join(format!("{:016x}", OsRng.next_u64())),
             url_password: None,
+            repository_dir: None,
+            cache_dir: cache_dir.to_owned(),
             version: OnceCell::new(),
         };
         DirBuilder::new().recursive(true).mode(0o700).create(&launcher.directory)?;
         let mut location = Zeroizing::new(repository.to_string());
         match repository.kind() {
-            BackupRepositoryKind::Directory => {}
+            BackupRepositoryKind::Directory => {
+                launcher.repository_dir = Some(repository.as_str().into())
+            }
             // Without keys, restic would use the rights of the machine, from its cloud's metadata service.
             BackupRepositoryKind::S3 => launcher.variables.extend([
                 ("AWS_ACCESS_KEY_ID", require(BackupCredential::S3AccessKey, "an access key")?),
@@ -198,7 +206,7 @@ impl Launcher {
     /// The version of restic. Fails if it is not supported.
     pub(super) async fn version(&self) -> Result<Version, ResticError> {
         let ask = || async {
-            let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT).await?;
+            let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT, None).await?;
             let text = String::from_utf8_lossy(&output.stdout);
             match Version::parse(&text) {
                 Some(version) if Version::OLDEST <= version => Ok(version),
@@ -216,7 +224,18 @@ impl Launcher {
         time_limit: Duration,
     ) -> Result<Output, ResticError> {
         self.version().await?;
-        self.execute(arguments, Stdio::piped(), time_limit).await
+        self.execute(arguments, Stdio::piped(), time_limit, None).await
+    }
+
+    /// Like [`Self::run`], and increases `progress` as long as restic advances.
+    pub(super) async fn run_reporting(
+        &self,
+        arguments: &[&str],
+        time_limit: Duration,
+        progress: &AtomicU64,
+    ) -> Result<Output, ResticError> {
+        self.version().await?;
+        self.execute(arguments, Stdio::piped(), time_limit, Some(progress)).await
     }
 
     /// Like [`Self::run`], for a command whose standard output is of no interest.
@@ -226,7 +245,7 @@ impl Launcher {
         time_limit: Duration,
     ) -> Result<(), ResticError> {
         self.version().await?;
-        self.execute(arguments, Stdio::null(), time_limit).await.map(drop)
+        self.execute(arguments, Stdio::null(), time_limit, None).await.map(drop)
     }
 
     async fn execute(
@@ -234,6 +253,7 @@ impl Launcher {
         arguments: &[&str],
         stdout: Stdio,
         time_limit: Duration,
+        progress: Option<&AtomicU64>,
     ) -> Result<Output, ResticError> {
         let mut child = self.command(arguments).stdout(stdout).spawn().map_err(|error| {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
@@ -242,8 +262,20 @@ impl Launcher {
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let read_stdout = read_bounded(child.stdout.take(), &mut stdout, STDOUT_BYTES_MAX);
         let read_stderr = read_bounded(child.stderr.take(), &mut stderr, STDERR_BYTES_MAX);
+        let watched = child.id().zip(progress);
+        let report = async {
+            match watched {
+                Some((pid, progress)) => {
+                    activity::report(pid, self.repository_dir.clone(), progress).await
+                }
+                None => std::future::pending().await,
+            }
+        };
         let ended = async { tokio::try_join!(read_stdout, read_stderr, child.wait()) };
-        let ended = timeout(time_limit, ended).await;
+        let ended = tokio::select! {
+            ended = timeout(time_limit, ended) => ended,
+            never = report => match never {},
+        };
         let mut stderr = String::from_utf8_lossy(&stderr).into_owned();
         if let Some(password) = &self.url_password {
             stderr = stderr.replace(password.as_str(), ":***@");

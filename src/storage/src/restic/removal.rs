@@ -1,23 +1,22 @@
 //! Removes snapshots from a repository, and checks that they are gone: restic 0.17 and 0.18 exit with 0 if the server
 //! refuses, as an append-only one does.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use serde::Deserialize;
+use fizz_model::WallTime;
 
 use super::{
-    INCOMPLETE_TAG, REJECTED_TAG, REJECTS_TAG, Restic, ResticError, Snapshot, VOLUME_TAG,
-    parse_last_line, tag_option,
+    INCOMPLETE_TAG, REJECTED_TAG, REJECTS_TAG, Restic, ResticError, Snapshot, retention, tag_option,
 };
 
 /// The file in the snapshot that marks another one as rejected.
 const MARKER_FILE: &str = "rejected";
 
-/// The snapshots of one host in the output of `restic forget --json`.
-#[derive(Deserialize)]
-struct ForgetGroup {
-    remove: Option<Vec<Snapshot>>,
-}
+/// The most snapshots that expire at once. Each is an argument of restic, and an event.
+const EXPIRED_MAX: usize = 500;
+
+/// How long snapshots are inspected before others expire. The remaining ones are kept until a later backup.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Restic {
     /// Removes a snapshot.
@@ -52,29 +51,59 @@ impl Restic {
         self.forget_all(&own.iter().map(|own| own.id.as_str()).collect::<Vec<_>>()).await
     }
 
-    /// Removes a host's backups of a volume that no rule keeps, and frees their space. Without rules, all are kept.
+    /// Removes the backups that have [expired](Self::expired), and frees their space.
     pub async fn apply_retention(
         &self,
         volume: &str,
         host: &str,
         keep: &BTreeMap<&str, u32>,
     ) -> Result<(), ResticError> {
+        self.remove(&self.expired(volume, host, keep).await?, |_| {}).await
+    }
+
+    /// A host's backups of a volume that have expired under the rules of `keep`. Without rules, none has.
+    pub async fn expired(
+        &self,
+        volume: &str,
+        host: &str,
+        keep: &BTreeMap<&str, u32>,
+    ) -> Result<Vec<Snapshot>, ResticError> {
         if keep.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut own = self.snapshots(volume).await?;
+        own.retain(|snapshot| snapshot.hostname == host);
+        self.inspect(&mut own, INSPECTION_TIMEOUT).await;
+        // This is the clock that restic takes the times of snapshots from.
+        let now = WallTime(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0));
+        Ok(retention::expired(&own, keep, now).into_iter().take(EXPIRED_MAX).cloned().collect())
+    }
+
+    /// Removes snapshots, and frees their space. It reports each one that is gone before that, as it can take hours.
+    pub async fn remove(
+        &self,
+        snapshots: &[Snapshot],
+        mut report: impl FnMut(&Snapshot) + Send,
+    ) -> Result<(), ResticError> {
+        if snapshots.is_empty() {
             return Ok(());
         }
-        let mut options = vec![tag_option(VOLUME_TAG, volume), format!("--host={host}")];
-        options.extend(keep.iter().map(|(rule, count)| format!("--keep-{rule}={count}")));
+        let ids: Vec<&str> = snapshots.iter().map(|snapshot| snapshot.id.as_str()).collect();
         // `--prune` would also remove the data of snapshots that restic has failed to remove.
-        let mut arguments = vec!["forget", "--json", "--group-by=host"];
-        arguments.extend(options.iter().map(String::as_str));
-        let groups: Vec<ForgetGroup> = parse_last_line(&self.run_locking(&arguments).await?)?;
-        let expired = groups.iter().filter_map(|group| group.remove.as_ref()).flatten();
-        let ids: Vec<&str> = expired.map(|snapshot| snapshot.id.as_str()).collect();
-        if !ids.is_empty() {
-            self.check_removed(&ids).await?;
-            self.run_locking(&["prune", "--quiet"]).await?;
+        let forgotten = self.run_locking(&[&["forget", "--quiet"], &ids[..]].concat()).await;
+        let remaining = self.remaining(&ids).await.map_err(|error| {
+            let ids: Vec<String> = ids.iter().map(|id| format!("{id:.8}")).collect();
+            ResticError::Failed(format!(
+                "can't tell whether it removed {}: {error}",
+                ids.join(", ")
+            ))
+        })?;
+        snapshots.iter().filter(|it| !remaining.contains(&it.id.as_str())).for_each(&mut report);
+        forgotten?;
+        match remaining.is_empty() {
+            true => self.run_locking(&["prune", "--quiet"]).await.map(drop),
+            false => Err(ResticError::NotRemoved),
         }
-        Ok(())
     }
 
     async fn forget_all(&self, ids: &[&str]) -> Result<(), ResticError> {

@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use fizz_model::spec::BackupCredential;
+use fizz_model::{WallTime, spec::BackupCredential};
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 
 use super::*;
@@ -40,6 +40,15 @@ impl Testbed {
         restic.backup(pass).await.unwrap()
     }
 
+    /// Makes a snapshot as release 0.3 did on some day.
+    async fn old_backup(&self, restic: &Restic, volume: &str, day: &str) {
+        let path = self.0.join("data");
+        let time = format!("--time={day} 12:00:00");
+        let tag = tag_option(VOLUME_TAG, volume);
+        let arguments = ["backup", "--host=a", &time, &tag, path.to_str().unwrap()];
+        restic.0.run(&arguments, TRANSFER_TIMEOUT).await.unwrap();
+    }
+
     /// Restores a snapshot, and returns the path of the copy of `data`.
     async fn restore(&self, restic: &Restic, id: &str) -> Result<PathBuf, ResticError> {
         let target = self.0.join("target");
@@ -55,21 +64,52 @@ impl Drop for Testbed {
 }
 
 #[tokio::test]
-async fn retention_removes_only_old_backups_of_its_volume() {
+async fn retention_removes_only_old_backups_of_its_volume_and_does_not_count_empty_ones() {
     let (testbed, restic) = Testbed::new("retention").await;
     let volume = "/srv/a,\"b\"";
-    let first = testbed.pass(&restic, volume, None).await.snapshot_id;
-    let mut ids = Vec::new();
-    for volume in ["/srv/a", volume, volume] {
-        ids.push(testbed.pass(&restic, volume, Some(&first)).await.snapshot_id);
-    }
+    fs::write(testbed.0.join("data/table"), "row").unwrap();
+    testbed.old_backup(&restic, "/srv/a", "2020-01-01").await;
+    testbed.old_backup(&restic, volume, "2020-01-02").await;
+    testbed.old_backup(&restic, volume, "2020-01-03").await;
+    fs::rename(testbed.0.join("data/table"), testbed.0.join("data/server.pid")).unwrap();
+    fs::create_dir(testbed.0.join("data/lost+found")).unwrap();
+    testbed.old_backup(&restic, volume, "2020-01-04").await;
+    testbed.pass(&restic, volume, None).await;
     restic.forget_first_passes(volume, "a").await.unwrap();
-    restic.apply_retention(volume, "a", &[("last", 1)].into()).await.unwrap();
+    let keep = [("last", 1)].into();
+    let expired = restic.expired(volume, "a", &keep).await.unwrap();
+    restic.apply_retention(volume, "a", &keep).await.unwrap();
+    let describe = |it: &Snapshot| (it.local_time.day(), it.description.bytes, it.description.mark);
+    let removed: Vec<_> = expired.iter().map(describe).collect();
+    assert_eq!(removed, [(2, Some(3), None), (4, Some(3), Some(Mark::Empty))]);
     let left = restic.list(&[]).await.unwrap();
-    assert_eq!(left.len(), 2, "{left:?}");
-    assert!(left[0].id.starts_with(&ids[0]) && left[1].id.starts_with(&ids[2]), "{left:?}");
+    assert_eq!(left.iter().map(|it| it.local_time.day()).collect::<Vec<_>>(), [1, 3]);
     let error = testbed.open("other").snapshots(volume).await.unwrap_err();
     assert!(error.to_string().contains("wrong password"), "{error}");
+}
+
+#[tokio::test]
+async fn a_snapshot_keeps_its_description_and_a_marked_one_lacks_the_tag_of_backups() {
+    let (testbed, restic) = Testbed::new("description").await;
+    let path = testbed.0.join("data");
+    let description = Description {
+        trigger: Some(Trigger::Manual),
+        name: Some("before-1.2_a".to_owned()),
+        mark: Some(Mark::Lost),
+        bytes: Some(7),
+    };
+    let pass = Pass {
+        volume: "v",
+        path: path.to_str().unwrap(),
+        host: "a",
+        labels: &BTreeMap::new(),
+        parent: None,
+        is_last: true,
+        pause_timeout: Some(TRANSFER_TIMEOUT),
+    };
+    restic.backup_described(pass, &description, &AtomicU64::new(0)).await.unwrap();
+    let snapshots = restic.snapshots("v").await.unwrap();
+    assert_eq!((&snapshots[0].description, snapshots[0].label(VOLUME_TAG)), (&description, None));
 }
 
 #[tokio::test]

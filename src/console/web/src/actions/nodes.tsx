@@ -1,7 +1,7 @@
 // The actions on nodes and on the data that they hold.
 
 import { post, request, url } from "../api/http";
-import type { ApiNode, Data, VolumeProtection } from "../api/types";
+import type { ApiNode, Data, VolumeBackedUp, VolumeProtection } from "../api/types";
 import { containers, isUp } from "../state/cluster";
 import { count } from "../ui/format";
 import { Warning } from "../ui/states";
@@ -96,8 +96,10 @@ export function backUp(data: Data, protection: VolumeProtection): Action {
       ),
       async run() {
         const body = { volume: data.name, node: data.node_name };
-        const { warnings } = await post<{ warnings: string[] }>("/v1/volume-backups", body);
-        return [`Backed up ${data.name}.`, ...warnings].join(" ");
+        const { mark, removed = [], warnings } = await post<VolumeBackedUp>("/v1/volume-backups", body);
+        const result = mark ? `${data.name} was not backed up:` : `Backed up ${data.name}.`;
+        const removals = removed.map(({ id }) => `Removed the expired snapshot ${id.slice(0, 8)}.`);
+        return [result, ...removals, ...warnings].join(" ");
       },
     }),
   };

@@ -27,5 +27,6 @@ export type Service = Schemas["Service"];
 export type Status = Schemas["Status"];
 export type Usage = Schemas["Usage"];
 export type UsageHistory = Schemas["UsageHistory"];
+export type VolumeBackedUp = Schemas["VolumeBackedUp"];
 export type VolumeLocation = Schemas["VolumeLocation"];
 export type VolumeProtection = Schemas["VolumeProtection"];

@@ -49,6 +49,8 @@ const PHRASES: Record<string, [IconName, string]> = {
   "certificate.state failed": ["bad", "The order of a certificate for $ failed"],
   "volume.backup succeeded": ["good", "$ was backed up"],
   "volume.backup failed": ["bad", "The backup of $ failed"],
+  "volume.backup marked": ["warning", "A snapshot of $ does not count as a backup"],
+  "volume.backup removed": ["idle", "A backup of $ was removed"],
   "volume.state moving": ["busy", "$ is being moved"],
   "volume.state moved": ["good", "$ was moved"],
   "volume.state move_failed": ["bad", "The move of $ failed"],

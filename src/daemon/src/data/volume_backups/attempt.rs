@@ -4,15 +4,16 @@
 use fizz_api::BackupOptions;
 use fizz_model::{WallTime, spec::BackupRepository};
 use fizz_node::BackupSource;
-use fizz_storage::restic::Credentials;
+use fizz_storage::restic::{Credentials, Description, Trigger};
 use fizz_wire::{VolumeBackedUp, VolumeBackupChecked};
 
 use super::{
     context::Context,
-    create::{self, Policy},
+    create::{self, Order},
     data::Data,
     error::BackupError,
     history::{Entry, Step},
+    removal,
     repositories::{Expectation, Target},
     verify::verify,
 };
@@ -24,6 +25,7 @@ pub(super) struct Attempt<'a> {
     /// The repository of `--repo`.
     pub(super) requested: Option<(BackupRepository, Credentials)>,
     pub(super) options: BackupOptions,
+    pub(super) name: Option<String>,
     pub(super) is_scheduled: bool,
     /// The history of the source's backups to this repository.
     pub(super) entry: &'a mut Entry,
@@ -50,10 +52,44 @@ impl Attempt<'_> {
         self.record(Step::Check, result)
     }
 
-    /// Makes a backup, and verifies it if that is requested or due.
+    /// Makes a backup, and verifies it if that is requested or due. A marked snapshot is not a backup, so it is not
+    /// verified and does not count as a success.
     pub(super) async fn back_up(mut self) -> Result<VolumeBackedUp, BackupError> {
-        let result = self.make_snapshot().await;
-        let (target, mut backup) = self.record(Step::Backup, result)?;
+        let (target, mut backup) = match self.make_snapshot().await {
+            Ok(made) => made,
+            // A mistake in the request says nothing about the state of the backups.
+            Err(error @ BackupError::NameTaken { .. }) => return Err(error),
+            Err(error) => return self.record(Step::Backup, Err(error)),
+        };
+        match &backup.mark {
+            Some(mark) => {
+                if !self.is_used() {
+                    self.entry.record_empty();
+                }
+                backup.warnings.push(format!(
+                    "the data is {mark}, so snapshot {:.8} does not count as a backup: it is not verified, and is \
+                     restored only if you specify it",
+                    backup.snapshot
+                ));
+            }
+            None => {
+                self.entry.had_files = true;
+                self.record(Step::Backup, Ok(()))?;
+                self.verify_if_due(&target, &mut backup).await?;
+            }
+        }
+        // Old backups expire only once the new one has passed all checks.
+        if let Err(why) = removal::expire(self.context, self.source, &target, &mut backup).await {
+            backup.warnings.push(format!("the removal of old snapshots failed: {why}"));
+        }
+        Ok(backup)
+    }
+
+    async fn verify_if_due(
+        &mut self,
+        target: &Target,
+        backup: &mut VolumeBackedUp,
+    ) -> Result<(), BackupError> {
         let now = self.context.clock.now().wall;
         if self.options.verify || self.entry.needs_verification(self.is_scheduled, now) {
             let result = verify(self.context, &target.restic, &backup.snapshot, backup.bytes).await;
@@ -66,17 +102,11 @@ impl Attempt<'_> {
             backup.warnings.extend(self.record(Step::Verification, result)?);
             backup.is_verified = true;
         }
-        // Old backups expire only once the new one has passed all checks.
-        let kept = create::expire(self.context, self.source, &target, self.entry.had_files).await;
-        backup
-            .warnings
-            .extend(kept.err().map(|why| format!("old snapshots were not removed: {why}")));
-        Ok(backup)
+        Ok(())
     }
 
     async fn make_snapshot(&mut self) -> Result<(Target, VolumeBackedUp), BackupError> {
         let view = self.context.view();
-        let record = self.source.record(&view, view.me);
         if self.is_scheduled && self.source.lost_on(&view).contains(&view.me) {
             return Err(BackupError::Lost);
         }
@@ -84,13 +114,26 @@ impl Attempt<'_> {
         let missing = || BackupError::Other("the node has no such volume or path".to_owned());
         let data = data.ok_or_else(missing)?;
         let target = self.open(Some(&data)).await?;
-        // The record may be absent or late. `fizz volume reset` renews its time.
-        let is_used = record.is_some_and(|record| record.is_needed())
-            || self.entry.had_files_after(record.map_or(WallTime(0), |record| record.since));
-        let policy = Policy { requires_data: self.is_scheduled && is_used };
-        let backup = create::create(self.context, self.source, &data, &target, policy).await?;
-        self.entry.had_files = !data.is_empty().await?;
+        let trigger = if self.is_scheduled { Trigger::Schedule } else { Trigger::Manual };
+        let order = Order {
+            description: Description {
+                trigger: Some(trigger),
+                name: self.name.take(),
+                ..Description::default()
+            },
+            requires_data: self.is_scheduled && self.is_used(),
+        };
+        let backup = create::create(self.context, self.source, &data, &target, order).await?;
         Ok((target, backup))
+    }
+
+    /// Whether the data should have content.
+    fn is_used(&self) -> bool {
+        let view = self.context.view();
+        let record = self.source.record(&view, view.me);
+        // The record may be absent or late. `fizz volume reset` renews its time.
+        record.is_some_and(|record| record.is_needed())
+            || self.entry.had_files_after(record.map_or(WallTime(0), |record| record.since))
     }
 
     async fn open(&mut self, data: Option<&Data>) -> Result<Target, BackupError> {

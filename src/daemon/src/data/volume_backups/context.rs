@@ -2,13 +2,14 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use fizz_api::EventLog;
 use fizz_model::{
     NodeId,
     spec::{BackupRepository, SecretSpec},
 };
 use fizz_node::{BackupSource, ConfiguredBackup, NodeView, secret_of_container};
 use fizz_runtime::Runtime;
-use fizz_storage::restic::{Credentials, Restic, Snapshot};
+use fizz_storage::restic::{Credentials, Restic, Snapshot, Trigger};
 use fizz_wire as wire;
 use tokio::sync::watch;
 
@@ -26,6 +27,7 @@ pub(super) struct Context {
     pub(super) views: watch::Receiver<Arc<NodeView>>,
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,
+    pub(super) log: Arc<EventLog>,
     pub(super) pauses: Pauses,
     pub(super) repositories: KnownRepositories,
     /// For the files of a backup that is verified.
@@ -103,10 +105,15 @@ pub(super) fn find_configured<'a>(
 }
 
 pub(super) fn render(snapshot: &Snapshot) -> wire::VolumeSnapshot {
+    let description = &snapshot.description;
     wire::VolumeSnapshot {
         id: snapshot.id.clone(),
         created_ms: snapshot.time.0,
         node_name: snapshot.hostname.clone(),
         path: snapshot.paths.first().cloned().unwrap_or_default(),
+        bytes: description.bytes,
+        name: description.name.clone(),
+        is_scheduled: description.trigger.map(|trigger| trigger == Trigger::Schedule),
+        mark: description.mark.map(|mark| mark.as_str().into()),
     }
 }

@@ -4,25 +4,29 @@
 //! to it are paused, and a last pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup`
 //! has a `before` hook, that command writes a dump instead, and one pass follows without a pause.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Duration};
 
 use fizz_model::{
-    ObservedContainer, ProjectName, RuntimeState, WallTime,
+    Millis, ObservedContainer, ProjectName, RuntimeState, WallTime,
     spec::{BackupHook, BackupSpec},
 };
 use fizz_node::BackupSource;
 use fizz_runtime::{ExecRequest, labels};
-use fizz_storage::restic::{Pass, Restic, ResticError, Summary, written_files};
+use fizz_storage::restic::{Description, Mark, Pass, Restic, ResticError, Summary, written_files};
 use fizz_wire::VolumeBackedUp;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::{
     context::{Context, find_configured},
     data::Data,
     error::BackupError,
     repositories::Target,
+    selection,
 };
-use crate::{containers::commands, tasks};
+use crate::{
+    containers::{commands, paused_pass::PausedPass},
+    tasks,
+};
 
 /// How often the passes are tried if a container starts or the repository is locked during the last one.
 const ATTEMPTS_MAX: u32 = 3;
@@ -30,22 +34,24 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The time limit of `before`.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// What a backup may contain.
-#[derive(Clone, Copy)]
-pub(super) struct Policy {
-    /// Whether the backup fails if the data is empty, or is not the recorded data.
+/// What a backup is asked to be.
+pub(super) struct Order {
+    /// Its trigger and its name.
+    pub(super) description: Description,
+    /// Whether the backup fails if the data is empty or lost. Otherwise its snapshot is marked.
     pub(super) requires_data: bool,
 }
 
 /// A backup in progress.
 struct Backup<'a> {
     context: &'a Context,
+    source: &'a BackupSource,
     restic: &'a Restic,
     data: &'a Data,
     /// The defaults for all passes: a last pass without a pause, whose parent is the previous backup.
     pass: Pass<'a>,
-    pause_timeout: Duration,
-    policy: Policy,
+    pause_timeout: Millis,
+    order: Order,
     result: VolumeBackedUp,
 }
 
@@ -54,13 +60,19 @@ pub(super) async fn create(
     source: &BackupSource,
     data: &Data,
     target: &Target,
-    policy: Policy,
+    order: Order,
 ) -> Result<VolumeBackedUp, BackupError> {
     let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
     let (path, restic) = (data.path.to_str().ok_or_else(not_text)?, &target.restic);
     let snapshots = restic.snapshots(source.as_str()).await?;
     let (volume, host) = (source.as_str(), context.node_name.as_str());
-    let parent = snapshots.iter().rfind(|s| s.hostname == host && s.paths == [path]);
+    if let Some(name) = &order.description.name
+        && let Some(other) = selection::named(&snapshots, name).next()
+    {
+        return Err(BackupError::NameTaken { name: name.clone(), id: other.id.clone() });
+    }
+    let mut unmarked = snapshots.iter().filter(|snapshot| snapshot.description.mark.is_none());
+    let parent = unmarked.rfind(|s| s.hostname == host && s.paths == [path]);
     let parent = parent.map(|snapshot| snapshot.id.as_str());
     let view = context.view();
     let configured = find_configured(&view, source);
@@ -69,11 +81,12 @@ pub(super) async fn create(
     let labels = &project_labels(data);
     let mut backup = Backup {
         context,
+        source,
         restic,
         data,
-        policy,
+        order,
         pass: Pass { volume, path, host, labels, parent, is_last: true, pause_timeout: None },
-        pause_timeout: Duration::from_millis(pause_timeout.0),
+        pause_timeout,
         result: VolumeBackedUp {
             node_name: host.to_owned(),
             repository: target.repository.to_string(),
@@ -83,42 +96,22 @@ pub(super) async fn create(
         },
     };
     let hook = configured.as_ref().and_then(|c| Some((&c.project.name, c.spec.before.as_ref()?)));
-    // A dump may fill empty data, so the passes decide about that.
-    if policy.requires_data && !data.is_empty().await? {
-        context.verify_data(source).await?;
-    }
     let summary = match hook {
         Some((project, hook)) => backup.with_dump(project, hook).await?,
-        None => backup.with_pause().await?,
+        None => backup.with_pause().await.map_err(|error| backup.mention_pause(error))?,
     };
-    if policy.requires_data
+    let mark = backup.order.description.mark;
+    if mark.is_none()
         && let Err(error) = context.verify_data(source).await
     {
         return Err(backup.reject(&summary, error).await);
     }
-    let mut result = backup.result;
-    (result.snapshot, result.bytes) = (summary.snapshot_id, summary.total_bytes_processed);
-    Ok(result)
-}
-
-/// Removes the snapshots that are not backups, and the backups that `keep` does not keep. `has_files`: whether the
-/// newest backup has any.
-pub(super) async fn expire(
-    context: &Context,
-    source: &BackupSource,
-    target: &Target,
-    has_files: bool,
-) -> Result<(), BackupError> {
-    let (volume, host, view) = (source.as_str(), context.node_name.as_str(), context.view());
-    target.restic.forget_first_passes(volume, host).await?;
-    let spec = find_configured(&view, source).map(|backup| backup.spec);
-    let spec = spec.filter(|spec| spec.repository.as_str() == target.repository.as_str());
-    let Some(spec) = spec.filter(|spec| !spec.keep.is_empty()) else { return Ok(()) };
-    if !has_files || source.lost_on(&view).contains(&view.me) {
-        return Err(BackupError::Other("the data is empty or lost".to_owned()));
-    }
-    context.verify_data(source).await?;
-    Ok(target.restic.apply_retention(volume, host, &spec.keep).await?)
+    Ok(VolumeBackedUp {
+        snapshot: summary.snapshot_id,
+        bytes: summary.total_bytes_processed,
+        mark: mark.map(|mark| mark.as_str().into()),
+        ..backup.result
+    })
 }
 
 /// The labels that tie a volume to its project. A restore into a new cluster needs them.
@@ -129,11 +122,57 @@ fn project_labels(data: &Data) -> BTreeMap<String, String> {
 }
 
 impl Backup<'_> {
+    /// Looks at the data before it is read. If it is empty or lost, this fails or marks the snapshot.
+    async fn judge(&mut self) -> Result<(), BackupError> {
+        let view = self.context.view();
+        let fault = if self.data.is_empty().await? {
+            Some((Mark::Empty, BackupError::Empty))
+        } else if self.source.lost_on(&view).contains(&view.me) {
+            Some((Mark::Lost, BackupError::Lost))
+        } else {
+            self.context.verify_data(self.source).await.err().map(|error| (Mark::Lost, error))
+        };
+        match fault {
+            Some((_, error)) if self.order.requires_data => return Err(error),
+            Some((mark, error)) => {
+                self.order.description.mark = Some(mark);
+                // The other errors say no more than the mark.
+                if let BackupError::Other(why) = error {
+                    self.result.warnings.push(why);
+                }
+            }
+            None => self.order.description.mark = None,
+        }
+        Ok(())
+    }
+
     async fn with_dump(
         &mut self,
         project: &ProjectName,
         hook: &BackupHook,
     ) -> Result<Summary, BackupError> {
+        // A dump may fill empty data, but must not be written among files that are not the data.
+        if self.order.requires_data && !self.data.is_empty().await? {
+            self.judge().await?;
+        }
+        self.run_hook(project, hook).await?;
+        self.judge().await?;
+        let path = self.data.path.clone();
+        let size = tasks::blocking(move || written_files::size(&path)).await?;
+        let description = self.description(size.map_err(BackupError::io("read", &self.data.path))?);
+        let summary =
+            self.restic.backup_described(self.pass, &description, &AtomicU64::new(0)).await?;
+        if let Err(error) = self.check_not_emptied().await {
+            return Err(self.reject(&summary, error).await);
+        }
+        self.result.added_bytes += summary.data_added;
+        // A running database removes files at any time.
+        let warning = summary.unreadable.as_ref().map(|why| format!("files are missing: {why}"));
+        self.result.warnings.extend(warning);
+        Ok(summary)
+    }
+
+    async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
         let (runtime, service) = (&self.context.runtime, &hook.service);
         let containers = runtime.list_containers(self.context.node).await?;
         let container = containers.iter().find(|container| {
@@ -155,22 +194,23 @@ impl Backup<'_> {
         let commands::CommandOutput { status, output } = ended?;
         if status != Some(0) {
             let status = status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
-            return Err(failed(format!("exit status {status}: {}", output.trim())));
+            let is_denied = hook.user.is_some() && output.contains("Permission denied");
+            let advice = match is_denied {
+                true => {
+                    "; a new volume belongs to root, so remove `user` or change the volume's owner"
+                }
+                false => "",
+            };
+            return Err(failed(format!("exit status {status}: {}{advice}", output.trim())));
         }
-        self.check_not_empty().await?;
-        let summary = self.restic.backup(self.pass).await?;
-        if let Err(error) = self.check_not_empty().await {
-            return Err(self.reject(&summary, error).await);
-        }
-        self.result.added_bytes += summary.data_added;
-        // A running database removes files at any time.
-        let warning = summary.unreadable.as_ref().map(|why| format!("files are missing: {why}"));
-        self.result.warnings.extend(warning);
-        Ok(summary)
+        Ok(())
     }
 
     async fn with_pause(&mut self) -> Result<Summary, BackupError> {
-        self.check_not_empty().await?;
+        // A backup that must fail does so before it uploads anything.
+        if self.order.requires_data {
+            self.judge().await?;
+        }
         let (flushed, path) = (self.context.clock.now().wall, self.data.path.clone());
         let flush = tasks::blocking(move || written_files::flush(&path)).await?;
         flush.map_err(BackupError::io("flush", &self.data.path))?;
@@ -184,17 +224,22 @@ impl Backup<'_> {
                 self.result.added_bytes += summary.data_added;
                 parent = Some(summary.snapshot_id);
             }
+            self.judge().await?;
             match self.last_pass(parent.as_deref(), flushed).await {
                 Err(BackupError::NotPaused(_) | BackupError::Restic(ResticError::Locked(_)))
                     if attempts < ATTEMPTS_MAX => {}
-                Err(BackupError::Restic(ResticError::TimedOut(_))) => {
-                    return Err(BackupError::Other(format!(
-                        "the final pass took longer than {} ms; increase `pause_timeout`, or create a dump with `before`",
-                        self.pause_timeout.as_millis()
-                    )));
-                }
                 result => return result,
             }
+        }
+    }
+
+    /// Adds to an error for how long containers were paused.
+    fn mention_pause(&self, error: BackupError) -> BackupError {
+        match self.result.paused_ms.filter(|_| !matches!(error, BackupError::Overrun(..))) {
+            Some(ms) => {
+                BackupError::Other(format!("{error}; containers were paused for {}", Millis(ms)))
+            }
+            None => error,
         }
     }
 
@@ -214,18 +259,13 @@ impl Backup<'_> {
         let guard = self.context.daemon.volumes.acquire_pause_mutex().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
-        let started = Instant::now();
+        let paused = PausedPass::begin(self.pause_timeout);
         let while_paused = async {
             self.context.pauses.pause(&ids).await?;
-            let (since, path) = (self.context.clock.now().wall, self.data.path.clone());
-            let mark = tasks::blocking(move || written_files::mark(&path, flushed));
-            let too_slow = ResticError::TimedOut(self.pause_timeout);
-            let marked = timeout(self.pause_timeout, mark).await.map_err(|_| too_slow)??;
-            marked.map_err(BackupError::io("read", &self.data.path))?;
-            let time_left = self.pause_timeout.saturating_sub(started.elapsed());
-            let pause_timeout = (!ids.is_empty()).then_some(time_left);
-            let summary = self.restic.backup(Pass { parent, pause_timeout, ..self.pass }).await?;
-            let checked = self.check_paused(since).await.and(self.check_not_empty().await);
+            let since = self.context.clock.now().wall;
+            let summary =
+                self.read_data(parent, flushed, (!ids.is_empty()).then_some(&paused)).await?;
+            let checked = self.check_paused(since).await.and(self.check_not_emptied().await);
             Ok::<_, BackupError>((summary, checked))
         };
         let result = while_paused.await;
@@ -234,14 +274,44 @@ impl Backup<'_> {
         }
         drop(guard);
         if !ids.is_empty() {
-            let paused_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or_default();
-            *self.result.paused_ms.get_or_insert(0) += paused_ms;
+            *self.result.paused_ms.get_or_insert(0) += paused.paused().0;
         }
         let (summary, checked) = result?;
         self.result.added_bytes += summary.data_added;
         let unreadable = summary.unreadable.clone().map(|why| ResticError::Failed(why).into());
         let Some(error) = checked.err().or(unreadable) else { return Ok(summary) };
         Err(self.reject(&summary, error).await)
+    }
+
+    /// Runs restic for the last pass. It has no limit unless containers are `paused` for it.
+    async fn read_data(
+        &self,
+        parent: Option<&str>,
+        flushed: WallTime,
+        paused: Option<&PausedPass>,
+    ) -> Result<Summary, BackupError> {
+        let path = self.data.path.clone();
+        let prepare = async {
+            let size = tasks::blocking(move || written_files::mark(&path, flushed)).await?;
+            size.map(|bytes| self.description(bytes))
+                .map_err(BackupError::io("read", &self.data.path))
+        };
+        let pass = Pass { parent, ..self.pass };
+        let Some(paused) = paused else {
+            return Ok(self
+                .restic
+                .backup_described(pass, &prepare.await?, &AtomicU64::new(0))
+                .await?);
+        };
+        let description = paused.limit(prepare).await.map_err(BackupError::overrun)??;
+        let pass =
+            Pass { pause_timeout: Some(Duration::from_millis(self.pause_timeout.0)), ..pass };
+        let backup = self.restic.backup_described(pass, &description, &paused.progress);
+        Ok(paused.watch(backup).await.map_err(BackupError::overrun)??)
+    }
+
+    fn description(&self, bytes: u64) -> Description {
+        Description { bytes: Some(bytes), ..self.order.description.clone() }
     }
 
     /// Keeps a snapshot from being restored, because of an error. Returns the error to report.
@@ -255,9 +325,10 @@ impl Backup<'_> {
         }
     }
 
-    async fn check_not_empty(&self) -> Result<(), BackupError> {
-        if self.policy.requires_data && self.data.is_empty().await? {
-            return Err(BackupError::Empty);
+    /// Fails if the data has become empty although the snapshot is not marked.
+    async fn check_not_emptied(&self) -> Result<(), BackupError> {
+        if self.order.description.mark.is_none() && self.data.is_empty().await? {
+            return Err(BackupError::Other("the data became empty during the backup".to_owned()));
         }
         Ok(())
     }

@@ -6,12 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_cluster::state::DataFinding;
 use fizz_model::{NodeId, ObservedContainer, RuntimeState, WallTime, spec::bind_source};
 use fizz_node::BackupSource;
 use fizz_runtime::{Runtime, RuntimeError, VolumeInfo};
+use fizz_storage::probe::probe_path;
 use serde_json::Value;
 
 use super::error::BackupError;
+use crate::tasks;
 
 /// The data of a volume or bind mount.
 pub(super) struct Data {
@@ -51,22 +54,14 @@ impl Data {
         }
     }
 
-    /// Whether it is a file without contents, or a directory without entries other than a file system's `lost+found`.
+    /// Whether it has no content, by the same rule as for the records of data.
     pub(super) async fn is_empty(&self) -> Result<bool, BackupError> {
-        let read = async {
-            let metadata = tokio::fs::metadata(&self.path).await?;
-            if !metadata.is_dir() {
-                return Ok(metadata.len() == 0);
-            }
-            let mut entries = tokio::fs::read_dir(&self.path).await?;
-            while let Some(entry) = entries.next_entry().await? {
-                if entry.file_name() != "lost+found" {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        };
-        read.await.map_err(BackupError::io("read", &self.path))
+        let path = self.path.clone();
+        let finding = tasks::blocking(move || probe_path(&path)).await?;
+        match finding.map_err(BackupError::io("read", &self.path))? {
+            DataFinding::Missing | DataFinding::Empty { .. } => Ok(true),
+            DataFinding::Filled(_) => Ok(false),
+        }
     }
 
     /// The containers of a node that mount the data and run, or have ended after `since`. The runtime is asked, as

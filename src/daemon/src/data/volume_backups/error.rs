@@ -5,7 +5,10 @@ use std::{io, path::Path};
 use fizz_runtime::RuntimeError;
 use fizz_storage::restic::ResticError;
 
-use crate::{containers::pauses::PauseError, persistence::disk::DiskError};
+use crate::{
+    containers::{paused_pass::Overrun, pauses::PauseError},
+    persistence::disk::DiskError,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BackupError {
@@ -19,6 +22,8 @@ pub(super) enum BackupError {
     Pause(#[from] PauseError),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
+    #[error("{0}; {1}")]
+    Overrun(Overrun, &'static str),
     /// This container could write to the data while it was read.
     #[error("container {0} started or was unpaused while the data was being read")]
     NotPaused(String),
@@ -31,12 +36,26 @@ pub(super) enum BackupError {
     /// A schedule would back up something else in place of the data.
     #[error("the data is lost; see `fizz volume ls` for the reason")]
     Lost,
+    #[error(
+        "snapshot {id:.8} already has the name `{name}`; choose another name, or remove that snapshot with `fizz volume \
+         rm-backup`"
+    )]
+    NameTaken { name: String, id: String },
     /// Any other reason, in words for people.
     #[error("{0}")]
     Other(String),
 }
 
 impl BackupError {
+    /// Converts the reason for abandoning a final pass.
+    pub(super) fn overrun(overrun: Overrun) -> Self {
+        let advice = match overrun {
+            Overrun::Stalled { .. } => "check that the repository is reachable",
+            Overrun::TooSlow { .. } => "increase `pause_timeout`, or create a dump with `before`",
+        };
+        Self::Overrun(overrun, advice)
+    }
+
     /// Converts the error of an operation on a file.
     pub(super) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.display().to_string();

@@ -46,6 +46,8 @@ pub(super) struct Entry {
     repository: Option<(String, String)>,
     /// Whether the data was not empty at the last backup.
     pub(super) had_files: bool,
+    /// Whether the schedule found no data at its last tick. A backup is then due as soon as there is some.
+    awaits_data: bool,
     /// Whether the replicated record has got the latest results.
     is_replicated: bool,
 }
@@ -116,9 +118,23 @@ impl Entry {
         (self.has_failed, self.is_replicated) = (self.failure.is_some(), false);
     }
 
+    /// Records a snapshot of data that is rightly empty. It is no backup, but it proves that backups work again.
+    pub(super) fn record_empty(&mut self) {
+        self.failure.take_if(|failure| failure.step <= Step::Backup);
+        self.has_failed = self.failure.is_some();
+        self.is_replicated = false;
+    }
+
+    /// Records the time of the newest backup that is left after a removal.
+    pub(super) fn set_last_backup(&mut self, time: Option<WallTime>) {
+        self.last_success_ms = time.map(|time| time.0);
+        self.is_replicated = false;
+    }
+
     /// Records that a scheduled backup has handled all ticks until now.
-    pub(super) fn handle_ticks(&mut self, now: WallTime) {
+    pub(super) fn handle_ticks(&mut self, now: WallTime, was_empty: bool) {
         self.handled_until_ms = now.0;
+        self.awaits_data = was_empty;
     }
 
     fn status(&self) -> BackupStatus {
@@ -182,7 +198,10 @@ impl History {
                 (entry.schedule, entry.handled_until_ms) = (schedule, now.0);
             }
             entry.project = backup.project.name.to_string();
-            if backup.is_due(WallTime(entry.handled_until_ms), now)
+            let has_first_data = entry.awaits_data
+                && backup.spec.schedule.is_some()
+                && backup.source.record(view, view.me).is_some_and(|record| record.is_needed());
+            if (has_first_data || backup.is_due(WallTime(entry.handled_until_ms), now))
                 && !backup.source.is_moving(view)
             {
                 due.push((entry.handled_until_ms, backup.source.clone()));

@@ -8,25 +8,28 @@ mod context;
 mod create;
 mod data;
 mod error;
+mod events;
 mod history;
+mod removal;
 mod repositories;
 mod restore;
+mod selection;
 mod verify;
 
 use std::{sync::Arc, time::Duration};
 
-use fizz_api::{BackupAction, BackupJob, BackupOptions, EventLog, Metrics};
+use fizz_api::{BackupAction, BackupJob, BackupOptions, Metrics};
 use fizz_io::tick;
 use fizz_model::spec::BackupRepository;
 use fizz_node::{BackupSource, NodeView, Request, RuntimeStatus, VolumeRequest};
 use fizz_storage::restic::Credentials;
-use fizz_wire::{self as wire, EventKind};
+use fizz_wire as wire;
 use tokio::{
     sync::{Mutex, mpsc},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use crate::{
     config::Config,
@@ -47,13 +50,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the check of a repository waits for other backups and checks.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(40);
 
+/// How long a listing measures the snapshots that have no size yet. The next listing continues.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The number of requests that are in progress or waiting, and the capacity of their queue.
 const JOBS_MAX: usize = 16;
+
+/// Who asks for a backup.
+enum Origin {
+    Schedule,
+    Person { name: Option<String> },
+}
 
 /// Runs backups and restores.
 struct VolumeBackups {
     context: Context,
-    log: Arc<EventLog>,
     metrics: Arc<Metrics>,
     /// Locked during a backup or restore.
     history: Mutex<History>,
@@ -76,13 +87,13 @@ pub(crate) fn start(
             views: shared.view.clone(),
             vault: Arc::clone(&shared.vault),
             clock: shared.clock,
+            log: Arc::clone(&shared.log),
             pauses: Pauses { runtime, file: config.data_dir.join("paused-for-backup") },
             repositories: KnownRepositories(config.data_dir.join("backup-repositories.json")),
             verification_dir: config.data_dir.join("backup-verification"),
             cache_dir: config.data_dir.join("restic-cache"),
             run_dir: config.run_dir.join("restic"),
         },
-        log: Arc::clone(&shared.log),
         metrics: Arc::clone(metrics),
         history: Mutex::new(History::load(config.data_dir.join("volume-backups.json"))),
     });
@@ -126,7 +137,16 @@ impl Duty for VolumeBackups {
         history.publish(&self.metrics).await;
         if let Some(source) = due.flatten() {
             // `create` publishes the result as an event.
-            drop(self.create(&mut history, &source, None, BackupOptions::default(), true).await);
+            drop(
+                self.create(
+                    &mut history,
+                    &source,
+                    None,
+                    BackupOptions::default(),
+                    Origin::Schedule,
+                )
+                .await,
+            );
         }
         Some(tick::until_next(CHECK_INTERVAL))
     }
@@ -149,19 +169,27 @@ impl Duty for VolumeBackups {
 
 impl VolumeBackups {
     /// Carries out a request. A reply can't be sent if the client has left, which is no error.
-    async fn run_job(&self, BackupJob { source, repository, options, action }: BackupJob) {
+    async fn run_job(&self, BackupJob { source, repository, options, name, action }: BackupJob) {
         match action {
             BackupAction::List(reply) => {
                 let list = async {
                     let (restic, _) = self.context.open(&source, repository)?;
-                    Ok(restic.snapshots(source.as_str()).await?.iter().map(render).collect())
+                    let mut snapshots = restic.snapshots(source.as_str()).await?;
+                    restic.inspect(&mut snapshots, INSPECTION_TIMEOUT).await;
+                    Ok(snapshots.iter().map(render).collect())
                 };
                 drop(reply.send(self.describe("list the backups of", &source, list.await)));
             }
             BackupAction::Create(reply) => {
                 let mut history = self.history.lock().await;
                 if !reply.is_closed() {
-                    let result = self.create(&mut history, &source, repository, options, false);
+                    let result = self.create(
+                        &mut history,
+                        &source,
+                        repository,
+                        options,
+                        Origin::Person { name },
+                    );
                     drop(reply.send(result.await));
                 }
             }
@@ -177,9 +205,16 @@ impl VolumeBackups {
                     restore::restore(&self.context, &restic, &source, &from, id).await
                 };
                 let result = self.describe("restore", &source, restore.await);
-                let outcome = result.as_ref().map(|done| (&done.snapshot.id, &done.warnings));
-                self.report(EventKind::VolumeRestore, &source, outcome);
+                events::restored(&self.context, &source, &result);
                 drop(reply.send(result));
+            }
+            BackupAction::Remove { snapshot, reply } => {
+                let mut history = self.history.lock().await;
+                if !reply.is_closed() {
+                    drop(
+                        reply.send(self.remove(&mut history, &source, repository, &snapshot).await),
+                    );
+                }
             }
         }
     }
@@ -190,31 +225,44 @@ impl VolumeBackups {
         source: &BackupSource,
         requested: Option<(BackupRepository, Credentials)>,
         options: BackupOptions,
-        is_scheduled: bool,
+        origin: Origin,
     ) -> Result<wire::VolumeBackedUp, String> {
+        let (is_scheduled, name) = match origin {
+            Origin::Schedule => (true, None),
+            Origin::Person { name } => (false, name),
+        };
         let (context, mut unrecorded) = (&self.context, Entry::default());
         let entry = self.entry(history, source, requested.is_some()).unwrap_or(&mut unrecorded);
-        let attempt = Attempt { context, source, requested, options, is_scheduled, entry };
+        let attempt = Attempt { context, source, requested, options, name, is_scheduled, entry };
         let result = self.describe("back up", source, attempt.back_up().await);
         if is_scheduled {
-            history.entry(&context.view(), source).handle_ticks(context.clock.now().wall);
+            let was_empty = result.as_ref().is_ok_and(|done| done.mark.is_some());
+            history
+                .entry(&context.view(), source)
+                .handle_ticks(context.clock.now().wall, was_empty);
         }
         self.replicate(history).await;
         history.publish(&self.metrics).await;
-        let notes = result.as_ref().map(|done| {
-            let created = done.is_new_repository.then(|| format!("created {}", done.repository));
-            let verified = done.is_verified.then(|| "verified".to_owned());
-            created
-                .into_iter()
-                .chain(done.repository_warning.clone())
-                .chain(verified)
-                .chain(done.warnings.clone())
-                .collect::<Vec<_>>()
-        });
-        let notes = notes.unwrap_or_default();
-        let outcome = result.as_ref().map(|done| (&done.snapshot, &notes));
-        self.report(EventKind::VolumeBackup, source, outcome);
+        events::backed_up(context, source, &result);
         result
+    }
+
+    async fn remove(
+        &self,
+        history: &mut History,
+        source: &BackupSource,
+        requested: Option<(BackupRepository, Credentials)>,
+        snapshot: &str,
+    ) -> Result<wire::VolumeBackupRemoved, String> {
+        let entry = self.entry(history, source, requested.is_some());
+        let remove = async {
+            let (restic, _) = self.context.open(source, requested)?;
+            removal::remove(&self.context, &restic, source, snapshot, entry).await
+        };
+        let removed = self.describe("remove a backup of", source, remove.await)?;
+        self.replicate(history).await;
+        history.publish(&self.metrics).await;
+        Ok(removed)
     }
 
     async fn check(
@@ -230,7 +278,8 @@ impl VolumeBackups {
             (&self.context, BackupOptions::default(), Entry::default());
         let entry =
             self.entry(&mut history, source, requested.is_some()).unwrap_or(&mut unrecorded);
-        let attempt = Attempt { context, source, requested, options, is_scheduled: false, entry };
+        let attempt =
+            Attempt { context, source, requested, options, name: None, is_scheduled: false, entry };
         let result = attempt.check().await;
         self.replicate(&mut history).await;
         history.publish(&self.metrics).await;
@@ -268,36 +317,5 @@ impl VolumeBackups {
     ) -> Result<T, String> {
         let node = &self.context.node_name;
         result.map_err(|error| format!("can't {verb} `{source}` on node `{node}`: {error}"))
-    }
-
-    /// Publishes the event for a snapshot with its warnings, or for an error.
-    fn report(
-        &self,
-        kind: EventKind,
-        source: &BackupSource,
-        outcome: Result<(&String, &Vec<String>), &String>,
-    ) {
-        let (state, reason) = match outcome {
-            Ok((snapshot, warnings)) => {
-                let reason = [&[format!("snapshot {snapshot}")], &warnings[..]].concat().join("; ");
-                info!(name = %source, reason, "{kind} succeeded");
-                ("succeeded", reason)
-            }
-            Err(reason) => {
-                warn!(name = %source, reason, "{kind} failed");
-                ("failed", reason.clone())
-            }
-        };
-        let view = self.context.view();
-        let project = view.projects.values().find(|p| source.services(p).next().is_some());
-        self.log.append(wire::Event {
-            at_ms: self.context.clock.now().wall.0,
-            kind,
-            project: project.map(|project| project.name.to_string()),
-            name: Some(source.to_string()),
-            state: Some(state.to_owned()),
-            reason: Some(reason),
-            ..wire::Event::default()
-        });
     }
 }

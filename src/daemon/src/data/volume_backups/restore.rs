@@ -20,6 +20,7 @@ use super::{
     context::{Context, render},
     data::{Data, no_directory, volume_path},
     error::BackupError,
+    selection,
 };
 use crate::tasks;
 
@@ -33,20 +34,19 @@ struct Restore<'a> {
     suffix: String,
 }
 
-/// Restores the snapshot of `from` whose id begins with `id`, or the newest, to `target`.
+/// Restores the snapshot of `from` with the requested name or id, or else the newest with data, to `target`.
 pub(super) async fn restore(
     context: &Context,
     restic: &Restic,
     target: &BackupSource,
     from: &BackupSource,
-    id: Option<&str>,
+    requested: Option<&str>,
 ) -> Result<VolumeRestored, BackupError> {
-    let snapshots = restic.snapshots(from.as_str()).await?;
-    let snapshot = select(&snapshots, from, id)?;
+    let (snapshot, unexpected) = selection::choose(restic, from, requested).await?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
     let _lock = context.daemon.volumes.lock(target.as_str()).await;
     let suffix = leftover_data_name("", context.clock.now().wall);
-    let restore = Restore { context, restic, snapshot, target, suffix };
+    let restore = Restore { context, restic, snapshot: &snapshot, target, suffix };
     restore.refuse_if_in_use().await?;
     let existing = Data::find(&*context.runtime, target).await?;
     let previous = match target {
@@ -67,29 +67,11 @@ pub(super) async fn restore(
         "file capabilities were not restored because the daemon lacks CAP_SETFCAP; update its systemd unit".to_owned()
     });
     Ok(VolumeRestored {
-        snapshot: render(snapshot),
+        snapshot: render(&snapshot),
         node_name: context.node_name.clone(),
         previous,
-        warnings: warning.into_iter().chain(incomplete).collect(),
+        warnings: unexpected.into_iter().chain(warning).chain(incomplete).collect(),
     })
-}
-
-fn select<'a>(
-    snapshots: &'a [Snapshot],
-    from: &BackupSource,
-    id: Option<&str>,
-) -> Result<&'a Snapshot, BackupError> {
-    let mut matching =
-        snapshots.iter().rev().filter(|snapshot| id.is_none_or(|id| snapshot.id.starts_with(id)));
-    let why = match (matching.next(), id) {
-        (Some(_), Some(id)) if matching.next().is_some() => {
-            format!("several snapshots start with `{id}`; use a longer prefix")
-        }
-        (Some(snapshot), _) => return Ok(snapshot),
-        (None, Some(id)) => format!("`{from}` has no snapshot `{id}`; see `fizz volume backups`"),
-        (None, None) => format!("the repository has no backup of `{from}`"),
-    };
-    Err(BackupError::Other(why))
 }
 
 impl Restore<'_> {

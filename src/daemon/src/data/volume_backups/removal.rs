@@ -1,0 +1,76 @@
+//! Removes backups: the expired ones after each backup, and one that a person names.
+
+use std::{slice, time::Duration};
+
+use fizz_node::BackupSource;
+use fizz_storage::restic::{Restic, Snapshot};
+use fizz_wire::{VolumeBackedUp, VolumeBackupRemoved};
+
+use super::{
+    context::{Context, find_configured, render},
+    error::BackupError,
+    events,
+    history::Entry,
+    repositories::Target,
+    selection::{self, SHORT_ID_DIGITS},
+};
+
+/// Removes the snapshots that are not backups. Unless the new backup is marked, it also removes the expired ones, and
+/// lists them in `backup`.
+pub(super) async fn expire(
+    context: &Context,
+    source: &BackupSource,
+    target: &Target,
+    backup: &mut VolumeBackedUp,
+) -> Result<(), BackupError> {
+    let restic = &target.restic;
+    restic.forget_first_passes(source.as_str(), &context.node_name).await?;
+    let view = context.view();
+    let spec = find_configured(&view, source).map(|configured| configured.spec);
+    let spec = spec.filter(|spec| spec.repository.as_str() == target.repository.as_str());
+    let Some(spec) = spec.filter(|_| backup.mark.is_none()) else { return Ok(()) };
+    let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep).await?;
+    let report = |snapshot: &Snapshot| {
+        events::removed(context, source, snapshot, "expired");
+        backup.removed.push(render(snapshot));
+    };
+    Ok(restic.remove(&expired, report).await?)
+}
+
+/// Removes the snapshot with this name or id. `entry` is the history of the backups to this repository.
+pub(super) async fn remove(
+    context: &Context,
+    restic: &Restic,
+    source: &BackupSource,
+    requested: &str,
+    entry: Option<&mut Entry>,
+) -> Result<VolumeBackupRemoved, BackupError> {
+    let mut snapshots = restic.snapshots(source.as_str()).await?;
+    // A short name whose snapshot is already gone must not match the id of another one.
+    let snapshot = selection::find(&snapshots, source, requested, SHORT_ID_DIGITS)?.clone();
+    let mut is_gone = false;
+    let report = |snapshot: &Snapshot| {
+        events::removed(context, source, snapshot, "removed by request");
+        is_gone = true;
+    };
+    let failure = match restic.remove(slice::from_ref(&snapshot), report).await {
+        Err(error) if !is_gone => return Err(error.into()),
+        result => result.err(),
+    };
+    if let Some(entry) = entry {
+        // If several nodes have data of this name, each has its own backups.
+        let is_only_holder = source.holders(&context.view()).len() == 1;
+        let is_own = |it: &Snapshot| is_only_holder || it.hostname == context.node_name;
+        snapshots.retain(|other| is_own(other) && other.id != snapshot.id);
+        restic.inspect(&mut snapshots, Duration::ZERO).await;
+        let newest_left = snapshots.iter().rfind(|it| it.has_data()).map(|it| it.time);
+        if is_own(&snapshot)
+            && snapshot.description.mark.is_none()
+            && newest_left < Some(snapshot.time)
+        {
+            entry.set_last_backup(newest_left);
+        }
+    }
+    let warning = failure.map(|why| format!("its space was not freed: {why}"));
+    Ok(VolumeBackupRemoved { snapshot: render(&snapshot), warnings: Vec::from_iter(warning) })
+}

@@ -1,0 +1,122 @@
+//! Finds the snapshot that a request means. All lists of snapshots have the oldest first.
+
+use std::{slice, time::Duration};
+
+use fizz_node::BackupSource;
+use fizz_storage::restic::{Restic, Snapshot};
+
+use super::error::BackupError;
+
+/// The number of digits of an id that restic prints.
+pub(super) const SHORT_ID_DIGITS: usize = 8;
+
+/// Chooses the snapshot to restore: the requested one, or else the newest with data. Also returns a warning if that is
+/// not what a person may expect.
+pub(super) async fn choose(
+    restic: &Restic,
+    source: &BackupSource,
+    requested: Option<&str>,
+) -> Result<(Snapshot, Option<String>), BackupError> {
+    let mut snapshots = restic.snapshots(source.as_str()).await?;
+    let Some(requested) = requested else {
+        restic.inspect(&mut snapshots, Duration::ZERO).await;
+        return newest_with_data(&snapshots, source);
+    };
+    let mut snapshot = find(&snapshots, source, requested, 1)?.clone();
+    restic.inspect(slice::from_mut(&mut snapshot), Duration::ZERO).await;
+    let mark = snapshot.description.mark.map(|mark| mark.as_str());
+    let warning = mark.map(|mark| format!("snapshot {:.8} was made of {mark} data", snapshot.id));
+    Ok((snapshot, warning))
+}
+
+/// The snapshot with this name, or else the one whose id begins with it, if that has at least `digits_min` digits.
+pub(super) fn find<'a>(
+    snapshots: &'a [Snapshot],
+    source: &BackupSource,
+    text: &str,
+    digits_min: usize,
+) -> Result<&'a Snapshot, BackupError> {
+    let mut found: Vec<&Snapshot> = named(snapshots, text).collect();
+    if found.is_empty() && digits_min <= text.len() {
+        found.extend(snapshots.iter().filter(|snapshot| snapshot.id.starts_with(text)));
+    }
+    let why = match found[..] {
+        [snapshot] => return Ok(snapshot),
+        [] => format!("`{source}` has no snapshot `{text}`"),
+        _ => format!("several snapshots match `{text}`, so specify a whole ID"),
+    };
+    Err(BackupError::Other(format!("{why}; see `fizz volume backups {source}`")))
+}
+
+pub(super) fn named<'a>(
+    snapshots: &'a [Snapshot],
+    name: &str,
+) -> impl Iterator<Item = &'a Snapshot> {
+    snapshots.iter().filter(move |snapshot| snapshot.description.name.as_deref() == Some(name))
+}
+
+fn newest_with_data(
+    snapshots: &[Snapshot],
+    source: &BackupSource,
+) -> Result<(Snapshot, Option<String>), BackupError> {
+    let Some(newest) = snapshots.last() else {
+        return Err(BackupError::Other(format!("the repository has no backup of `{source}`")));
+    };
+    let why = match snapshots.iter().rfind(|snapshot| snapshot.description.mark.is_none()) {
+        Some(snapshot) if snapshot.has_data() => {
+            let warning = newest.description.mark.map(|mark| {
+                let mark = mark.as_str();
+                format!(
+                    "skipped the newer snapshot {:.8}, which was made of {mark} data",
+                    newest.id
+                )
+            });
+            return Ok((snapshot.clone(), warning));
+        }
+        Some(snapshot) => {
+            format!("snapshot {:.8} can't be read (the daemon's log has the reason)", snapshot.id)
+        }
+        None => format!("all snapshots of `{source}` were made of empty or lost data"),
+    };
+    Err(BackupError::Other(format!(
+        "{why}; specify a snapshot from `fizz volume backups {source}`"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn snapshot(id: &str, tags: &[&str]) -> Snapshot {
+        let listed = json!({"id": id, "time": "2026-01-01T00:00:00Z", "paths": [], "tags": tags});
+        serde_json::from_value(listed).unwrap()
+    }
+
+    #[test]
+    fn the_default_is_known_to_have_data() {
+        let source = BackupSource::Volume("v".to_owned());
+        let good = snapshot("good", &["fizz.bytes=1"]);
+        let lost = snapshot("lost", &["fizz.bytes=1", "fizz.marked=v"]);
+        let (chosen, warning) = newest_with_data(&[good.clone(), lost.clone()], &source).unwrap();
+        assert_eq!(chosen.id, "good");
+        assert!(warning.unwrap().contains("skipped the newer snapshot lost"));
+        for snapshots in [&[][..], &[lost], &[good, snapshot("unread", &[])]] {
+            assert!(newest_with_data(snapshots, &source).is_err(), "{snapshots:?}");
+        }
+    }
+
+    #[test]
+    fn a_name_wins_over_an_id_and_nothing_ambiguous_is_found() {
+        let source = BackupSource::Volume("v".to_owned());
+        let snapshots = [
+            snapshot("2026aaaa", &[]),
+            snapshot("ab01", &["fizz.name=2026"]),
+            snapshot("ab02", &[]),
+        ];
+        let found = |text, digits_min| Some(&*find(&snapshots, &source, text, digits_min).ok()?.id);
+        assert_eq!([found("2026", 8), found("202", 1)], [Some("ab01"), Some("2026aaaa")]);
+        assert_eq!([found("202", 8), found("ab", 1), found("", 1)], [None; 3]);
+    }
+}
