@@ -61,6 +61,10 @@ mod counters;
 mod users;
 #[path = "sim/simulation.rs"]
 mod simulation;
+#[path = "sim/ledger.rs"]
+mod ledger;
+#[path = "sim/operator.rs"]
+mod operator;
 #[path = "sim/volume_disks.rs"]
 mod volume_disks;
 #[path = "sim/volumes.rs"]
@@ -344,6 +348,28 @@ fn a_seed_is_reproducible() {
         assert_eq!(
             (first.trace, first.counters.report()),
             (second.trace, second.counters.report())
+        );
+    }
+}
+
+/// The seeds of a short run of the scenarios with an operator.
+const OPERATOR_SEEDS: &[u64] = &[0, 1, 2, 3];
+
+#[test]
+fn no_planned_operation_loses_a_write() {
+    let seeds = seeds("FIZZ_SIM_OPERATOR_SEEDS", OPERATOR_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "planned_operation", |seed, log| {
+        run_scenario(3 + Random::new(!seed).below(3), seed, log, Simulation::run_operator)
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, OPERATOR_SEEDS) {
+        assert_eq!(
+            counters.missing(operator::REQUIRED),
+            Vec::<&str>::new(),
+            "these never happened"
         );
     }
 }

@@ -48,8 +48,8 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
 fn sample_by_name(key: &str) -> Option<Value> {
     let value = match key {
         "attach" | "create_host_path" | "required" => json!(false),
-        "disable" | "disposable" | "init" | "nocopy" | "oom_kill_disable" | "privileged"
-        | "read_only" | "stdin_open" | "tty" => json!(true),
+        "disable" | "disposable" | "snapshot" | "init" | "nocopy" | "oom_kill_disable"
+        | "privileged" | "read_only" | "stdin_open" | "tty" => json!(true),
         "cpu_period" | "cpu_quota" | "cpu_rt_period" | "cpu_rt_runtime" | "cpu_shares" | "cpus"
         | "gid" | "gw_priority" | "hard" | "max_attempts" | "mem_swappiness" | "oom_score_adj"
         | "canary" | "pids" | "pids_limit" | "priority" | "replicas" | "retries" | "scale"

@@ -230,10 +230,18 @@ impl Simulation {
         }
         for task in listed {
             let duration = match task.action {
-                VolumeAction::Refresh { previous: Some(_), every, .. } => every.0 * MILLI,
+                VolumeAction::Refresh { previous: Some(previous), every, cutoff, .. }
+                    if cutoff <= previous =>
+                {
+                    every.0 * MILLI
+                }
                 VolumeAction::Refresh { .. }
                 | VolumeAction::Precopy { .. }
                 | VolumeAction::LastPass { .. }
+                | VolumeAction::CheckFailover { .. }
+                | VolumeAction::Snapshot { .. }
+                | VolumeAction::RemoveSnapshot { .. }
+                | VolumeAction::Revert { .. }
                 | VolumeAction::Install { .. }
                 | VolumeAction::SetAside { .. }
                 | VolumeAction::DiscardCopies { .. } => 0,
@@ -262,7 +270,12 @@ impl Simulation {
         for name in &task.volumes_with_files {
             let has_content = self.places(index).live.get(name).map(|place| place.has_content);
             match task.action {
-                VolumeAction::Precopy { .. } => {}
+                VolumeAction::Precopy { .. } | VolumeAction::CheckFailover { .. } => {}
+                VolumeAction::Snapshot { .. }
+                | VolumeAction::RemoveSnapshot { .. }
+                | VolumeAction::Revert { .. } => {
+                    unreachable!("this scenario undoes nothing")
+                }
                 VolumeAction::LastPass { to, .. } | VolumeAction::Refresh { to, .. } => {
                     let receiver = self
                         .machines

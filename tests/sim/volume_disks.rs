@@ -5,17 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fizz::{
     model::{NodeId, RuntimeState, WallTime},
-    node::{Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask},
+    node::{
+        DataReport, Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask,
+        leftover_data_name,
+    },
+    state::{DataFinding, DataIdentity},
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::{machine::Machine, simulation::Simulation, users::Purpose};
+use crate::{ledger::Ledger, machine::Machine, simulation::Simulation, users::Purpose};
 
 /// The project's data. It must always change its node together.
 pub(crate) const PATH: &str = "/srv/logs";
 pub(crate) const VOLUME: &str = "shop_data";
 
-type Content = Vec<Micros>;
+pub(crate) type Content = Vec<Micros>;
 
 /// The data on one machine.
 #[derive(Default)]
@@ -24,10 +28,25 @@ pub(crate) struct DataDisk {
     pub(crate) live: BTreeMap<String, Content>,
     /// The complete copies by volume and time. One that was installed has no content any more.
     pub(crate) copies: BTreeMap<(String, WallTime), Option<Content>>,
+    /// The earlier copies, `NAME.before-TIME`, by their names.
+    pub(crate) kept: BTreeMap<String, Content>,
+    /// All that was ever set aside. A revert may have used it since.
+    pub(crate) set_aside: BTreeMap<String, Content>,
     /// The tasks of the daemon's current run, each with its start and its end. One that has succeeded ends never.
     jobs: BTreeMap<VolumeTask, (Micros, Micros)>,
     /// The run of the daemon, and whether it was told that the machine has the volume.
     reported: Option<(u64, bool)>,
+}
+
+impl DataDisk {
+    fn set_aside(&mut self, volume: &str, since: WallTime) {
+        let Some(content) = self.live.remove(volume).filter(|it| !it.is_empty()) else { return };
+        let name = leftover_data_name(volume, since);
+        let is_taken = self.kept.get(&name).is_some_and(|it| !it.is_empty());
+        let name = if is_taken { format!("{name}-2") } else { name };
+        self.set_aside.insert(name.clone(), content.clone());
+        self.kept.insert(name, content);
+    }
 }
 
 /// The data on all machines.
@@ -42,6 +61,8 @@ pub(crate) struct Volumes {
     pub(crate) has_standby: bool,
     /// The standby copies that were installed, each with the time of that.
     restored: Vec<(Content, Micros)>,
+    /// What the operator's steps add to the checks.
+    pub(crate) ledger: Ledger,
 }
 
 /// Whether a container runs on a machine, and so writes to its data.
@@ -72,9 +93,19 @@ impl Simulation {
         let last_write = volumes.latest.last().copied().unwrap_or_default();
         let is_restored =
             |(content, at): &(Content, Micros)| *content == volume && last_write <= *at;
-        if volume != volumes.latest && volumes.restored.iter().any(is_restored) {
-            self.counters.count("failovers");
-            volumes.latest.clone_from(&volume);
+        if volume != volumes.latest {
+            let accepted = match volumes.restored.iter().any(is_restored) {
+                true => {
+                    self.counters.count("failovers");
+                    volumes.ledger.fail_over(&volumes.latest, &volume)
+                }
+                false => Ok(volumes.ledger.is_reverted_to(&volume)),
+            };
+            match accepted {
+                Ok(true) => volumes.latest.clone_from(&volume),
+                Ok(false) => {}
+                Err(problem) => return self.fail(format!("n{index}: {problem}")),
+            }
         }
         if volume != path || volume != volumes.latest {
             let (found, expected) = ((volume.last(), path.last()), volumes.latest.last());
@@ -82,8 +113,10 @@ impl Simulation {
                 format!("n{index} writes after {found:?}, but the last write was {expected:?}");
             return self.fail(message);
         }
+        let written = volumes.ledger.write(&self.machines[index], &volume, self.queue.now);
         volumes.latest.push(self.queue.now);
         live.extend([VOLUME, PATH].map(|name| (name.to_owned(), volumes.latest.clone())));
+        written.unwrap_or_else(|problem| self.fail(format!("n{index}: {problem}")));
     }
 
     /// Does what a machine's daemon does with its node's view.
@@ -112,8 +145,11 @@ impl Simulation {
             self.handle_node_event(index, Event::NodeInventory(resources));
             return;
         }
+        self.report_volume_data(index);
         for task in listed {
-            if let VolumeAction::Refresh { previous: Some(previous), every, .. } = task.action
+            if let VolumeAction::Refresh { previous: Some(previous), every, cutoff, .. } =
+                task.action
+                && cutoff <= previous
                 && self.machines[index].now(now).wall < previous + every
             {
                 continue;
@@ -135,6 +171,25 @@ impl Simulation {
             });
             let request = Request::Volume(Box::new(VolumeRequest::Finished(task, result)));
             self.send_request(index, request, Purpose::Other);
+        }
+    }
+
+    /// Tells a node which of its recorded data has content, where it does not know that yet.
+    fn report_volume_data(&mut self, index: usize) {
+        let (Some(volumes), Some(run)) = (&self.volumes, &self.machines[index].run) else { return };
+        let identities = [
+            (VOLUME, DataIdentity::Volume(String::new())),
+            (PATH, DataIdentity::MountPoint("/".into())),
+        ];
+        let findings = identities.into_iter().filter_map(|(name, identity)| {
+            let record = run.view.data(name, self.machines[index].id)?;
+            let is_filled = volumes.disks[index].live.get(name).is_some_and(|it| !it.is_empty());
+            (is_filled && record.identity.is_none())
+                .then(|| (name.to_owned(), (record.since, DataFinding::Filled(identity))))
+        });
+        let report = DataReport { findings: findings.collect(), survey: None };
+        if !report.findings.is_empty() {
+            self.handle_node_event(index, Event::DataReported(Box::new(report)));
         }
     }
 
@@ -164,12 +219,26 @@ impl Simulation {
                 }
                 VolumeAction::Refresh { to, .. } => self.send_copy(index, to, volume, time)?,
                 VolumeAction::Install { copy } => self.install(index, volume, copy)?,
-                VolumeAction::SetAside { .. } => {
+                VolumeAction::CheckFailover { .. } => {}
+                VolumeAction::Snapshot { time, .. } => {
+                    let Volumes { disks, ledger, .. } = self.volumes();
+                    let content =
+                        disks[index].live.get(volume).cloned().ok_or("it is not there")?;
+                    ledger.snapshot_made();
+                    disks[index].kept.insert(leftover_data_name(volume, time), content);
+                }
+                VolumeAction::RemoveSnapshot { time } => {
+                    self.volumes().disks[index].kept.remove(&leftover_data_name(volume, time));
+                }
+                VolumeAction::Revert { ref suffix, time } => {
+                    self.revert(index, volume, suffix, time)?
+                }
+                VolumeAction::SetAside { since } => {
                     if !self.machines[index].containers.is_empty() {
                         return Err("a container uses it".to_owned());
                     }
                     self.counters.count("volumes set aside");
-                    self.volumes().disks[index].live.remove(volume);
+                    self.volumes().disks[index].set_aside(volume, since);
                 }
                 VolumeAction::DiscardCopies { .. } => {
                     self.volumes().disks[index].copies.retain(|(name, _), _| name != volume);
@@ -177,6 +246,28 @@ impl Simulation {
             }
         }
         Ok(time)
+    }
+
+    fn revert(
+        &mut self,
+        index: usize,
+        volume: &str,
+        suffix: &str,
+        time: WallTime,
+    ) -> Result<(), String> {
+        if is_writing(&self.machines[index]) {
+            self.fail(format!("n{index} reverts {volume} under a running container"));
+        }
+        let Volumes { disks, ledger, .. } = self.volumes();
+        let disk = &mut disks[index];
+        let Some(content) = disk.kept.remove(&format!("{volume}{suffix}")) else {
+            let has_begun = disk.kept.contains_key(&leftover_data_name(volume, time));
+            return has_begun.then_some(()).ok_or_else(|| "the copy is gone".to_owned());
+        };
+        let replaced = disk.live.insert(volume.to_owned(), content.clone());
+        disk.kept.insert(leftover_data_name(volume, time), replaced.unwrap_or_default());
+        ledger.reverted = Some(content);
+        Ok(())
     }
 
     /// The machine that takes a copy of a volume now, with the time of its standby copy.

@@ -26,14 +26,16 @@ const STEP: Micros = 100 * MILLI;
 /// The time of a failover without other faults, with the slowest installation and start.
 const FAILOVER_TIME_MAX: Micros = 50 * SECOND;
 
-fn deployment(has_standby: bool) -> Request {
-    let extension = if has_standby { json!({"standby": {"every": "10s"}}) } else { json!({}) };
+/// A version of the project. `every` is the interval of its standby copies.
+pub(crate) fn deployment(every: Option<&str>, version: u32) -> Request {
+    let extension = every.map_or(json!({}), |every| json!({"standby": {"every": every}}));
     let volume = json!({"type": "volume", "source": "data", "target": "/data"});
     let path = json!({"type": "bind", "source": PATH, "target": "/logs"});
     let model = json!({
         "name": "shop",
         "services": {
-            "db": {"image": "db", "restart": "always", "volumes": [volume, path]},
+            "db": {"image": format!("db:{version}"), "restart": "always", "volumes": [volume, path],
+                   "x-fizz": {"update": {"snapshot": true}}},
             "logs": {"image": "logs", "restart": "always", "volumes": [path]},
         },
         "networks": {"default": {"name": "shop_default"}},
@@ -45,19 +47,8 @@ fn deployment(has_standby: bool) -> Request {
 impl Simulation {
     /// Runs a whole scenario.
     pub(crate) fn run_volumes(&mut self) {
-        self.workload();
-        self.volumes().disks = self.machines.iter().map(|_| DataDisk::default()).collect();
-        self.machines.iter_mut().for_each(|machine| machine.encoding_max = NEWEST_ENCODING);
-        self.bootstrap();
-        for newcomer in 1..self.machines.len() {
-            self.advance(SECOND / 2);
-            self.join(newcomer, 0);
-        }
-        self.advance_with_volumes(3 * SECOND);
         let has_standby = self.random.below(2) == 0;
-        self.volumes().has_standby = has_standby;
-        self.send_request(0, deployment(has_standby), Purpose::Other);
-        self.await_settled_data("the deployment");
+        self.deploy_with_data(has_standby.then_some("10s"));
         if has_standby {
             self.check_failover_time();
         }
@@ -77,6 +68,23 @@ impl Simulation {
         self.end_faults();
         self.advance_with_volumes(2 * SECOND);
         self.await_settled_data("the faults");
+        self.check_notices();
+    }
+
+    /// Forms the cluster, and deploys the project.
+    pub(crate) fn deploy_with_data(&mut self, every: Option<&str>) {
+        self.workload();
+        self.volumes().disks = self.machines.iter().map(|_| DataDisk::default()).collect();
+        self.machines.iter_mut().for_each(|machine| machine.encoding_max = NEWEST_ENCODING);
+        self.bootstrap();
+        for newcomer in 1..self.machines.len() {
+            self.advance(SECOND / 2);
+            self.join(newcomer, 0);
+        }
+        self.advance_with_volumes(3 * SECOND);
+        self.volumes().has_standby = every.is_some();
+        self.send_request(0, deployment(every, 0), Purpose::Other);
+        self.await_settled_data("the deployment");
     }
 
     /// Turns the owner off, and expects its services on another node as soon as any singleton.
@@ -90,7 +98,7 @@ impl Simulation {
         self.boot(owner);
     }
 
-    fn advance_with_volumes(&mut self, micros: Micros) {
+    pub(crate) fn advance_with_volumes(&mut self, micros: Micros) {
         for _ in 0..micros.div_ceil(STEP) {
             if self.failure.is_some() {
                 return;
@@ -102,7 +110,7 @@ impl Simulation {
     }
 
     /// Asks every node to move the data to one of them. Only those that believe to have it may accept.
-    fn request_move(&mut self) {
+    pub(crate) fn request_move(&mut self) {
         let to = self.machines[self.random.below(self.machines.len())].id;
         let volume = [VOLUME, PATH][self.random.below(2)];
         for index in 0..self.machines.len() {
@@ -112,7 +120,7 @@ impl Simulation {
     }
 
     /// A fault of a random machine, and every other time of the one that has the data.
-    fn inject_volume_fault(&mut self) {
+    pub(crate) fn inject_volume_fault(&mut self) {
         let random = self.random.below(self.machines.len());
         let record = self.machines[random].run.as_ref().and_then(|run| run.view.volume(VOLUME));
         let owner =
@@ -162,7 +170,7 @@ impl Simulation {
     }
 
     /// Waits until both services run where the data is, and no other machine has anything left.
-    fn await_settled_data(&mut self, after: &str) {
+    pub(crate) fn await_settled_data(&mut self, after: &str) {
         for _ in 0..180 {
             self.advance_with_volumes(SECOND);
             if self.failure.is_some() || self.unsettled_data().is_none() {
@@ -200,7 +208,9 @@ impl Simulation {
             {
                 "lacks its copy or has one too many"
             } else if self.volumes.as_ref()?.has_standby
-                && record.is_none_or(|record| record.standby.values().flatten().count() != 1)
+                && record.is_none_or(|record| {
+                    view.state.standby_copies(record).filter(|it| it.is_ready()).count() != 1
+                })
             {
                 "knows of no standby copy"
             } else {

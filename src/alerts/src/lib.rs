@@ -18,7 +18,7 @@ mod text;
 mod tracker;
 
 pub use condition::{Condition, LocalFacts};
-pub use conditions::{conditions, sort_by_urgency};
+pub use conditions::{conditions, notices, sort_by_urgency};
 pub use destination::{Destination, Rejection};
 pub use outbox::{Message, Outbox};
 pub use silence::{EVERYTHING, covers};

@@ -40,7 +40,7 @@ pub use id::{
 };
 pub use label::check_label;
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
-pub use local_resource::{LocalResource, copied_data_name, copies_name, is_path};
+pub use local_resource::{LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path};
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use random::{Random, mix};

@@ -4,6 +4,10 @@
 
 use std::fmt;
 
+use jiff::{civil::DateTime, tz::Offset};
+
+use crate::WallTime;
+
 const IMAGE: &str = "image:";
 const DEVICE: &str = "device/";
 const GENERIC: &str = "generic/";
@@ -84,9 +88,34 @@ pub fn copied_data_name(copies: &str) -> Option<&str> {
     copies.strip_suffix(COPIES_SUFFIX)
 }
 
+/// Splits the name of data that was set aside, `shop_data.before-20260102T132300Z`, into the name of the data and the
+/// time. A number follows the time if its name was taken.
+#[must_use]
+pub fn earlier_copy_of(name: &str) -> Option<(&str, WallTime)> {
+    let (data, suffix) = name.rsplit_once(".before-")?;
+    let (time, number) = suffix.split_once('-').unwrap_or((suffix, "1"));
+    number.parse::<u32>().ok()?;
+    let time = DateTime::strptime("%Y%m%dT%H%M%SZ", time).ok()?;
+    let millis = Offset::UTC.to_timestamp(time).ok()?.as_millisecond();
+    Some((data, WallTime(millis.try_into().ok()?)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_name_of_an_earlier_copy_has_its_data_and_time() {
+        let time = WallTime(86_401_000);
+        assert_eq!(earlier_copy_of("db.before-19700102T000001Z"), Some(("db", time)));
+        assert_eq!(
+            earlier_copy_of("/a.before-1/b.before-19700102T000001Z-2"),
+            Some(("/a.before-1/b", time))
+        );
+        for name in ["db", "db.before-monday", "db.before-19700102T000001Z.fizz-copy"] {
+            assert_eq!(earlier_copy_of(name), None);
+        }
+    }
 
     #[test]
     fn the_advertised_strings_are_unchanged() {

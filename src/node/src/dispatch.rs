@@ -14,7 +14,7 @@ use super::{
         commands::{apply_verb, down},
         deploy::deploy,
         migrate::migrate,
-        rollout::{control_rollout, roll_back},
+        rollout::{RollbackData, control_rollout, roll_back},
     },
     federation::requests::change_federation,
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
@@ -26,6 +26,7 @@ use super::{
     },
     store::Store,
     upgrade::requests::upgrade,
+    volumes::snapshots::forget_snapshot,
 };
 
 impl Node {
@@ -53,11 +54,7 @@ impl Node {
             Request::LockSecrets(request) => lock_secrets(store, gc, &request, now),
             Request::UnlockSecrets(lock, key) => self.accept_lock_key(lock, key),
             Request::SetLabels(labels) => set_labels(store, labels, now),
-            Request::VolumeRemoved(volume) => {
-                store.host.advertised_inventory.volume_removed(&volume, &store.projects);
-                write_own_data(store, &volume, None, now);
-                Ok(Response::Done)
-            }
+            Request::VolumeRemoved(volume) => Ok(volume_removed(store, &volume, now)),
             Request::Volume(request) => {
                 self.volumes.handle_volume_request(store, agent, *request, now)
             }
@@ -84,12 +81,16 @@ impl Node {
             Request::Rollout(project, services, verb) => {
                 control_rollout(store, &project, &services, verb, now)
             }
-            Request::Rollback(request) => roll_back(store, &request, now),
+            Request::Rollback(request) => roll_back(store, &request, RollbackData::Keep, now),
+            Request::RollbackWithData(request) => {
+                roll_back(store, &request, RollbackData::Revert, now)
+            }
             Request::Migrate(request) => migrate(store, &request, now),
             Request::Explain(key) => explain(store, &key, now),
             Request::Rebalance { dry_run } => Ok(rebalance(store, dry_run, now)),
             Request::SetAvailability(availability) => {
                 store.update_own_record(now, |node| node.settings.availability = availability);
+                self.volumes.availability_requested();
                 Ok(Response::Done)
             }
             Request::Run(request) => agent.run_one_off(store, *request, now),
@@ -125,6 +126,14 @@ impl Node {
         self.is_leaving = true;
         Ok(Response::Done)
     }
+}
+
+/// Forgets a volume that a user has removed from this node.
+fn volume_removed(store: &mut Store, volume: &str, now: Now) -> Response {
+    store.host.advertised_inventory.volume_removed(volume, &store.projects);
+    write_own_data(store, volume, None, now);
+    forget_snapshot(store, volume, now);
+    Response::Done
 }
 
 /// Writes or removes a record that users manage by its name. An outdated node does not prevent a removal.

@@ -20,6 +20,7 @@ mod gc;
 pub mod health;
 mod host;
 mod membership;
+mod notices;
 mod notifications;
 mod placement;
 mod preflight;
@@ -48,10 +49,11 @@ pub use cluster_images::{
 };
 pub use data::{
     findings::{AnonymousMounts, DataReport, DataSurvey},
-    loss::{describe_data, describe_loss, explain_loss, ways_out_of_loss},
+    loss::{describe_data, describe_loss, describe_outdated_copy, explain_loss, ways_out_of_loss},
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
+    rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};

@@ -239,4 +239,6 @@ pub enum DataEffect {
     ProtectionChanged,
     /// It has fewer backups or standby copies or none, or it becomes disposable.
     ProtectionReduced,
+    /// It is replaced with an earlier copy.
+    Reverted,
 }

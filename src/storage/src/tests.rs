@@ -156,3 +156,34 @@ async fn a_copy_that_is_completed_as_in_release_0_2_can_be_installed_but_is_not_
     volume.install(WallTime(2)).await.unwrap();
     assert_eq!(fs::read_to_string(scratch.0.join("db")).unwrap(), "row");
 }
+
+#[tokio::test]
+async fn a_revert_completes_after_an_interruption_at_any_step_and_never_replaces_data() {
+    let scratch = Scratch::new("revert");
+    let store = VolumeStore::new(NodeId(1), Arc::new(NoRuntime));
+    // The contents of the data, of its copy and of the place for the replaced data. An empty text is an empty directory.
+    let revert = async |case: usize, before: [Option<&str>; 3]| {
+        let paths = ["db", "copy", "kept"].map(|name| scratch.0.join(format!("{case}/{name}")));
+        for (path, content) in paths.iter().zip(before) {
+            content.inspect(|_| fs::create_dir_all(path).unwrap());
+            let row = content.filter(|row| !row.is_empty());
+            row.inspect(|row| fs::write(path.join("row"), row).unwrap());
+        }
+        let [data, copy, kept] = paths.each_ref().map(|path| path.to_str().unwrap());
+        let result = store.lock(data).await.revert(copy, kept, [].into()).await;
+        let contents = paths.map(|path| fs::read_to_string(path.join("row")).unwrap_or_default());
+        (result.is_ok(), contents.join(","))
+    };
+    let steps = [
+        [Some("new"), Some("old"), None],
+        [Some("new"), Some("old"), Some("")],
+        [None, Some("old"), Some("new")],
+        [Some("old"), None, Some("new")],
+    ];
+    for (case, before) in steps.into_iter().enumerate() {
+        assert_eq!(revert(case, before).await, (true, "old,,new".to_owned()), "{before:?}");
+    }
+    assert_eq!(revert(4, [Some("new"), None, None]).await, (false, "new,,".to_owned()));
+    let taken = [Some("new"), Some("old"), Some("other")];
+    assert_eq!(revert(5, taken).await, (false, "new,old,other".to_owned()));
+}

@@ -48,6 +48,10 @@ text_enum! {
         LinkDown = "link_down",
         /// No cluster has a healthy replica of an imported service.
         ImportDown = "import_down",
+        /// A notice: services continue with a standby copy, which lacks their last writes.
+        WritesLost = "writes_lost",
+        /// A notice: a service has started without data that it used before.
+        StartedEmpty = "started_empty",
     }
 }
 
@@ -130,6 +134,14 @@ pub struct CreateSilence {
     /// A note for other users.
     #[serde(default)]
     pub comment: String,
+}
+
+/// A request to acknowledge notices.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Acknowledge {
+    /// The id or the subject of notices, a project, or `*` for all.
+    pub subject: String,
 }
 
 text_enum! {

@@ -124,5 +124,7 @@ text_enum! {
         ProtectionChanged = "protection_changed",
         /// It has fewer backups or standby copies or none, or it becomes disposable.
         ProtectionReduced = "protection_reduced",
+        /// It is replaced with an earlier copy, without the writes since then.
+        Reverted = "reverted",
     }
 }

@@ -49,8 +49,8 @@ text_enum! {
         /// State: `ordering`, `issued`, `failed`, `removed`.
         CertificateState = "certificate.state",
         /// The move of a volume or data path begins or ends, a standby copy replaces it or cannot be made, or its data
-        /// is lost, found again or left behind.
-        /// State: `moving`, `moved`, `move_failed`, `failed_over`, `standby_failed`, `lost`, `found`, `left_behind`.
+        /// is lost, found again, left behind, copied before an update or reverted.
+        /// State: `moving`, `moved`, `move_failed`, `failed_over`, `standby_failed`, `lost`, `found`, `left_behind`, `snapshot_made`, `snapshot_failed`, `snapshot_removed`, `reverted`.
         VolumeState = "volume.state",
         /// An image is pulled or built.
         ImageProgress = "image.progress",

@@ -42,6 +42,7 @@ mod tests;
 mod text_enum;
 mod upgrade;
 mod volume_backups;
+mod volume_reverts;
 mod volumes;
 mod volume_moves;
 
@@ -49,8 +50,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use alerts::{
-    AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence, NewChannel,
-    Notification, Silence, Status,
+    Acknowledge, AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence,
+    NewChannel, Notification, Silence, Status,
 };
 pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use backup::{
@@ -130,6 +131,7 @@ pub use volume_backups::{
     VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot,
 };
 pub use volume_moves::{MoveState, MoveVolume, MovedService, Standby, VolumeLocation, VolumeMove};
+pub use volume_reverts::{EarlierCopy, RevertState, RevertVolume, VolumeRevert};
 pub use volumes::Volume;
 
 /// The versions of the daemon, its container runtime and its kernel.

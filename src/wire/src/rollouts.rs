@@ -138,6 +138,9 @@ pub struct Rollback {
     /// Only return the plan, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// Also return the data to its snapshot from the end of that version (`x-fizz.update.snapshot`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_data: bool,
 }
 
 /// A request to migrate a deployment's networks to the mesh. The response is a plan, or the new version.

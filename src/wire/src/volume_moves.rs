@@ -30,8 +30,15 @@ pub struct VolumeLocation {
 /// The standby copies of a volume.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Standby {
-    /// The time of the complete copy that each node keeps, by the node's name.
+    /// The time of each copy that is ready to take over, by the name of its node.
     pub copies_ms: BTreeMap<String, u64>,
+    /// The times of the copies that do not take over by themselves, because they are from before a stop, a restore or
+    /// a move. They are being renewed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outdated_ms: BTreeMap<String, u64>,
+    /// The nodes that are to keep a copy, but are dead or could not start the services, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unready: BTreeMap<String, String>,
     /// Why the last attempt to make or install a copy failed.
     pub failure: Option<String>,
     /// If the volume was restored from a standby copy: the time of that copy. Later writes are missing.

@@ -31,6 +31,7 @@ mod scrapes;
 mod standby;
 mod stateful_services;
 mod volume_moves;
+mod undo;
 mod volume_backups;
 
 use std::{

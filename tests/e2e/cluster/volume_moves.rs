@@ -81,7 +81,7 @@ volumes:
     }
 
     /// Checks that no number was given twice, as it would be after the loss of a committed row.
-    fn expect_no_lost_row(&self) {
+    pub(super) fn expect_no_lost_row(&self) {
         assert_eq!(self.committed_rows().windows(2).find(|rows| rows[1] <= rows[0]), None);
     }
 

@@ -1,8 +1,11 @@
 //! The problems of data: losses, backups and standby copies.
 
 use fizz_cluster::state::DataKind;
-use fizz_model::{Millis, WallTime};
-use fizz_node::{ConfiguredBackup, NodeView, describe_data, describe_loss, ways_out_of_loss};
+use fizz_model::{Millis, NodeId, WallTime};
+use fizz_node::{
+    ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy,
+    ways_out_of_loss,
+};
 use fizz_wire::AlertKind;
 
 use crate::Condition;
@@ -42,6 +45,9 @@ fn losses(view: &NodeView) -> Vec<Condition> {
             }
             None => return None,
         };
+        let hint =
+            Vec::from_iter([hint].into_iter().chain(describe_outdated_copy(state, &key.name)));
+        let hint = hint.join("; ");
         let problem = Condition::new(
             AlertKind::DataLost,
             format!("volume:{}", key.name),
@@ -94,16 +100,25 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
         let record = view.state.volume(name).filter(|record| !view.is_dead(record.owner))?;
         let age_max = Millis(spec.every.0.saturating_mul(MISSED_COPIES_MAX)).max(COPY_TIME_MAX);
         let is_current = |time: WallTime| now < time + age_max;
-        let copies = record
-            .standby
-            .iter()
-            .filter(|(node, copy)| !view.is_dead(**node) && copy.is_some_and(is_current));
+        let copies = view.state.standby_copies(record).filter(|copy| {
+            let is_renewed = !copy.is_outdated || is_current(view.state.standby_cutoff(record));
+            !view.is_dead(copy.holder) && is_current(copy.time) && is_renewed
+        });
+        let obstacle = |node: &NodeId| Some((*node, view.state.standby_obstacle(record, *node)?));
+        let unready: Vec<_> = record.standby.keys().filter_map(obstacle).collect();
         let (count, wanted) = (copies.count(), usize::from(spec.copies));
         let deployed = view.state.deployments().get(&project.name)?.updated;
         let has_first_copy = record.standby.values().any(Option::is_some);
         let is_new = is_current(record.since) || (!has_first_copy && is_current(deployed));
         let cause = match &record.standby_copy_failure {
             Some(reason) => reason.to_string(),
+            // As long as another node is getting a copy in its place, as during a drain, that is no problem.
+            None if !unready.is_empty() && record.standby.len() - unready.len() < wanted => {
+                let text = |(node, why): &(NodeId, &str)| {
+                    format!("the copy on {} can't take over: {why}", view.name_of(*node))
+                };
+                unready.iter().map(text).collect::<Vec<_>>().join("; ")
+            }
             None if count < wanted && !is_new => {
                 format!("{count} of {wanted} copies are on live nodes and newer than {age_max}")
             }

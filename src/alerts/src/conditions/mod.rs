@@ -3,6 +3,7 @@
 mod data;
 mod federation;
 mod nodes;
+mod notices;
 mod services;
 
 use fizz_model::{Millis, WallTime};
@@ -10,6 +11,7 @@ use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind, AlertSeverity, Certificate, CertificateState};
 
 use crate::{Condition, LocalFacts};
+pub use notices::notices;
 
 /// How long a channel must fail before that fires. The failure of a node that was offline ends with any node's next message.
 const CHANNEL_PENDING_TIME: Millis = Millis::from_secs(120);
@@ -27,6 +29,7 @@ pub fn conditions(
     all.extend(nodes::failed_upgrade(view));
     all.extend(services::problems(view, now));
     all.extend(data::problems(view, now));
+    all.extend(notices(view));
     all.extend(federation::problems(view, now));
     all.extend(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     all.extend(failing_channels(view));

@@ -12,6 +12,7 @@ const KEPT: &[&str] = &[
     "adopt",
     "availability",
     "code",
+    "copy",
     "dry_run",
     "force",
     "force_recreate",
@@ -42,6 +43,7 @@ const KEPT: &[&str] = &[
     "version",
     "volume",
     "volumes",
+    "with_data",
 ];
 
 const VALUE_CHARS_MAX: usize = 256;

@@ -58,6 +58,7 @@ pub(super) fn data_change(change: DataChange) -> wire::DataChange {
         DataEffect::Anonymous => wire::DataEffect::Anonymous,
         DataEffect::ProtectionChanged => wire::DataEffect::ProtectionChanged,
         DataEffect::ProtectionReduced => wire::DataEffect::ProtectionReduced,
+        DataEffect::Reverted => wire::DataEffect::Reverted,
     };
     let last_backup_ms = change.last_backup.map(|time| time.0);
     wire::DataChange { effect, subject: change.subject, message: change.message, last_backup_ms }

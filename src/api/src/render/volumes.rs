@@ -4,7 +4,7 @@
 //! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
 //! replaces the data if the owner dies.
 
-use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeMove, VolumeRecord};
+use fizz_cluster::state::{ContainerRecord, MovePhase, StandbyCopy, VolumeMove, VolumeRecord};
 use fizz_model::{LocalResource, Millis, NodeId, ServiceKey, WallTime, spec::MountKind};
 use fizz_node::{Activity, NodeView, leftover_data_name};
 use fizz_wire as wire;
@@ -47,19 +47,28 @@ pub(super) fn standby(view: &NodeView, name: &str, node: NodeId) -> Option<wire:
     let Some(record) = view.state.volume(name) else {
         return is_wanted.then(wire::Standby::default);
     };
-    let copies =
-        record.standby.iter().filter_map(|(node, copy)| Some((view.name_of(*node), (*copy)?.0)));
+    let times = |is_selected: fn(&StandbyCopy<'_>) -> bool| {
+        let living = view.state.standby_copies(record).filter(|copy| !view.is_dead(copy.holder));
+        living.filter(is_selected).map(|copy| (view.name_of(copy.holder), copy.time.0)).collect()
+    };
+    let unready = record.standby.keys().filter_map(|holder| {
+        let obstacle = view.state.standby_obstacle(record, *holder);
+        let reason = view.is_dead(*holder).then_some("it is dead").or(obstacle)?;
+        Some((view.name_of(*holder), reason.to_owned()))
+    });
     (record.owner == node && (is_wanted || !record.standby.is_empty())).then(|| wire::Standby {
-        copies_ms: copies.collect(),
+        copies_ms: times(|copy| copy.is_ready()),
+        outdated_ms: times(|copy| copy.is_outdated && copy.obstacle.is_none()),
+        unready: unready.collect(),
         failure: record.standby_copy_failure.as_ref().map(ToString::to_string),
-        restored_from_ms: record.failover_copy_time.map(|time| time.0),
+        restored_from_ms: view.state.writes_lost_after(record).map(|time| time.0),
     })
 }
 
 /// How long after a failover a new container counts as started by it.
 const FAILOVER_TIME_MAX: Millis = Millis::from_secs(10 * 60);
 
-/// The time of the standby copy from which a container was started, and the time of that failover.
+/// The time of the standby copy from which a container was started, and the time of that failover, if it lost writes.
 pub(super) fn failover_times(
     view: &NodeView,
     container: &ContainerRecord,
@@ -71,7 +80,7 @@ pub(super) fn failover_times(
         let record = view.state.volume(&project.volumes.get(key)?.name)?;
         let is_first =
             record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
-        record.failover_copy_time.filter(|_| is_first).map(|copy| (copy, record.since))
+        view.state.writes_lost_after(record).filter(|_| is_first).map(|copy| (copy, record.since))
     })
 }
 

@@ -1,12 +1,12 @@
 //! `/v1/status`: the problems of the cluster, which are also its alerts. `/v1/silences`: the periods in which they are
-//! not sent.
+//! not sent. `/v1/acknowledgements`: the end of notices.
 
 use axum::{
     Json,
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use fizz_alerts::{EVERYTHING, covers, sort_by_urgency};
+use fizz_alerts::{EVERYTHING, covers, notices, sort_by_urgency};
 use fizz_cluster::state::SilenceRecord;
 use fizz_model::{Millis, ServiceKey};
 use fizz_node::{NodeView, RecordRequest, Request};
@@ -47,6 +47,10 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Ends a silence")
             .query::<SilenceQuery>()
             .empty_response("204", "The silence has ended"),
+        Route::post("/v1/acknowledgements", deploy(Filtered), acknowledge)
+            .summary("Acknowledges notices, so that the status no longer lists them")
+            .json_body::<wire::Acknowledge>()
+            .list_response::<wire::Alert>("The notices"),
     ]
 }
 
@@ -73,6 +77,9 @@ async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
         let subject = format!("node:{}", view.name_of(view.me));
         problems.retain(|alert| alert.subject == subject);
     }
+    // The list is a few seconds old, and a client may just have acknowledged a notice.
+    problems
+        .retain(|alert| view.state.notices().get(&alert.id).is_none_or(|it| !it.is_acknowledged));
     for alert in others.into_iter().flat_map(|(_, status)| status.problems) {
         if problems.iter().all(|known| known.id != alert.id) {
             problems.push(alert);
@@ -196,4 +203,25 @@ async fn unsilence(
     super::channels::send(&app, Request::Record(Box::new(RecordRequest::silence(subject, None))))
         .await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn acknowledge(
+    State(app): State<App>,
+    extract::Json(wire::Acknowledge { subject }): extract::Json<wire::Acknowledge>,
+) -> ApiResult<Json<Vec<wire::Alert>>> {
+    let view = app.backend.view();
+    let mut acknowledged = vec![];
+    for alert in notices(&view).map(|condition| condition.alert) {
+        let notice = view.state.notices().get(&alert.id);
+        let notice = notice.filter(|notice| app.projects.includes(&notice.project));
+        if let Some(notice) = notice.filter(|_| alert.id == subject || covers(&subject, &alert)) {
+            let request = RecordRequest::acknowledge(alert.id.clone(), notice);
+            super::channels::send(&app, Request::Record(Box::new(request))).await?;
+            acknowledged.push(wire::Alert { since_ms: notice.at.0, ..alert });
+        }
+    }
+    match acknowledged.is_empty() {
+        true => Err(ApiError::NotFound { kind: "notice", name: subject }),
+        false => Ok(Json(acknowledged)),
+    }
 }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// How long a disk may take to answer.
-const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
@@ -92,8 +92,14 @@ async fn adopt(
     lookup::node(&app.backend.view(), &id)?;
     let volume = normalize(&payload.volume);
     let requested = payload.project.as_deref().map(lookup::parse_project).transpose()?;
-    let project = requested.or(check_content(&app, &volume).await?);
-    app.send_change(Request::Volume(Box::new(VolumeRequest::Adopt { volume, project }))).await?;
+    let view = app.backend.view();
+    let is_holder = view.state.volume(&volume).is_some_and(|it| it.standby.contains_key(&view.me));
+    let request = match check_content(&app, &volume).await {
+        Ok(labelled) => VolumeRequest::Adopt { volume, project: requested.or(labelled) },
+        Err(ApiError::Refused(_)) if is_holder => VolumeRequest::AdoptStandbyCopy(volume),
+        Err(error) => return Err(error),
+    };
+    app.send_change(Request::Volume(Box::new(request))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -46,6 +46,7 @@ mod sessions;
 mod stats;
 mod upgrade;
 mod volume_moves;
+mod volume_reverts;
 mod volume_backups;
 mod volumes;
 
@@ -77,6 +78,7 @@ pub(super) fn table() -> Vec<Route> {
     table.push(port_forward::route());
     table.extend(resources());
     table.extend(volume_moves::routes());
+    table.extend(volume_reverts::routes());
     table.extend(data::routes());
     table.extend(volume_backups::routes());
     table.extend(cluster_images::routes());

@@ -8,15 +8,16 @@ use axum::{
 };
 use fizz_model::ProjectName;
 use fizz_node::{
-    MigrateToOverlayRequest, Request, Response as NodeResponse, RollbackRequest, RolloutVerb,
-    rollback_target,
+    MigrateToOverlayRequest, Refusal, Request, Response as NodeResponse, RollbackRequest,
+    RolloutVerb, last_version_with_data, rollback_target, snapshots_of_version,
 };
 use fizz_wire as wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    deployments::parse_services, history::audit::add_callers, services::parse_key, volumes,
+    deployments::parse_services, history::audit::add_callers, services::parse_key, volume_reverts,
+    volumes,
 };
 use crate::{
     app::App,
@@ -67,7 +68,11 @@ pub(super) async fn roll_back(
     extract::Json(payload): extract::Json<wire::Rollback>,
 ) -> ApiResult<Response> {
     let dry_run = payload.dry_run;
+    let with_data = payload.with_data;
     let mut request = rollback_request(&project, payload)?;
+    if with_data {
+        choose_version_with_data(&app, &mut request).await?;
+    }
     // An access token without `--trusted` must not gain access to the node or to other projects.
     if trust == Trust::Confined {
         let existing = volumes::existing_names(&app, &request.project).await;
@@ -77,7 +82,26 @@ pub(super) async fn roll_back(
         // Pins the version that was checked, as others may be deployed meanwhile.
         (request.version, request.content) = (Some(key.version), Some(key.content.to_string()));
     }
-    apply(&app, project, Request::Rollback(Box::new(request)), dry_run).await
+    let variant = if with_data { Request::RollbackWithData } else { Request::Rollback };
+    apply(&app, project, variant(Box::new(request)), dry_run).await
+}
+
+/// Pins the version of a rollback with data, and checks that its snapshots exist.
+async fn choose_version_with_data(app: &App, request: &mut RollbackRequest) -> ApiResult<()> {
+    let state = &app.backend.view().state;
+    let project = require_deployment(app, request.project.as_str())?;
+    if request.service.is_some() {
+        return Err(ApiError::Refused(Refusal::Conflict(format!(
+            "the data belongs to a version of the whole project: run `fizz rollback {project} --with-data`"
+        ))));
+    }
+    if request.version.is_none() {
+        let key = last_version_with_data(state, &project)?;
+        request.version = Some(key.version);
+        request.content = Some(key.content.to_string());
+    }
+    let (key, record) = rollback_target(state, request)?;
+    volume_reverts::check_snapshots(app, &snapshots_of_version(state, (&key, &record))?).await
 }
 
 /// Migrates a deployment's networks to overlay networks, which span all nodes.
@@ -117,7 +141,8 @@ fn rollback_request(project: &str, payload: wire::Rollback) -> ApiResult<Rollbac
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
     }
-    let wire::Rollback { version, content, if_version, dry_run, service: _ } = payload;
+    let wire::Rollback { version, content, if_version, dry_run, service: _, with_data: _ } =
+        payload;
     Ok(RollbackRequest { project, service, version, content, if_version, dry_run })
 }
 

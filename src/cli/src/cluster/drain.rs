@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::{
     containers::{self, operation},
+    data::standby_waits::{DrainMoves, wait_for_last_copies},
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
@@ -93,7 +94,9 @@ pub(crate) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<
 /// `fizz drain`.
 pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<(), CliError> {
     data_plan::confirm_drain(invocation, &args.node, args.yes).await?;
-    let node = set_availability(invocation, &args.node, NodeAvailability::Draining).await?;
+    let node: Node = invocation.client.get(&Route::new(&["nodes", &args.node])).await?;
+    let moves = DrainMoves::begin(invocation, &node.id).await?;
+    let node = set_availability(invocation, &node.id, NodeAvailability::Draining).await?;
     let output = &invocation.output;
     if args.detach {
         output.note(&format!("Node `{0}` is draining; run `fizz drain {0}` to wait.", node.name));
@@ -102,6 +105,7 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     let mut drain = Drain {
         invocation,
         node: &node,
+        moves,
         display: ProgressDisplay::new(*output),
         rows: BTreeMap::new(),
         last_query: None,
@@ -119,6 +123,9 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     }
     match drained {
         Ok(Ok(())) => {
+            for (project, service) in &drain.stopped_services {
+                wait_for_last_copies(invocation, project, std::slice::from_ref(service)).await?;
+            }
             if drain.unmovable.is_empty() {
                 output.note(&format!(
                     "Node `{0}` is drained; run `fizz uncordon {0}` to schedule containers on it again.",
@@ -158,6 +165,7 @@ fn interrupted_text(node: &str) -> String {
 struct Drain<'a> {
     invocation: &'a Invocation,
     node: &'a Node,
+    moves: DrainMoves,
     display: ProgressDisplay,
     /// The printed rows of the containers that remain on the node, by container id.
     rows: BTreeMap<String, Row>,
@@ -209,11 +217,13 @@ impl Drain<'_> {
             let remaining: Vec<&Container> =
                 containers.iter().filter(|container| is_remaining(container, &node.id)).collect();
             self.show_rows(&remaining);
-            if has_started && remaining.is_empty() {
+            // Containers that move with their data look unmovable until the data has moved.
+            let may_end = has_started && !self.moves.are_pending(self.invocation).await?;
+            if may_end && remaining.is_empty() {
                 self.unmovable.clear();
                 return Ok(());
             }
-            if has_started
+            if may_end
                 && self.last_query.is_none_or(|instant| EXPLAIN_INTERVAL <= instant.elapsed())
             {
                 let previous = std::mem::take(&mut self.unmovable);

@@ -1,18 +1,24 @@
 //! `fizz volume adopt` and `fizz volume reset`: two of the ways out if data is lost. The third is `fizz volume restore`.
 
+use std::path::Path;
+
 use clap::Args;
 use fizz_client::Route;
-use fizz_wire::{AdoptVolume, DataEffect, DataState, ResetVolume};
+use fizz_model::{copied_data_name, earlier_copy_of};
+use fizz_wire::{AdoptVolume, Data, DataEffect, DataState, ResetVolume};
 use serde_json::Value;
 
 use crate::{deployment::data_plan, error::CliError, invocation::Invocation};
+
+/// A shorter text is taken for a name, as `a` also begins one id in sixteen.
+const ID_PREFIX_MIN: usize = 4;
 
 /// `fizz volume adopt`.
 #[derive(Args, Debug)]
 pub(crate) struct AdoptArgs {
     /// The name of a volume, or the absolute path of bind-mounted data
     volume: String,
-    /// The node that has the data
+    /// The node that has the data, or a standby copy of it
     #[arg(long, value_name = "NODE")]
     node: String,
 }
@@ -33,14 +39,44 @@ pub(crate) struct ResetArgs {
 /// `fizz volume adopt`.
 pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<(), CliError> {
     let AdoptArgs { volume, node } = args;
+    let all = data_plan::list_data(invocation, None).await?;
+    let same_name = || all.iter().filter(|data| Path::new(&data.name) == Path::new(&volume));
+    let is_mounted = same_name().any(|data| !data.services.is_empty());
+    let original = earlier_copy_of(&volume).map(|(original, _)| original);
+    if let Some(original) = original.filter(|_| !is_mounted) {
+        return Err(CliError::Failed(format!(
+            "no service mounts `{volume}`, so adopting it would change nothing\n  hint: to use this data again, run \
+             `fizz volume revert {original} {volume}`"
+        )));
+    }
+    if let Some(original) = copied_data_name(&volume) {
+        return Err(CliError::Failed(format!(
+            "no service mounts `{volume}`, so adopting it would change nothing\n  hint: to continue with the standby \
+             copy, run `fizz volume adopt {original} --node {node}`"
+        )));
+    }
+    let mut current = same_name().filter(|data| data.state != DataState::Released).peekable();
+    let is_adopted =
+        |data: &Data| data.used && data.state == DataState::Available && is_on(data, &node);
+    if is_mounted && current.peek().is_some() && current.all(is_adopted) {
+        return Err(CliError::Failed(format!(
+            "services already use {volume} on {node}, so nothing was changed"
+        )));
+    }
     let request =
         AdoptVolume { volume: volume.clone(), project: invocation.globals.project_name.clone() };
-    invocation
-        .client
-        .post::<Value>(&Route::new(&["nodes", &node, "volume-adoptions"]), &request)
-        .await?;
-    invocation.output.note(&format!("Services now use {volume} on {node}."));
+    let route = Route::new(&["nodes", &node, "volume-adoptions"]);
+    invocation.client.post::<Value>(&route, &request).await?;
+    invocation.output.note(&match is_mounted {
+        true => format!("Services now use {volume} on {node}."),
+        false => format!("Services that mount {volume} will use it on {node}."),
+    });
     Ok(())
+}
+
+/// Whether data is on the node with this name, or with an id that begins with it.
+fn is_on(data: &Data, node: &str) -> bool {
+    data.node_name == node || (ID_PREFIX_MIN <= node.len() && data.node.starts_with(node))
 }
 
 /// `fizz volume reset`.
@@ -48,10 +84,9 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
     let ResetArgs { volume, node, yes } = args;
     let all = data_plan::list_data(invocation, None).await?;
     let lost = all.iter().filter(|data| {
-        let is_on_node = |node: &String| *node == data.node_name || data.node.starts_with(node);
-        std::path::Path::new(&data.name) == std::path::Path::new(&volume)
+        Path::new(&data.name) == Path::new(&volume)
             && data.state == DataState::Lost
-            && node.as_ref().is_none_or(is_on_node)
+            && node.as_ref().is_none_or(|node| is_on(data, node))
     });
     let changes = lost.map(|data| {
         let message = format!(

@@ -7,7 +7,7 @@ use fizz_client::Route;
 use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
 use serde_json::{Value, json};
 
-use super::{volume_backups, volume_move, volume_recovery};
+use super::{volume_backups, volume_move, volume_recovery, volume_revert};
 use crate::{
     containers::container_row::labels_text,
     deployment::data_plan,
@@ -56,6 +56,8 @@ pub(crate) enum VolumeCommand {
     Restore(volume_backups::RestoreArgs),
     /// Remove one backup of a volume or path from its repository
     RmBackup(volume_backups::RemoveBackupArgs),
+    /// Swap the data that a restore, move, failover or update has set aside back in; the current data is kept
+    Revert(volume_revert::RevertArgs),
     /// Replace lost data with data already on a node, such as a disk from another machine
     Adopt(volume_recovery::AdoptArgs),
     /// Give up on lost data, so that its services start with empty volumes
@@ -147,6 +149,7 @@ pub(crate) async fn volume(
         VolumeCommand::Mv(args) => volume_move::move_volume(invocation, &args).await,
         VolumeCommand::Rm(args) => rm(invocation, &args).await,
         VolumeCommand::Adopt(args) => volume_recovery::adopt(invocation, args).await,
+        VolumeCommand::Revert(args) => volume_revert::revert(invocation, &args).await,
         VolumeCommand::Reset(args) => volume_recovery::reset(invocation, args).await,
         VolumeCommand::Inspect(args) => inspect(invocation, &args).await,
         VolumeCommand::Backup(args) => volume_backups::backup(invocation, &args).await,
@@ -255,11 +258,16 @@ fn standby_text(standby: &Standby) -> String {
     let copies =
         standby.copies_ms.iter().map(|(node, time)| format!("{node} ({})", ago(now(), *time)));
     let mut parts: Vec<String> = copies.collect();
-    parts.extend(parts.is_empty().then(|| "no copy".to_owned()));
+    parts.extend(parts.is_empty().then(|| "no copy is ready".to_owned()));
+    parts.extend(standby.outdated_ms.keys().map(|node| format!("the copy on {node} is outdated")));
+    let unready = standby.unready.iter();
+    parts.extend(unready.map(|(node, reason)| format!("{node} can't take over: {reason}")));
     parts.extend(standby.restored_from_ms.map(|time| {
         format!("restored from a copy dated {}, later writes are lost", rfc3339(time / 1000, ""))
     }));
-    parts.extend(standby.failure.clone());
+    parts.extend(
+        standby.failure.clone().filter(|it| !standby.unready.values().any(|why| why == it)),
+    );
     parts.join("; ")
 }
 

@@ -125,6 +125,7 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
             DataEffect::Deleted => (RED, "-"),
             DataEffect::ProtectionChanged => (YELLOW, "~"),
             DataEffect::LeftBehind
+            | DataEffect::Reverted
             | DataEffect::ProtectionReduced
             | DataEffect::SecondWriter
             | DataEffect::Lost
@@ -179,6 +180,7 @@ fn needs_confirmation(change: &DataChange) -> bool {
         DataEffect::StartsEmpty
         | DataEffect::LeftBehind
         | DataEffect::Deleted
+        | DataEffect::Reverted
         | DataEffect::ProtectionReduced
         | DataEffect::SecondWriter
         | DataEffect::Other(_) => true,

@@ -1,9 +1,9 @@
-//! `fizz alert`: lists alerts, and silences them.
+//! `fizz alert`: lists alerts, silences them, and acknowledges notices.
 
 use clap::{Args, Subcommand};
 use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{Alert, CreateSilence, Silence, Status};
+use fizz_wire::{Acknowledge, Alert, CreateSilence, Silence, Status};
 use serde_json::{Value, json};
 
 use crate::{
@@ -23,6 +23,11 @@ pub(crate) enum AlertCommand {
     /// List alerts and silences
     #[command(visible_alias = "list")]
     Ls(Listing),
+    /// Acknowledge notices, such as those of lost writes, so that `fizz status` no longer lists them
+    Ack {
+        /// volume:NAME, PROJECT, or '*' for all notices
+        subject: String,
+    },
     /// Hold back the notifications about a subject for a while
     Silence(SilenceArgs),
     /// End a silence
@@ -52,6 +57,11 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
         (&invocation.client, &invocation.output, Route::new(&["silences"]));
     match command {
         AlertCommand::Ls(listing) => ls(invocation, listing.format).await,
+        AlertCommand::Ack { subject } => {
+            let route = Route::new(&["acknowledgements"]);
+            let notices: Vec<Alert> = client.post(&route, &Acknowledge { subject }).await?;
+            notices.iter().try_for_each(|it| output.line(&format!("Acknowledged: {}.", it.title)))
+        }
         AlertCommand::Silence(SilenceArgs { subject, ttl, comment }) => {
             let request =
                 CreateSilence { subject, ttl_ms: ttl.0, comment: comment.unwrap_or_default() };

@@ -14,6 +14,7 @@ use fizz_wire::{
 use super::{deployments, edited_files, replica_counts::parse_scale};
 use crate::{
     containers::{self, operation},
+    data::standby_waits::wait_for_last_copies,
     deployment::{
         lost_containers,
         readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
@@ -166,7 +167,8 @@ pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), 
         timeout_ms: to_millis(args.timeout),
         ..service_action(ServiceVerb::Stop, &args.services)
     };
-    request_and_wait(invocation, &action, None, stopped).await
+    request_and_wait(invocation, &action, None, stopped).await?;
+    wait_for_last_copies(invocation, &invocation.project_name()?, &action.services).await
 }
 
 /// `fizz restart`. It waits until each container that ran has restarted or was replaced.

@@ -64,6 +64,9 @@ pub(crate) struct RollbackArgs {
     /// A version from `fizz history` [default: the latest one that differs from the current one]
     #[arg(value_parser = parse_version)]
     pub(crate) version: Option<Version>,
+    /// Also return the data to its snapshot from the end of that version (x-fizz.update.snapshot)
+    #[arg(long)]
+    pub(crate) with_data: bool,
     /// Show the plan and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -199,6 +202,7 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         service: target.service.clone(),
         version: args.version.as_ref().map(|version| version.number),
         content: args.version.and_then(|version| version.content),
+        with_data: args.with_data,
         ..Rollback::default()
     };
     let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };

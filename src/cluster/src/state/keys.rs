@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use fizz_model::{
     ContainerId, ContentHash, NodeId, SecretName, SecretScope, SecretVersion, SecretsLockId,
-    ServiceKey, TokenId,
+    ServiceKey, TokenId, WallTime,
 };
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +60,10 @@ pub(super) enum RecordKeyEncoding {
     Neighbour(String),
     Pairing(String, u128),
     Gateway(u128),
+    Notice(String),
+    Standby(String, u128),
+    Snapshot(String, u128, u64),
+    Revert(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -130,6 +134,12 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Neighbour(name) => Self::Neighbour(name.to_string()),
             RecordKey::Pairing(key) => Self::Pairing(key.neighbour.to_string(), key.first_node.0),
             RecordKey::Gateway(node) => Self::Gateway(node.0),
+            RecordKey::Notice(id) => Self::Notice(id.clone()),
+            RecordKey::Standby(key) => Self::Standby(key.name.clone(), key.node.0),
+            RecordKey::Snapshot(SnapshotKey { data, time }) => {
+                Self::Snapshot(data.name.clone(), data.node.0, time.0)
+            }
+            RecordKey::Revert(name) => Self::Revert(name.clone()),
         }
     }
 }
@@ -165,15 +175,7 @@ impl RecordKeyEncoding {
                 RecordKey::Secret(SecretPath::External(scope, name))
             }
             Self::PastSecretVersion(secret, version) => {
-                let secret = match secret {
-                    MountedSecretEncoding::Project(project, key) => {
-                        MountedSecret::Project(project.parse()?, key)
-                    }
-                    MountedSecretEncoding::External(scope, name) => {
-                        let (scope, name) = decode_external_secret(scope, &name)?;
-                        MountedSecret::External(scope, name)
-                    }
-                };
+                let secret = decode_mounted_secret(secret)?;
                 RecordKey::Secret(SecretPath::PastVersion(secret, SecretVersion(version)))
             }
             Self::Grant(name) => RecordKey::Grant(name.parse()?),
@@ -184,7 +186,7 @@ impl RecordKeyEncoding {
             }
             Self::AcmeAccount => RecordKey::Secret(SecretPath::AcmeAccount),
             Self::Volume(name) => RecordKey::Volume(name),
-            Self::Data(name, node) => RecordKey::Data(DataKey { name, node: NodeId(node) }),
+            Self::Data(name, node) => RecordKey::Data(data_key(name, node)),
             Self::Channel(name) => RecordKey::Channel(name.parse()?),
             Self::ChannelSecret(name) => RecordKey::Secret(SecretPath::Channel(name.parse()?)),
             Self::Delivery(channel, alert) => {
@@ -199,8 +201,31 @@ impl RecordKeyEncoding {
                 first_node: NodeId(node),
             }),
             Self::Gateway(node) => RecordKey::Gateway(NodeId(node)),
+            Self::Notice(id) => RecordKey::Notice(id),
+            Self::Standby(name, node) => RecordKey::Standby(data_key(name, node)),
+            Self::Snapshot(name, node, time) => RecordKey::Snapshot(SnapshotKey {
+                data: data_key(name, node),
+                time: WallTime(time),
+            }),
+            Self::Revert(name) => RecordKey::Revert(name),
         })
     }
+}
+
+fn data_key(name: String, node: u128) -> DataKey {
+    DataKey { name, node: NodeId(node) }
+}
+
+fn decode_mounted_secret(secret: MountedSecretEncoding) -> Result<MountedSecret, CodecError> {
+    Ok(match secret {
+        MountedSecretEncoding::Project(project, key) => {
+            MountedSecret::Project(project.parse()?, key)
+        }
+        MountedSecretEncoding::External(scope, name) => {
+            let (scope, name) = decode_external_secret(scope, &name)?;
+            MountedSecret::External(scope, name)
+        }
+    })
 }
 
 fn decode_external_secret(

@@ -31,6 +31,7 @@ mod unreadable_writes;
 mod or_set;
 mod encoding_version;
 mod records;
+mod standby;
 mod update;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ pub use federation::{FEDERATION, GATEWAYS, Pairing};
 pub use lww_map::LwwMap;
 pub use or_set::OrSet;
 pub use records::*;
+pub use standby::StandbyCopy;
 pub use unreadable_writes::{UnreadableWrites, decode_writes};
 pub use update::{ApplyOutcome, StateUpdate};
 pub use vector::VersionVector;

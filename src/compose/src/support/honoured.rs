@@ -285,6 +285,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.x-fizz.pre_deploy", CONFINED),
     ("services.*.x-fizz.update", CONFINED),
     ("services.*.x-fizz.update.canary", CONFINED),
+    ("services.*.x-fizz.update.snapshot", CONFINED),
     ("volumes", CONFINED),
     ("volumes.*.driver", VOLUME_DRIVER),
     ("volumes.*.driver_opts", STORAGE_OPTIONS),

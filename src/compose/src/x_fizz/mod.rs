@@ -41,7 +41,7 @@ pub(super) fn service(
 ) -> ServiceFizzSettings {
     let cursor = mapping_with_keys(&service.key("x-fizz"), &KEYS);
     let placement = mapping_with_keys(&cursor.key("placement"), &PLACEMENT_KEYS);
-    let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight"]);
+    let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight", "snapshot"]);
     let health = mapping_with_keys(&cursor.key("health"), &HEALTH_KEYS);
     let nodes = placement.key("nodes");
     ServiceFizzSettings {
@@ -58,6 +58,7 @@ pub(super) fn service(
         export: federation::export(service),
         canary: update.key("canary").integer(1, u32::MAX.into()),
         canary_weight: canary_weight(&update),
+        snapshot: update.key("snapshot").flag().unwrap_or(false),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     data::volume_pass::{
-        self, Pass, PassError, PassKind,
+        self, Pass, PassError, PassKind, Stream,
         frames::{self, report_failure, working},
         on_disk,
     },
@@ -80,6 +80,17 @@ pub(crate) struct OutgoingPass<'a> {
     pub(crate) stream_bytes: &'a AtomicU64,
 }
 
+impl<'a> OutgoingPass<'a> {
+    /// A stream whose bytes count as the progress of this pass.
+    pub(crate) fn counted<S: Stream + 'a>(&self, stream: S) -> impl Stream + use<'a, S> {
+        let total = self.stream_bytes;
+        let count = move |bytes: &[u8]| {
+            total.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        };
+        InspectReader::new(InspectWriter::new(stream, count), count)
+    }
+}
+
 impl MemberContext {
     /// Asks a member whether it could take a volume. Returns whether it has a verified standby copy of it.
     pub(crate) async fn check_receiver(&self, to: NodeId, volume: &str) -> Result<bool, String> {
@@ -113,11 +124,8 @@ impl MemberContext {
             standby_copy_ms: self.standby_copy(&source.volume, to).map(|time| time.0),
         };
         let stream = self.offer(to, &source.volume, Request::Pass(pass.clone())).await?;
-        let count = |bytes: &[u8]| {
-            outgoing.stream_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        };
-        let mut stream = InspectReader::new(InspectWriter::new(stream, count), count);
-        let programs = Programs::installed(&self.admin.config().run_dir);
+        let mut stream = outgoing.counted(stream);
+        let programs = self.rsync_programs();
         let sender = volume_pass::Sender {
             programs: &programs,
             tree: &source.tree,
@@ -132,13 +140,19 @@ impl MemberContext {
         }
     }
 
+    /// The programs of a pass on this node.
+    pub(crate) fn rsync_programs(&self) -> Programs {
+        Programs::installed(&self.admin.config().run_dir)
+    }
+
     /// Prefixes an error with the node that has it.
     pub(crate) fn prefix_with_node_name(&self, node: NodeId) -> impl Fn(String) -> String + use<> {
         let name = self.admin.view().name_of(node);
         move |why| format!("on {name}: {why}")
     }
 
-    fn describe_error(&self, peer: NodeId, error: PassError) -> String {
+    /// The text of an error of a pass, with the node that has it.
+    pub(crate) fn describe_error(&self, peer: NodeId, error: PassError) -> String {
         let here = self.prefix_with_node_name(self.admin.view().me);
         let there = self.prefix_with_node_name(peer);
         match error {
@@ -243,15 +257,29 @@ impl MemberContext {
         self.agree(volume, sender, None).await?;
         let view = self.admin.view();
         let data = view.state.volume(volume).map(|record| record.group.clone()).unwrap_or_default();
-        for name in names {
+        let key_of = |name: &String| {
             let mut keys = view.state.services().iter().map(|(key, _)| key);
             let service = keys.find(|key| key.to_string() == *name).cloned();
-            let service = service.ok_or_else(|| format!("it does not know service {name}"))?;
+            service.ok_or_else(|| format!("it does not know service {name}"))
+        };
+        let services: Vec<_> = names.iter().map(key_of).collect::<Result<_, _>>()?;
+        self.check_own_services(&services, &data).await
+    }
+
+    /// Pulls the images of services, and checks that this node could start them if it had the volumes and paths `data`.
+    pub(crate) async fn check_own_services(
+        &self,
+        services: &[ServiceKey],
+        data: &[String],
+    ) -> Result<(), String> {
+        let view = self.admin.view();
+        for service in services.iter().filter(|key| view.state.services().get(key).is_some()) {
             let (reply, result) = oneshot::channel();
+            let check = StartCheck { service: service.clone(), data: data.to_vec(), reply };
             // If the daemon stops, the reply is dropped.
-            drop(self.start_checks.send(StartCheck { service, data: data.clone(), reply }).await);
+            drop(self.start_checks.send(check).await);
             let result = result.await.map_err(|_| "its daemon is stopping")?;
-            result.map_err(|why| format!("{name} could not start: {why}"))?;
+            result.map_err(|why| format!("{service} could not start: {why}"))?;
         }
         Ok(())
     }
@@ -298,7 +326,7 @@ impl MemberContext {
         pass: Pass,
         sender: NodeId,
     ) -> Result<(), PassError> {
-        let programs = Programs::installed(&self.admin.config().run_dir);
+        let programs = self.rsync_programs();
         tokio::select! {
             result = volume_pass::receive(stream, &programs, volume, pass) => result,
             () = self.until(|| !self.expects(volume.name(), sender)) => Ok(()),

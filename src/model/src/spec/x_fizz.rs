@@ -38,6 +38,8 @@ pub struct ServiceFizzSettings {
     /// `update.canary_weight`: the percentage of connections to published ports that all canaries together get. `None`:
     /// each canary gets as many as any other replica.
     pub canary_weight: Option<u32>,
+    /// `update.snapshot`: its data is copied before each update of the project.
+    pub snapshot: bool,
     /// `health.failed_after`: the number of consecutive failures of the health check after which the container is
     /// replaced. The default is twice the retries of the health check.
     pub failed_after: Option<u32>,

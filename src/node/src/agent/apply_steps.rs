@@ -18,6 +18,7 @@ use crate::{
     data::{anonymous::leave_anonymous_volumes_behind, records::record_mounted_data},
     projects::definition,
     store::Store,
+    volumes::standby_status::record_start,
 };
 
 impl ContainerAgent {
@@ -145,6 +146,7 @@ impl ContainerAgent {
 fn record_data(store: &mut Store, id: ContainerId, now: Now) {
     let Some(container) = store.state.container(id).cloned() else { return };
     record_mounted_data(store, &container, true, now);
+    record_start(store, &container, now);
     leave_anonymous_volumes_behind(store, &container, now);
 }
 

@@ -16,7 +16,7 @@ use fizz_reconcile::{
 };
 use fizz_scheduler::PlacementRules;
 
-use super::ContainerAgent;
+use super::{ContainerAgent, undo_gate::hold_back_for_snapshots};
 use crate::{
     Now, Placements,
     placement::services::{place, place_services},
@@ -134,6 +134,8 @@ impl ContainerAgent {
         }
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        hold_back_for_snapshots(store, name, services, &mut plan);
+        self.hold_back_for_reverts(store, name, services, &mut plan, now);
         self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
         self.wait_for_removed_writers(store, name, &mut plan.steps);
         plan

@@ -24,6 +24,7 @@ mod records;
 pub(super) mod runtime_outage;
 mod singleton;
 mod teardown;
+mod undo_gate;
 mod volume_gate;
 
 use std::{collections::BTreeMap, sync::Arc};

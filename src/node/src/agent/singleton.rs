@@ -16,7 +16,7 @@ use fizz_cluster::gossip::Input;
 use fizz_model::{ContainerId, Millis, NodeId, NodeState, ProjectName, ServiceKey};
 use fizz_reconcile::SingletonGate;
 
-use super::{ContainerAgent, local_container::Operation};
+use super::{ContainerAgent, local_container::Operation, volume_gate::has_moved_here};
 use crate::{
     Effect, EventSubject, Now,
     cluster::quorum::{
@@ -110,8 +110,9 @@ impl ContainerAgent {
         if other_members(store).next().is_none() {
             return Some(SingletonGate::default());
         }
-        let mut gate =
-            SingletonGate { record_age_min: GOSSIP_PROPAGATION_TIME, ..SingletonGate::default() };
+        let record_age_min =
+            if has_moved_here(store, key) { Millis(0) } else { GOSSIP_PROPAGATION_TIME };
+        let mut gate = SingletonGate { record_age_min, ..SingletonGate::default() };
         gate.is_quorum_lost = self.quorum.is_lost(now.monotonic);
         let start_delay = self.quorum.start_delay(now.monotonic);
         if start_delay != Some(Millis(0)) {

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{DesiredState, VolumeRecord};
-use fizz_model::{ContainerId, ProjectName, ServiceName, WallTime};
+use fizz_cluster::state::{ContainerRecord, DesiredState, MovePhase, VolumeRecord};
+use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName, WallTime};
 use fizz_reconcile::Step;
 
 use super::{ContainerAgent, job::save_completed_job_slots};
@@ -43,28 +43,43 @@ impl ContainerAgent {
             let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
             let gated: BTreeSet<ServiceName> =
                 group.iter().filter(|service| services.contains(*service)).cloned().collect();
-            let mut removals = BTreeSet::new();
-            steps.retain(|(service, step)| match step {
-                _ if !gated.contains(service) => true,
-                Step::Remove { container, .. } => removals.insert(*container),
-                Step::CreateRecord(..)
-                | Step::Launch { .. }
-                | Step::Start(..)
-                | Step::Stop(_)
-                | Step::Wait(..) => false,
-            });
-            let containers = store.containers.of_services(project, &gated);
-            for container in containers.filter(|container| container.node == store.me) {
-                let (id, local) = (container.id, self.containers.get(&container.id));
-                let step = match local {
-                    _ if removals.contains(&id) => continue,
-                    Some(local) if local.is_busy(now.monotonic) || local.is_removed => continue,
-                    Some(local) if local.alive => Step::Stop(id),
-                    Some(_) | None if has_moved => Step::Remove { container: id, volumes: false },
-                    Some(_) | None => continue,
-                };
-                steps.push((container.service.service.clone(), step));
-            }
+            self.stop_services(store, (project, &gated), |_| has_moved, steps, now);
+        }
+    }
+
+    /// Replaces the planned steps of some services with those that stop their containers on this node, and then remove
+    /// the obsolete ones.
+    pub(super) fn stop_services(
+        &self,
+        store: &Store,
+        (project, services): (&ProjectName, &BTreeSet<ServiceName>),
+        is_obsolete: impl Fn(&ContainerRecord) -> bool,
+        steps: &mut Vec<(ServiceName, Step)>,
+        now: Now,
+    ) {
+        let mut removals = BTreeSet::new();
+        steps.retain(|(service, step)| match step {
+            _ if !services.contains(service) => true,
+            Step::Remove { container, .. } => removals.insert(*container),
+            Step::CreateRecord(..)
+            | Step::Launch { .. }
+            | Step::Start(..)
+            | Step::Stop(_)
+            | Step::Wait(..) => false,
+        });
+        let containers = store.containers.of_services(project, services);
+        for container in containers.filter(|container| container.node == store.me) {
+            let id = container.id;
+            let step = match self.containers.get(&id) {
+                _ if removals.contains(&id) => continue,
+                Some(local) if local.is_busy(now.monotonic) || local.is_removed => continue,
+                Some(local) if local.alive => Step::Stop(id),
+                Some(_) | None if is_obsolete(container) => {
+                    Step::Remove { container: id, volumes: false }
+                }
+                Some(_) | None => continue,
+            };
+            steps.push((container.service.service.clone(), step));
         }
     }
 
@@ -126,6 +141,20 @@ impl ContainerAgent {
 /// containers are no longer needed.
 pub(super) fn has_moved_away(store: &Store, record: &VolumeRecord) -> bool {
     record.owner != store.me && record.copy_to_install.is_none() && is_owner_alive(store, record)
+}
+
+/// Whether a move has brought the data of a service to this node. Its previous owner has then stopped the service before
+/// it gave the data away, and no other node may use the data.
+pub(super) fn has_moved_here(store: &Store, key: &ServiceKey) -> bool {
+    let Some(parsed) = store.projects.get(&key.project) else { return false };
+    let volumes = node_bound_volumes(store, &key.project, &colocation_group_of(store, key, parsed));
+    volumes.iter().any(|volume| {
+        let last_move = volume.last_move.as_ref().filter(|it| it.phase == MovePhase::Done);
+        volume.owner == store.me
+            && volume.failover_copy_time.is_none()
+            && last_move
+                .is_some_and(|it| it.to == store.me && Some(it.from) == volume.previous_owner)
+    })
 }
 
 /// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job

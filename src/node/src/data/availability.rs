@@ -83,6 +83,10 @@ impl<'a> DataNeeds<'a> {
         let Some((key, record)) = copies.find(|(key, _)| state.data_loss(key).is_none()) else {
             return self.wait_for_lost(first);
         };
+        if node.is_none() && !self.store.is_alive(key.node) {
+            let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
+            return self.wait_for_failover(name, &format!("{data} is on {owner}, which is dead"));
+        }
         // The scheduler avoids such a node, and moves have their own gate.
         let is_misplaced = node.is_some()
             && !has_data_on_each_node(self.store, self.service)
@@ -96,19 +100,19 @@ impl<'a> DataNeeds<'a> {
     fn wait_for_lost(&self, key: &DataKey) -> Option<DataWait> {
         let state = &self.store.state;
         let loss = state.data_loss(key)?;
-        let holders = state.volume(&key.name).into_iter().flat_map(|volume| &volume.standby);
-        let mut holders = holders.filter(|(node, copy)| {
-            copy.is_some() && (**node == self.store.me || self.store.cluster.is_alive(**node))
-        });
-        let Some((holder, _)) = holders.next() else {
-            return Some(DataWait {
-                reason: explain_loss(state, key)?.into(),
-                is_temporary: false,
-            });
-        };
         let cause = describe_loss(state, key, state.data(&key.name, key.node)?, loss);
+        self.wait_for_failover(&key.name, &cause).or_else(|| {
+            Some(DataWait { reason: explain_loss(state, key)?.into(), is_temporary: false })
+        })
+    }
+
+    /// The wait for a standby copy of some data, if one is ready to take over.
+    fn wait_for_failover(&self, name: &str, cause: &str) -> Option<DataWait> {
+        let state = &self.store.state;
+        let mut copies = state.standby_copies(state.volume(name)?);
+        let copy = copies.find(|copy| copy.is_ready() && self.store.is_alive(copy.holder))?;
         let reason =
-            format!("{cause}; its standby copy on {} takes over", state.node_name(*holder));
+            format!("{cause}; its standby copy on {} takes over", state.node_name(copy.holder));
         Some(DataWait { reason: reason.into(), is_temporary: true })
     }
 

@@ -61,10 +61,24 @@ pub fn ways_out_of_loss(name: &str, kind: &DataKind) -> String {
     }
 }
 
+/// Tells of the newest standby copy of some data, and how to use it, if all copies are outdated.
+#[must_use]
+pub fn describe_outdated_copy(state: &ClusterState, name: &str) -> Option<String> {
+    let copies = state.standby_copies(state.volume(name)?);
+    let newest = copies.max_by_key(|copy| copy.time).filter(|copy| copy.is_outdated)?;
+    let holder = state.node_name(newest.holder);
+    Some(format!(
+        "the standby copy on {holder} is from {}, before the last stop, restore or move, so it takes over only if you \
+         run `fizz volume adopt {name} --node {holder}`",
+        newest.time.utc()
+    ))
+}
+
 /// The loss and the ways out, if the data is lost.
 #[must_use]
 pub fn explain_loss(state: &ClusterState, key: &DataKey) -> Option<String> {
     let (loss, record) = (state.data_loss(key)?, state.data(&key.name, key.node)?);
     let ways_out = ways_out_of_loss(&key.name, &record.kind);
-    Some(format!("{}; {ways_out}", describe_loss(state, key, record, loss)))
+    let parts = [describe_loss(state, key, record, loss), ways_out].into_iter();
+    Some(Vec::from_iter(parts.chain(describe_outdated_copy(state, &key.name))).join("; "))
 }

@@ -17,8 +17,7 @@ pub(crate) fn data_key(name: &str, node: NodeId) -> DataKey {
 
 /// Whether all members can read the records.
 pub(crate) fn can_record_data(store: &Store) -> bool {
-    store.state.encoding_version_max() >= DATA_RECORDS.encoding_version
-        && store.state.supports(DATA_RECORDS).is_ok()
+    store.can_write(DATA_RECORDS)
 }
 
 /// Writes a record of this node, or removes it, if that changes anything. A concurrent request of a user wins.

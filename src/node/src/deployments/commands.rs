@@ -22,6 +22,7 @@ use crate::{
     data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
     projects::definition,
     store::Store,
+    volumes::revert::abandon_stuck_reverts,
 };
 
 /// The signals that terminate a process, by name and by number (signal(7)).
@@ -115,7 +116,11 @@ pub(crate) fn apply_verb(
         return scale_services(store, project, &names, scale, now);
     }
     let time = store.cluster.skew_corrected_time(now);
-    for key in checked_keys(store, &verb, project, services)? {
+    let keys = checked_keys(store, &verb, project, services)?;
+    if matches!(verb, ServiceVerb::Start) {
+        abandon_stuck_reverts(store, project, now);
+    }
+    for key in keys {
         let desired_state = store.state.services().get(&key).map(|service| service.desired_state);
         if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
             continue;

@@ -27,6 +27,7 @@ use crate::{
     projects::{definition, parsed_project::ParsedProject},
     secrets::mounts::drop_unused_secrets,
     store::Store,
+    volumes::{revert::abandon_stuck_reverts, snapshots::request_snapshots},
 };
 
 /// The planned change of one service, and its new record.
@@ -113,6 +114,8 @@ pub(crate) fn apply(
     removed: &[ServiceKey],
     now: Now,
 ) {
+    abandon_stuck_reverts(store, name, now);
+    prepare_undo(store, name, &deployment, &decisions, now);
     let mut model = definition::without_services(deployment.model);
     let model_before =
         store.state.deployments().get(name).map(|deployment| deployment.model.parse());
@@ -181,6 +184,33 @@ pub(crate) fn apply(
     };
     restart_services(store, name, dependents, deployment.grace, now);
     record_revision(store, name, deployment.rollback_to, now);
+}
+
+/// Requests the snapshots that a new version waits for.
+fn prepare_undo(
+    store: &mut Store,
+    name: &ProjectName,
+    deployment: &NewDeployment<'_>,
+    decisions: &[ServiceDecision],
+    now: Now,
+) {
+    let deployed = store.projects.get(name).map(|parsed| Arc::clone(&parsed.spec));
+    let wanted = deployment.spec.or(deployed.as_deref());
+    let wanted = wanted.filter(|_| deployment.rollback_to.is_none());
+    request_snapshots(store, name, wanted, changed_services(store, name, decisions), now);
+}
+
+/// The services that are new, or get another template.
+pub(super) fn changed_services(
+    store: &Store,
+    name: &ProjectName,
+    decisions: &[ServiceDecision],
+) -> BTreeSet<ServiceName> {
+    let changed = decisions.iter().filter(|ServiceDecision { plan, record }| {
+        let key = ServiceKey { project: name.clone(), service: plan.service.clone() };
+        store.state.services().get(&key).is_none_or(|it| !it.template.is_same(&record.template))
+    });
+    changed.map(|decision| decision.plan.service.clone()).collect()
 }
 
 /// Adds the current version of a deployment to its history, and deletes the oldest versions.

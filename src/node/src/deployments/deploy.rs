@@ -43,7 +43,9 @@ use crate::{
     projects::{definition, parsed_compose::Definition},
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
     store::Store,
-    volumes::{backups::backup_errors, standby_specs::standby_copy_errors},
+    volumes::{
+        backups::backup_errors, snapshots::snapshot_errors, standby_specs::standby_copy_errors,
+    },
 };
 
 /// The most Compose files of other folders that a deployment keeps.
@@ -220,6 +222,7 @@ fn deployment_errors(
     errors.extend(cluster_image_errors(store, request));
     // Standby copies are copies of local volumes on other nodes, for failover.
     errors.extend(standby_copy_errors(store, project));
+    errors.extend(snapshot_errors(store, project));
     errors.extend(data_errors(store, project, selected, request));
     errors
 }

@@ -18,4 +18,5 @@ mod placement_checks;
 mod planned_services;
 pub(super) mod ports;
 mod replace_reasons;
+pub(super) mod rollback_data;
 pub(super) mod rollout;

@@ -10,17 +10,20 @@ use std::{
 };
 
 use fizz_cluster::state::{
-    ClusterState, DeploymentRecord, DesiredState, RevisionKey, RevisionRecord, Rollout,
-    ServiceRecord, Stage, Template,
+    ClusterState, DeploymentRecord, DesiredState, RevertRecord, RevisionKey, RevisionRecord,
+    Rollout, ServiceRecord, Stage, Template,
 };
-use fizz_model::{ProjectName, ServiceKey, ServiceName, spec::ServiceSpec};
+use fizz_model::{
+    ProjectName, ServiceKey, ServiceName,
+    spec::{ProjectSpec, ServiceSpec},
+};
 use fizz_reconcile as reconcile;
 use serde_json::Value;
 
 use super::{
     completed_init::skip_completed_init_containers,
     cron::cron_start_time,
-    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     failed_versions::{failed_template, is_other_version},
     federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
@@ -29,6 +32,7 @@ use super::{
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
+    rollback_data::{KeptSnapshot, plan_reverts, snapshots_of_version},
 };
 use crate::{
     DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
@@ -37,6 +41,7 @@ use crate::{
     projects::definition,
     secrets::mounts::lost_secret_errors,
     store::Store,
+    volumes::revert::write_revert,
 };
 
 /// The reason for the rollback of an aborted rollout.
@@ -97,10 +102,19 @@ fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
     record.previous.is_some() && updated <= canaries as usize
 }
 
+/// What a rollback does to the data of the project.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RollbackData {
+    Keep,
+    /// The data returns to its snapshots from the end of the target version.
+    Revert,
+}
+
 /// Rolls back a deployment, or one of its services.
 pub(crate) fn roll_back(
     store: &mut Store,
     request: &RollbackRequest,
+    data: RollbackData,
     now: Now,
 ) -> Result<Response, Refusal> {
     let name = &request.project;
@@ -118,11 +132,7 @@ pub(crate) fn roll_back(
     };
     let mut decisions = vec![];
     for (service, template) in &record.services {
-        let is_selected = request.service.as_ref().is_none_or(|name| {
-            let spec = target_spec.services.get(name);
-            name == service || spec.is_some_and(|spec| spec.init_containers.contains(service))
-        });
-        if let Some(spec) = target_spec.services.get(service).filter(|_| is_selected) {
+        if let Some(spec) = selected_spec(request, &target_spec, service) {
             let key = ServiceKey { project: name.clone(), service: service.clone() };
             let template = definition::save_top_level_entries(template, &target_model, &mut model);
             decisions.push(decide_rollback(store, &key, &template, spec, now));
@@ -132,14 +142,8 @@ pub(crate) fn roll_back(
     explain_replacements(store, &target_spec, deployment.overlay, &mut decisions);
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     removed.extend(obsolete_init_containers(store, &target_spec, &applied));
-    let replicas =
-        decisions.iter().map(|decision| (decision.plan.service.clone(), decision.record.replicas));
-    let replicas = replicas.collect();
-    let mut errors = conflicts(store, &target_spec, &applied, &replicas, deployment.overlay);
-    errors.extend(lost_secret_errors(&store.state, &target_spec, &applied));
-    errors.extend(console_host_errors(store, &target_spec, &applied));
-    preflight::refuse_errors(&errors)?;
-    let plan = DeploymentPlan {
+    check_rollback(store, &target_spec, &decisions, deployment.overlay)?;
+    let mut plan = DeploymentPlan {
         version_before: deployment.version,
         version: deployment.version + 1,
         services: planned_services(store, &decisions, &removed),
@@ -158,7 +162,14 @@ pub(crate) fn roll_back(
         ),
         ..DeploymentPlan::default()
     };
+    let mut reverts = vec![];
+    if data == RollbackData::Revert {
+        let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
+        reverts = plan_data(store, name, &snapshots, (&decisions, &removed), &mut plan, now)?;
+    }
     if !request.dry_run {
+        // They come first, so that no node starts the earlier version with the current data.
+        reverts.into_iter().for_each(|revert| write_revert(store, revert, now));
         let next = NewDeployment {
             model: &model,
             spec: Some(&target_spec),
@@ -174,6 +185,53 @@ pub(crate) fn roll_back(
         apply(store, name, next, decisions, &removed, now);
     }
     Ok(Response::Planned(Box::new(plan)))
+}
+
+/// The spec of a service in the target version, if the request rolls that service back.
+fn selected_spec<'a>(
+    request: &RollbackRequest,
+    target: &'a ProjectSpec,
+    service: &ServiceName,
+) -> Option<&'a ServiceSpec> {
+    let is_selected = request.service.as_ref().is_none_or(|name| {
+        let spec = target.services.get(name);
+        name == service || spec.is_some_and(|spec| spec.init_containers.contains(service))
+    });
+    target.services.get(service).filter(|_| is_selected).map(AsRef::as_ref)
+}
+
+/// Refuses a rollback whose services could not run in the cluster as it is now.
+fn check_rollback(
+    store: &Store,
+    target: &ProjectSpec,
+    decisions: &[ServiceDecision],
+    overlay: bool,
+) -> Result<(), Refusal> {
+    let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
+    let replicas =
+        decisions.iter().map(|decision| (decision.plan.service.clone(), decision.record.replicas));
+    let mut errors = conflicts(store, target, &applied, &replicas.collect(), overlay);
+    errors.extend(lost_secret_errors(&store.state, target, &applied));
+    errors.extend(console_host_errors(store, target, &applied));
+    preflight::refuse_errors(&errors)
+}
+
+/// The reverts of a rollback with data. Adds them to its plan.
+fn plan_data(
+    store: &mut Store,
+    name: &ProjectName,
+    snapshots: &[KeptSnapshot],
+    (decisions, removed): (&[ServiceDecision], &[ServiceKey]),
+    plan: &mut DeploymentPlan,
+    now: Now,
+) -> Result<Vec<RevertRecord>, Refusal> {
+    store.refresh_node_cache();
+    let changed = changed_services(store, name, decisions).into_iter();
+    let changed = changed.map(|service| ServiceKey { project: name.clone(), service });
+    let changed = changed.chain(removed.iter().cloned()).collect();
+    let (reverts, changes) = plan_reverts(store, snapshots, &changed, (name, plan.version), now)?;
+    plan.data.extend(changes);
+    Ok(reverts)
 }
 
 /// A deployment. It is an error if it is no longer at the version that the request was planned for.

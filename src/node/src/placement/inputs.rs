@@ -111,7 +111,7 @@ pub(super) fn nodes_with_init_done(
 }
 
 /// The pending and completed runs of a job; `None` if the service is not a job.
-pub(super) fn job_runs(
+pub(crate) fn job_runs(
     store: &Store,
     key: &ServiceKey,
     service: &ServiceRecord,

@@ -82,6 +82,9 @@ requests! {
     Rollout(project: ProjectName, services: Vec<ServiceName>, verb: RolloutVerb) => USER_CHANGE,
     /// Roll back a deployment.
     Rollback(request: Box<RollbackRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    /// Roll back a deployment, and return its data to the snapshot from the end of that version.
+    RollbackWithData(request: Box<RollbackRequest>) =>
+        Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Change a deployment's networks to overlay networks, which span the nodes.
     Migrate(request: MigrateToOverlayRequest) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Explain the placement of a service's replicas.

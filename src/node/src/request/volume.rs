@@ -2,6 +2,8 @@
 //! its name, or the data of bind mounts by its path. Its *owner* is the node that has the data. A move copies the data
 //! in *passes*, like repeated runs of rsync.
 
+use std::collections::BTreeSet;
+
 use fizz_cluster::state::{BackupStatus, CopyProgress};
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime};
 
@@ -23,6 +25,17 @@ pub enum VolumeRequest {
         volume: String,
         /// The project that the volume's labels name, if any.
         project: Option<ProjectName>,
+    },
+    /// Continue with this node's standby copy of data whose owner is dead or has lost it, even if the copy is outdated.
+    AdoptStandbyCopy(String),
+    /// Replace data with an earlier copy that this node has.
+    Revert {
+        /// The volume's name or path.
+        volume: String,
+        /// What follows that name in the name of the copy: `.before-TIME`.
+        suffix: String,
+        /// The volumes and paths of which this node has a copy with that suffix.
+        available: BTreeSet<String>,
     },
     /// Give up lost data, so that its services start empty.
     Reset {
@@ -55,7 +68,14 @@ impl VolumeRequest {
 
     /// Whether a user makes it.
     pub(crate) fn is_user_change(&self) -> bool {
-        matches!(self, Self::Move { .. } | Self::Adopt { .. } | Self::Reset { .. })
+        matches!(
+            self,
+            Self::Move { .. }
+                | Self::Adopt { .. }
+                | Self::AdoptStandbyCopy(_)
+                | Self::Revert { .. }
+                | Self::Reset { .. }
+        )
     }
 }
 
@@ -103,6 +123,34 @@ pub enum VolumeAction {
         every: Millis,
         /// The services that may write to the files.
         services: Vec<ServiceKey>,
+        /// A copy from before this time is outdated, and is renewed at once.
+        cutoff: WallTime,
+        /// Changes with each deployment of the services, after which the other node must be checked again.
+        deployments: u64,
+    },
+    /// Check that this node could start the services of a dead owner, before its standby copy takes over.
+    CheckFailover {
+        /// The services.
+        services: Vec<ServiceKey>,
+    },
+    /// Make a verified copy beside the data, under its [`leftover_data_name`]. The services are paused for its last pass.
+    Snapshot {
+        /// The time in that name.
+        time: WallTime,
+        /// The services that may write to the files.
+        services: Vec<ServiceKey>,
+    },
+    /// Remove a snapshot that is no longer kept.
+    RemoveSnapshot {
+        /// The time in its name.
+        time: WallTime,
+    },
+    /// Rename the data to its [`leftover_data_name`], and put an earlier copy in its place.
+    Revert {
+        /// What follows the data's name in the name of the copy.
+        suffix: String,
+        /// The time in the new name of the replaced data.
+        time: WallTime,
     },
     /// Put a complete copy into the place of the data.
     Install {

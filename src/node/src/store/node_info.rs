@@ -8,6 +8,11 @@ use fizz_scheduler::{NodeInfo, Schedulability};
 use super::{Store, node_cache};
 
 impl Store {
+    /// Whether a node is this one, or is alive as far as this one knows.
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        node == self.me || self.cluster.is_alive(node)
+    }
+
     /// Marks all nodes as changed, so that the node cache is refreshed.
     pub(crate) fn mark_all_nodes_dirty(&mut self) {
         self.node_cache.mark_all_dirty();

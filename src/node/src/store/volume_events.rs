@@ -57,9 +57,15 @@ fn describe_change(
             true => "has lost the data",
             false => "is down",
         };
-        let (previous, owner, time) = (name(previous), name(after.owner), copy.utc());
+        let effect = match state.writes_lost_after(after) {
+            Some(_) => "writes after that time are lost",
+            None => "the services were stopped, so no write is lost",
+        };
         let reason = format!(
-            "{previous} {cause}: {owner} continues with its standby copy from {time}; writes after that time are lost"
+            "{} {cause}: {} continues with its standby copy from {}; {effect}",
+            name(previous),
+            name(after.owner),
+            copy.utc()
         );
         return Some(("failed_over", reason));
     }

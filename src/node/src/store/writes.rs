@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, ChangedRecord, ClusterState, ContainerRecord, StateUpdate};
+use fizz_cluster::state::{
+    Change, ChangedRecord, ClusterState, ContainerRecord, Feature, StateUpdate,
+};
 use fizz_model::{ContainerEvent, ContainerId, ContainerState, NodeId, NodeState};
 
 use super::Store;
@@ -15,6 +17,13 @@ impl Store {
     /// The replicated state, for a change. Existing snapshots keep the old state.
     pub(crate) fn state_mut(&mut self) -> &mut ClusterState {
         Arc::make_mut(&mut self.state)
+    }
+
+    /// Whether this node may write the records of a feature. During the trial of an upgrade it may not, even if all
+    /// members read them.
+    pub(crate) fn can_write(&self, feature: Feature) -> bool {
+        feature.encoding_version <= self.state.encoding_version_max()
+            && self.state.supports(feature).is_ok()
     }
 
     /// Writes a change.

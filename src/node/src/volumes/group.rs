@@ -6,13 +6,17 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use fizz_cluster::state::{Change, ContainerRecord, VolumeRecord};
+use fizz_cluster::state::{Change, ContainerRecord, DesiredState, Term, VolumeRecord};
 use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, is_path};
 use fizz_scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_mounts};
 
 use crate::{
     Now,
-    placement::services::{colocation_groups, simulate_placement},
+    data::records::data_key,
+    placement::{
+        inputs::job_runs,
+        services::{colocation_groups, simulate_placement},
+    },
     store::Store,
 };
 
@@ -32,6 +36,44 @@ impl VolumeGroup {
     /// The services that use the data, or must share a node with one that does.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceKey> + '_ {
         self.colocation_groups.iter().flat_map(|(project, services)| keys(project, services))
+    }
+
+    /// Whether any of its services is to run. A job that has completed is not.
+    pub(super) fn should_run(&self, store: &Store, now: Now) -> bool {
+        self.services().any(|key| {
+            let is_scheduled =
+                store.projects.spec_of(&key).is_some_and(|spec| spec.x_fizz.cron.is_some());
+            let service = store.state.services().get(&key);
+            let runs = service.and_then(|service| job_runs(store, &key, service, now));
+            !is_stopped(store, &key)
+                && (is_scheduled || runs.is_none_or(|runs| !runs.pending.is_empty()))
+        })
+    }
+}
+
+/// Whether a person has stopped a service, scaled it to nothing, or removed it.
+pub(super) fn is_stopped(store: &Store, key: &ServiceKey) -> bool {
+    let service = store.state.services().get(key);
+    service
+        .is_none_or(|service| service.desired_state != DesiredState::Run || service.replicas == 0)
+}
+
+/// Whether this node has lost any of these volumes and paths.
+pub(super) fn is_any_lost(store: &Store, volumes: &[String]) -> bool {
+    volumes.iter().any(|name| store.state.data_loss(&data_key(name, store.me)).is_some())
+}
+
+/// Whether any of these volumes and paths is being replaced with an earlier copy. Nothing else touches it meanwhile.
+pub(super) fn is_any_reverting(store: &Store, volumes: &[String]) -> bool {
+    let mut reverts = volumes.iter().filter_map(|name| store.state.reverts().get(name));
+    reverts.any(|revert| revert.is_in_progress())
+}
+
+/// The term that overrules those of all these records.
+pub(super) fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now: Now) -> Term {
+    Term {
+        number: records.map(|record| record.term.number + 1).max().unwrap_or(0),
+        began: now.wall,
     }
 }
 
@@ -148,7 +190,7 @@ pub(super) fn records_for(
 }
 
 /// Whether a volume has files that no other one of its group includes. An error if they cannot be copied.
-fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, String> {
+pub(super) fn has_files(store: &Store, volume: &str, group: &VolumeGroup) -> Result<bool, String> {
     if is_path(volume) {
         return Ok(!group.volumes.iter().any(|outer| outer != volume && is_within(volume, outer)));
     }

@@ -1,13 +1,17 @@
 //! The volumes and bind-mounted data on this node's disks: their moves to other nodes, their standby copies (copies on
-//! other nodes, for a failover) and their backups.
+//! other nodes, for a failover), their backups, and the snapshots and reverts that undo changes to them.
 
 pub(super) mod backups;
+mod drain;
+mod failover;
 pub(super) mod group;
-mod lost;
 mod moves;
 mod restore;
+pub(super) mod revert;
+pub(super) mod snapshots;
 mod standby;
 pub(super) mod standby_specs;
+pub(super) mod standby_status;
 mod task_list;
 mod tasks;
 

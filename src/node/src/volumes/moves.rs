@@ -17,10 +17,9 @@ use fizz_model::{NodeId, WallTime};
 use super::{
     VolumeController,
     group::{
-        check_destination, check_other_users, records_for, update_volumes, volume_group,
-        write_volumes,
+        check_destination, check_other_users, is_any_lost, is_any_reverting, records_for,
+        update_volumes, volume_group, write_volumes,
     },
-    lost::is_any_lost,
     standby_specs::standby_specs,
 };
 use crate::{
@@ -63,7 +62,7 @@ impl VolumeController {
         Ok(Response::Done)
     }
 
-    fn begin_move(
+    pub(super) fn begin_move(
         &mut self,
         store: &mut Store,
         volume: &str,
@@ -87,6 +86,9 @@ impl VolumeController {
             return Err(format!(
                 "`{name}` is already being moved: wait, or cancel the move with `fizz volume mv {name} {me}`"
             ));
+        }
+        if is_any_reverting(store, &group.volumes) {
+            return Err(format!("`{volume}` is being reverted: wait until that has finished"));
         }
         check_other_users(store, &group)?;
         check_destination(store, &group, (store.me, to), now)?;

@@ -1,25 +1,20 @@
-//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when one of them takes over. The copies
-//! are updated at an interval.
-//!
-//! The *owner* is the node whose data counts, and a *holder* is a node that keeps a copy. The services of such a volume
-//! are *singletons*: they run only on a node that is part of a quorum (more than half of the nodes). A holder takes
-//! over only when it could start a singleton, so the old owner has stopped the services by then. A takeover begins a
-//! new *term* of the volume's record. As in Raft, a write of a later term wins.
-//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
+//! Standby copies (`x-fizz.standby`): which nodes keep a copy of a volume, and when they get a new one. Such a node is a
+//! *holder*. `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{MovePhase, Term, VolumeRecord};
+use fizz_cluster::state::VolumeRecord;
 use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
 
 use super::{
     VolumeController,
+    failover::{fail_over_lost_data, report_lost_writes},
     group::{
-        VolumeGroup, advertises, check_destination, global_user_of, records_for, update_volumes,
-        volume_group, volumes_with_files, write_volumes,
+        VolumeGroup, advertises, check_destination, global_user_of, is_any_lost, is_any_reverting,
+        next_term, records_for, update_volumes, volume_group, volumes_with_files, write_volumes,
     },
-    lost::{fail_over_lost_data, is_any_lost},
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
+    standby_status::{Rejections, record_stops, record_unready_holders},
 };
 use crate::{
     Now, VolumeAction, VolumeTask, agent::ContainerAgent, placement::inputs::is_owner_alive,
@@ -42,26 +37,40 @@ impl VolumeController {
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
             && store.projects.awaiting_decode().next().is_none();
-        if !is_needed || !is_ready || !self.tasks.take_due_standby_check(now.monotonic) {
+        if !is_needed || !is_ready {
             return;
         }
         store.refresh_node_cache();
+        let volumes: Vec<String> = standby_specs(store).map(|(name, _)| name.clone()).collect();
+        // A node may lose power right after a stop, so this waits for no interval.
+        for volume in &volumes {
+            record_stops(store, agent, volume, now);
+            report_lost_writes(store, volume, now);
+        }
+        if !self.tasks.take_due_standby_check(now.monotonic) {
+            return;
+        }
         let mut wanted = BTreeSet::new();
-        for volume in standby_specs(store).map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        for volume in volumes {
             match store.state.volume(&volume).cloned() {
                 _ if wanted.contains(&volume) => {}
                 None => claim_volume(store, &volume, now),
+                Some(record) if is_any_reverting(store, &record.group) => {
+                    wanted.extend(record.group.iter().cloned());
+                }
                 Some(record) if record.owner == store.me => {
                     let group = volume_group(store, &volume, store.me);
-                    let unsuitable = self.tasks.unsuitable(&group.volumes, now.monotonic);
-                    match is_any_lost(store, &record.group) {
-                        true => fail_over_lost_data(store, &record, &group, now),
-                        false => choose_holders(store, agent, &volume, &group, &unsuitable, now),
+                    if is_any_lost(store, &record.group) {
+                        fail_over_lost_data(store, &volume, &group, now);
+                    } else {
+                        let unsuitable = self.tasks.unsuitable(&group.volumes, now.monotonic);
+                        choose_holders(store, agent, &volume, &group, &unsuitable, now);
+                        self.leave_draining_node(store, &volume, now);
                     }
                     wanted.extend(group.volumes);
                 }
                 Some(record) if !is_owner_alive(store, &record) => {
-                    take_over(store, agent, &volume, &record, now)
+                    self.take_over(store, agent, &volume, &record, now);
                 }
                 Some(_) => {}
             }
@@ -108,7 +117,7 @@ fn choose_holders(
     agent: &ContainerAgent,
     volume: &str,
     group: &VolumeGroup,
-    unsuitable: &BTreeSet<NodeId>,
+    unsuitable: &Rejections,
     now: Now,
 ) {
     let Some(spec) = standby_spec_of(store, &group.volumes) else { return };
@@ -137,45 +146,49 @@ fn choose_holders(
     let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
     holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
     let had_none = holders.is_empty();
-    let last_rejection = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
+    let mut rejections = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
     for (_, record) in &mut records {
         (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
         if had_none {
-            let last_rejection = last_rejection.as_deref().unwrap_or("there is no other node");
+            let last_rejection =
+                rejections.values().last().map_or("there is no other node", String::as_str);
             record.standby_copy_failure = holders
                 .is_empty()
                 .then(|| format!("no node can keep a standby copy: {last_rejection}").into());
         }
     }
     write_volumes(store, records, now);
+    rejections.retain(|node, _| holders.contains_key(node));
+    record_unready_holders(store, &group.volumes, rejections, now);
 }
 
 /// Adds holders until there are enough suitable ones. Drops the other holders once all suitable ones have a complete
-/// copy. The nodes in `unsuitable` could not start the services. Returns why the last rejected node is unsuitable.
+/// copy. The nodes in `unsuitable` could not start the services. Returns the nodes that were found unsuitable.
 fn adjust_holders(
     store: &Store,
     holders: &mut Holders,
     group: &VolumeGroup,
     spec: StandbyCopySpec,
-    unsuitable: &BTreeSet<NodeId>,
+    unsuitable: &Rejections,
     now: Now,
-) -> Option<String> {
-    let mut last_rejection = None;
+) -> Rejections {
+    let mut rejections = Rejections::new();
     let mut is_suitable = |node: NodeId| {
         let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
             Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
-            None if unsuitable.contains(&node) => {
-                Err(format!("{} could not start the services", store.state.node_name(node)))
-            }
-            None => check_destination(store, group, (store.me, node), now),
+            None => match unsuitable.get(&node) {
+                Some(reason) => Err(reason.clone()),
+                None => check_destination(store, group, (store.me, node), now),
+            },
         };
-        checked.map_err(|reason| last_rejection = Some(reason)).is_ok()
+        checked.map_err(|reason| rejections.insert(node, reason)).is_ok()
     };
     let wanted = usize::from(spec.copies);
     // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
     let suitable =
         holders.keys().copied().filter(|node| !store.cluster.is_alive(*node) || is_suitable(*node));
-    let mut chosen: Vec<NodeId> = suitable.take(wanted).collect();
+    let mut chosen: Vec<NodeId> = suitable.collect();
+    chosen.truncate(wanted);
     if chosen.len() < wanted {
         let copies_on = |node: NodeId| {
             store.state.volumes().filter(|(_, record)| record.standby.contains_key(&node)).count()
@@ -195,75 +208,13 @@ fn adjust_holders(
     if chosen.len() == wanted {
         // A replaced holder without a copy would only repeat its failure.
         holders.retain(|node, copy| {
-            copy.is_some() || !unsuitable.contains(node) || !store.cluster.is_alive(*node)
+            copy.is_some() || !unsuitable.contains_key(node) || !store.cluster.is_alive(*node)
         });
     }
     let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
     holders
         .retain(|node, _| !is_complete || chosen.contains(node) || !store.cluster.is_alive(*node));
-    last_rejection
-}
-
-/// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
-/// still write to it.
-fn take_over(
-    store: &mut Store,
-    agent: &ContainerAgent,
-    volume: &str,
-    record: &VolumeRecord,
-    now: Now,
-) {
-    let records = record
-        .group
-        .iter()
-        .map(|name| store.state.volume(name).filter(|other| other.owner == record.owner));
-    let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
-    if !agent.is_minority_fenced(store, now)
-        || store.cluster.partition_recovery_until(now.monotonic).is_some()
-    {
-        return;
-    }
-    let group = volume_group(store, volume, record.owner);
-    if !group.volumes.iter().all(|volume| record.group.contains(volume)) {
-        return;
-    }
-    let is_alive = |node: NodeId| node == store.me || store.cluster.is_alive(node);
-    let mut holders = common_holders(records.iter().map(|record| &***record));
-    holders.retain(|node, _| is_alive(*node));
-    // The previous owner keeps its data until the new owner has installed the copy, by renaming it into place. Until
-    // then its data is the newest.
-    let uninstalled = records.iter().all(|record| record.copy_to_install.is_some());
-    let previous = record
-        .previous_owner
-        .filter(|node| uninstalled && is_alive(*node) && advertises(store, *node, volume));
-    let complete =
-        holders.iter().filter(|(_, copy)| copy.is_some()).map(|(node, copy)| (*copy, *node));
-    let newest = complete
-        .filter(|(_, node)| check_destination(store, &group, (record.owner, *node), now).is_ok())
-        .max();
-    let successor = previous.map(|node| (None, node)).or(newest);
-    let Some((copy, _)) = successor.filter(|(_, node)| *node == store.me) else { return };
-    let term = next_term(records.iter().map(|record| &***record), now);
-    let failure =
-        MovePhase::Failed(format!("{} is dead", store.state.node_name(record.owner)).into());
-    let taken = records.into_iter().map(|record| {
-        let mut taken = VolumeRecord {
-            term,
-            standby: holders.clone(),
-            standby_copy_failure: None,
-            ..(**record).clone()
-        };
-        if let Some(last_move) = taken
-            .last_move
-            .as_mut()
-            .filter(|_| !record.has_stable_owner() && record.failover_copy_time.is_none())
-        {
-            last_move.phase = failure.clone();
-        }
-        taken.hand_over(store.me, copy, now.wall);
-        VolumeRecord { failover_copy_time: copy, ..taken }
-    });
-    write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
+    rejections
 }
 
 /// The tasks that renew the copies of a group of this node, one for each living holder.
@@ -275,12 +226,16 @@ pub(super) fn refresh_tasks(
     let is_due = record.owner == store.me
         && record.has_stable_owner()
         && !record.standby.is_empty()
-        && !is_any_lost(store, &record.group);
+        && !is_any_lost(store, &record.group)
+        && !is_any_reverting(store, &record.group);
     let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
         return vec![];
     };
     let Some(volumes_with_files) = volumes_with_files(store, volume, record) else { return vec![] };
     let services: Vec<_> = volume_group(store, volume, store.me).services().collect();
+    let cutoff = store.state.standby_cutoff(record);
+    let deployments = services.iter().filter_map(|key| store.state.deployments().get(&key.project));
+    let deployments = deployments.fold(0, |sum: u64, it| sum.wrapping_add(it.version));
     let task = |(to, previous): (&NodeId, &Option<WallTime>)| VolumeTask {
         group: record.group.clone(),
         volumes_with_files: volumes_with_files.clone(),
@@ -289,6 +244,8 @@ pub(super) fn refresh_tasks(
             previous: *previous,
             every: spec.every,
             services: services.clone(),
+            cutoff,
+            deployments,
         },
     };
     record.standby.iter().filter(|(node, _)| store.cluster.is_alive(**node)).map(task).collect()
@@ -331,13 +288,6 @@ fn common_holders<'a>(records: impl Iterator<Item = &'a VolumeRecord> + Clone) -
         )
     })
     .collect()
-}
-
-fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now: Now) -> Term {
-    Term {
-        number: records.map(|record| record.term.number + 1).max().unwrap_or(0),
-        began: now.wall,
-    }
 }
 
 #[cfg(test)]

@@ -9,18 +9,30 @@ use fizz_model::{NodeId, WallTime, copied_data_name, is_path};
 
 use super::{
     VolumeController,
-    group::{advertises, global_user_of, own_containers_of, volume_group, volumes_with_files},
+    failover::{adopt_standby_copy, set_aside_time},
+    group::{
+        advertises, global_user_of, is_any_reverting, own_containers_of, volume_group,
+        volumes_with_files,
+    },
     moves::{
         fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
         update_moves,
     },
     restore::{adopt, volume_restored},
+    revert::{
+        EarlierCopy, plan_revert, remove_obsolete_reverts, revert_finished, revert_tasks,
+        write_revert,
+    },
+    snapshots::{
+        notify, remove_obsolete_snapshots, snapshot_expired, snapshot_finished, snapshot_tasks,
+    },
     standby::{refresh_finished, refresh_tasks},
+    standby_status::remove_obsolete_standby_records,
 };
 use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
     agent::ContainerAgent,
-    data::requests::{reset_data, set_backup_status},
+    data::requests::{check_adoption, reset_data, set_backup_status},
     placement::inputs::is_owner_alive,
     store::Store,
 };
@@ -38,6 +50,21 @@ impl VolumeController {
             VolumeRequest::Move { volume, to } => return self.start_move(store, &volume, to, now),
             VolumeRequest::Restored(volume) => return volume_restored(store, &volume, now),
             VolumeRequest::Adopt { volume, project } => return adopt(store, &volume, project, now),
+            VolumeRequest::AdoptStandbyCopy(volume) => {
+                check_adoption(store, &volume)?;
+                adopt_standby_copy(store, agent, &volume, now).map_err(Refusal::Conflict)?;
+            }
+            VolumeRequest::Revert { volume, suffix, available } => {
+                store.refresh_node_cache();
+                let copy = EarlierCopy {
+                    volume: &volume,
+                    node: store.me,
+                    suffix: &suffix,
+                    available: &available,
+                };
+                let revert = plan_revert(store, &copy, now).map_err(Refusal::Conflict)?;
+                write_revert(store, revert, now);
+            }
             VolumeRequest::Reset { volume, node } => return reset_data(store, &volume, node, now),
             VolumeRequest::BackupStatus { volume, status } => {
                 set_backup_status(store, &volume, status, now)
@@ -46,16 +73,13 @@ impl VolumeController {
                 update_moves(store, &task.group, now, |moving| moving.progress = progress);
             }
             VolumeRequest::Finished(task, result) if self.is_wanted(store, agent, &task) => {
-                if let (VolumeAction::Refresh { to, .. }, Ok(_)) = (&task.action, &result) {
-                    self.tasks.note_suitable(&task.group, *to);
-                }
-                volume_task_finished(store, task, result, now);
+                self.task_finished(store, task, result, now);
             }
             VolumeRequest::UnsuitableHolder(task, why) if self.is_wanted(store, agent, &task) => {
                 if let VolumeAction::Refresh { to, .. } = task.action {
-                    self.tasks.note_unsuitable(&task.group, to, now.monotonic);
+                    self.tasks.note_unsuitable(&task.group, to, why.clone(), now.monotonic);
                 }
-                volume_task_finished(store, task, Err(why), now);
+                self.task_finished(store, task, Err(why), now);
             }
             VolumeRequest::Progress(..)
             | VolumeRequest::Finished(..)
@@ -72,6 +96,9 @@ impl VolumeController {
 
     /// Fails the moves that can't succeed, and removes obsolete records of volumes.
     pub(crate) fn reconcile_volumes(&self, store: &mut Store, now: Now) {
+        remove_obsolete_standby_records(store, now);
+        remove_obsolete_snapshots(store, now);
+        remove_obsolete_reverts(store, now);
         if store.state.volumes().next().is_none() {
             return;
         }
@@ -92,47 +119,72 @@ impl VolumeController {
 
     /// Computes this node's tasks.
     pub(crate) fn update_volume_tasks(&mut self, store: &Store, agent: &ContainerAgent) {
-        let mut tasks = vec![];
-        for (name, record) in store.state.volumes().filter(|_| store.host.runtime.is_up()) {
+        self.tasks.retain_startable(|group| {
+            let record = group.first().and_then(|name| store.state.volume(name));
+            record.is_some_and(|record| !is_owner_alive(store, record))
+        });
+        if !store.host.runtime.is_up() {
+            return self.tasks.set(vec![]);
+        }
+        let mut tasks = snapshot_tasks(store);
+        tasks.extend(revert_tasks(store, agent));
+        for (name, record) in store.state.volumes() {
             tasks.extend(group_task(store, agent, name, record));
             tasks.extend(refresh_tasks(store, name, record));
+            tasks.extend(self.failover_check(store, name, record));
             tasks.extend(cleanup_task(store, name, record));
         }
-        let data = store.state.all_data().filter(|_| store.host.runtime.is_up());
+        let data = store.state.all_data();
         tasks.extend(data.filter_map(|(key, record)| discard_task(store, key, record)));
         self.tasks.set(tasks);
     }
-}
 
-fn volume_task_finished(
-    store: &mut Store,
-    task: VolumeTask,
-    result: Result<WallTime, String>,
-    now: Now,
-) {
-    let volumes = &task.group;
-    match (task.action, result) {
-        (VolumeAction::Precopy { to, .. }, Ok(_)) => precopy_finished(store, volumes, to, now),
-        // The last pass is the final copy, with the services stopped.
-        (VolumeAction::LastPass { to, .. }, Ok(copy)) => {
-            last_pass_finished(store, volumes, to, copy, now);
-        }
-        (VolumeAction::Precopy { .. } | VolumeAction::LastPass { .. }, Err(reason)) => {
-            fail_move(store, volumes, &reason, now);
-        }
-        (VolumeAction::Refresh { to, .. }, result) => {
-            refresh_finished(store, volumes, to, &result, now)
-        }
-        (VolumeAction::Install { .. }, result) => {
-            install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
-        }
-        (VolumeAction::SetAside { .. }, Ok(_)) => {
-            for volume in volumes {
-                store.host.advertised_inventory.volume_removed(volume, &store.projects);
+    fn task_finished(
+        &mut self,
+        store: &mut Store,
+        task: VolumeTask,
+        result: Result<WallTime, String>,
+        now: Now,
+    ) {
+        let volumes = &task.group;
+        match (task.action, result) {
+            (VolumeAction::Precopy { to, .. }, Ok(_)) => precopy_finished(store, volumes, to, now),
+            // The last pass is the final copy, with the services stopped.
+            (VolumeAction::LastPass { to, .. }, Ok(copy)) => {
+                last_pass_finished(store, volumes, to, copy, now);
             }
+            (VolumeAction::Precopy { .. } | VolumeAction::LastPass { .. }, Err(reason)) => {
+                fail_move(store, volumes, &reason, now);
+            }
+            (VolumeAction::Refresh { to, .. }, result) => {
+                if result.is_ok() {
+                    self.tasks.note_suitable(volumes, to);
+                }
+                refresh_finished(store, volumes, to, &result, now);
+            }
+            (VolumeAction::CheckFailover { .. }, Ok(_)) => self.tasks.note_startable(volumes),
+            (VolumeAction::CheckFailover { .. }, Err(reason)) => {
+                volumes.iter().for_each(|it| notify(store, it, "standby_failed", reason.clone()));
+            }
+            (VolumeAction::Install { .. }, result) => {
+                install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
+            }
+            (VolumeAction::SetAside { .. }, Ok(_)) => {
+                for volume in volumes {
+                    store.host.advertised_inventory.volume_removed(volume, &store.projects);
+                }
+            }
+            (VolumeAction::Snapshot { time, .. }, result) => {
+                snapshot_finished(store, volumes, time, &result, now);
+            }
+            (VolumeAction::RemoveSnapshot { time }, Ok(_)) => {
+                volumes.iter().for_each(|volume| snapshot_expired(store, volume, time, now));
+            }
+            (VolumeAction::Revert { .. }, result) => revert_finished(store, volumes, result, now),
+            // The daemon tries these again.
+            (VolumeAction::SetAside { .. } | VolumeAction::RemoveSnapshot { .. }, Err(_))
+            | (VolumeAction::DiscardCopies { .. }, _) => {}
         }
-        // The daemon tries these again.
-        (VolumeAction::SetAside { .. }, Err(_)) | (VolumeAction::DiscardCopies { .. }, _) => {}
     }
 }
 
@@ -180,14 +232,17 @@ fn group_task(
 
 /// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
 fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<VolumeTask> {
-    if !is_owner_alive(store, record) || record.copy_to_install.is_some() {
+    if !is_owner_alive(store, record)
+        || record.copy_to_install.is_some()
+        || is_any_reverting(store, &record.group)
+    {
         return None;
     }
     let action = if record.owner != store.me && advertises(store, store.me, name) {
         let is_unused =
             own_containers_of(store, &volume_group(store, name, record.owner)).is_empty();
         let may_rename = is_unused && global_user_of(store, name).is_none();
-        may_rename.then_some(VolumeAction::SetAside { since: record.since })?
+        may_rename.then(|| VolumeAction::SetAside { since: set_aside_time(store, name, record) })?
     } else if record.is_copied_to(store.me) {
         return None;
     } else {

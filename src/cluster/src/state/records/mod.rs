@@ -14,9 +14,12 @@ mod deployment;
 mod federation;
 mod grant;
 mod node;
+mod notice;
 mod notification;
 mod secret;
 mod service;
+mod standby;
+mod undo;
 mod upgrade;
 mod volume;
 
@@ -39,11 +42,14 @@ pub use federation::{
 pub use fizz_model::CertificateKind;
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
+pub use notice::{NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
 };
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
+pub use standby::StandbyRecord;
+pub use undo::{RevertRecord, RevertStage, SnapshotKey, SnapshotRecord, SnapshotStage};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
 pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
 
@@ -57,9 +63,12 @@ pub(super) use {
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
+    notice::NoticeEncoding,
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
     secret::SecretEncoding,
     service::ServiceEncoding,
+    standby::StandbyEncoding,
+    undo::{RevertEncoding, SnapshotEncoding},
     upgrade::UpgradeEncoding,
     volume::VolumeEncoding,
 };
@@ -68,7 +77,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -206,6 +215,30 @@ macro_rules! record_kinds {
                 collection: pub gateways as LwwMap, encoding: GatewayEncoding,
                 tag: 19, since: EncodingVersion(10), in_backups: false,
                 changed: None,
+            }
+            /// Raises or acknowledges a notice, or forgets it.
+            Notice(id: String) => NoticeRecord {
+                collection: pub notices as LwwMap, encoding: NoticeEncoding,
+                tag: 20, since: EncodingVersion(11), in_backups: false,
+                changed: None,
+            }
+            /// Sets what an owner knows about the standby copies of its data, or forgets it.
+            Standby(key: DataKey) => StandbyRecord {
+                collection: pub standby_records as LwwMap, encoding: StandbyEncoding,
+                tag: 21, since: EncodingVersion(11), in_backups: false,
+                changed: None,
+            }
+            /// Requests or records a snapshot from before an update, or forgets it.
+            Snapshot(key: SnapshotKey) => SnapshotRecord {
+                collection: pub snapshots as LwwMap, encoding: SnapshotEncoding,
+                tag: 22, since: EncodingVersion(11), in_backups: false,
+                changed: Some(ChangedRecord::Volume(&key.data.name)),
+            }
+            /// Sets the last revert of a volume or path, or forgets it.
+            Revert(name: String) => RevertRecord {
+                collection: pub reverts as LwwMap, encoding: RevertEncoding,
+                tag: 23, since: EncodingVersion(11), in_backups: false,
+                changed: Some(ChangedRecord::Volume(name)),
             }
         }
     };

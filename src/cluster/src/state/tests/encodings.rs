@@ -232,6 +232,8 @@ fn sample_writes() -> Vec<Write> {
     .chain(notifications())
     .chain(console())
     .chain(federation())
+    .chain(notices())
+    .chain(standby_and_undo())
     .map(write)
     .collect()
 }
@@ -282,6 +284,62 @@ fn federation() -> [Change; 4] {
             NodeId(5),
             Some(Arc::new(GatewayRecord { connected: [name()].into(), imports })),
         ),
+    ]
+}
+
+fn notices() -> [Change; 2] {
+    use crate::state::{NoticeKind, NoticeRecord};
+    let kinds = [
+        NoticeKind::WritesLost { copy: WallTime(3), kept: vec!["v".to_owned()] },
+        NoticeKind::StartedEmpty { service: "s".parse().unwrap(), target: "/".to_owned() },
+    ];
+    kinds.map(|kind| {
+        let notice = NoticeRecord {
+            project: "p".parse().unwrap(),
+            data: "v".to_owned(),
+            node: NodeId(1),
+            at: WallTime(2),
+            kind,
+            is_acknowledged: true,
+        };
+        Change::Notice("n".to_owned(), Some(Arc::new(notice)))
+    })
+}
+
+fn standby_and_undo() -> [Change; 4] {
+    use crate::state::{
+        DataKey, RevertRecord, RevertStage, RevisionKey, SnapshotKey, SnapshotRecord,
+        SnapshotStage, StandbyRecord,
+    };
+    let data = DataKey { name: "v".to_owned(), node: NodeId(1) };
+    let service =
+        fizz_model::ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() };
+    let unready = [(NodeId(3), "no".to_owned())].into();
+    let standby = StandbyRecord { cutoff: WallTime(2), is_idle: true, unready };
+    let snapshot = |stage| {
+        let content = fizz_model::ContentHash(4);
+        let revision = RevisionKey { project: service.project.clone(), version: 3, content };
+        let record = SnapshotRecord { revision, was_working: true, stage };
+        Change::Snapshot(
+            SnapshotKey { data: data.clone(), time: WallTime(2) },
+            Some(Arc::new(record)),
+        )
+    };
+    let revert = RevertRecord {
+        node: NodeId(1),
+        suffix: ".".to_owned(),
+        group: vec!["v".to_owned()],
+        time: WallTime(2),
+        services: vec![service.clone()],
+        rollback: Some((service.project.clone(), 3)),
+        stage: RevertStage::Failing("no".to_owned()),
+    };
+    let waiting = vec![service.service.clone()];
+    [
+        Change::Standby(data.clone(), Some(Arc::new(standby))),
+        snapshot(SnapshotStage::Pending { waiting, failure: Some("no".to_owned()) }),
+        snapshot(SnapshotStage::Kept { node: NodeId(5), taken: WallTime(6) }),
+        Change::Revert("v".to_owned(), Some(Arc::new(revert))),
     ]
 }
 
@@ -385,6 +443,12 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0a031a016e820203e80701010904010102010103683a31",
         "0a041b016e04820203e807010109040101020301040100c0000201",
         "0a021c05820203e807010109040101016e01017001730a64000901016e01",
+        "0b031d016e820203e8070101090401017001760102000301017601",
+        "0b031d016e820203e8070101090401017001760102010173012f01",
+        "0b041e017601820203e807010109040102010103026e6f",
+        "0b051f01760102820203e807010109040101700304010001017301026e6f",
+        "0b051f01760102820203e80701010904010170030401010506",
+        "0b03200176820203e807010109040101012e0101760201017001730101700301026e6f",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

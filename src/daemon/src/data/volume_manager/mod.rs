@@ -6,6 +6,7 @@
 
 mod outgoing;
 mod standby;
+mod undo;
 
 use std::{
     collections::BTreeMap,
@@ -41,6 +42,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// An attempt may pause containers, so it is retried only after its refresh interval, `every`.
 const REFRESH_RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 
+/// The longest retry delay while no copy could take over, as there is none or it is outdated.
+const URGENT_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// The retry delay for a snapshot or its removal. An attempt may pause containers, or fill the disk.
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
+
 /// The duty to run the tasks that the node lists.
 pub(crate) struct VolumeManager {
     /// The volumes of this node, and requests to its state machine and to other nodes.
@@ -51,10 +58,12 @@ pub(crate) struct VolumeManager {
     cleanup_permits: Semaphore,
     runtime: Arc<dyn Runtime>,
     pauses: Pauses,
-    /// When the node with each standby copy of a group last passed its check. A task ends with each new copy, and
-    /// these times outlast it.
-    holder_checks: Mutex<BTreeMap<(Vec<String>, NodeId), Instant>>,
+    /// When each holder last passed its check. A task ends with each new copy, and these times outlast it.
+    holder_checks: Mutex<BTreeMap<HolderCheck, Instant>>,
 }
+
+/// A group, a node with a standby copy of it, and the deployments of its services.
+type HolderCheck = (Vec<String>, NodeId, u64);
 
 /// A task with the fields of its [`VolumeAction::Refresh`].
 struct Refresh<'a> {
@@ -63,6 +72,8 @@ struct Refresh<'a> {
     previous: Option<WallTime>,
     every: Millis,
     services: &'a [ServiceKey],
+    cutoff: WallTime,
+    deployments: u64,
 }
 
 impl Duty for VolumeManager {
@@ -87,12 +98,20 @@ impl Duty for VolumeManager {
             drop(self.report(VolumeRequest::Finished(task.clone(), Err(why))).await);
         }
         Some(match &task.action {
-            VolumeAction::Refresh { every, .. } => {
-                Duration::from_millis(every.0).min(REFRESH_RETRY_DELAY_MAX)
+            VolumeAction::Refresh { every, previous, cutoff, .. } => {
+                let is_urgent = previous.is_none_or(|time| time < *cutoff);
+                let delay_max =
+                    if is_urgent { URGENT_RETRY_DELAY } else { REFRESH_RETRY_DELAY_MAX };
+                Duration::from_millis(every.0).min(delay_max)
+            }
+            VolumeAction::Snapshot { .. } | VolumeAction::RemoveSnapshot { .. } => {
+                SNAPSHOT_RETRY_DELAY
             }
             VolumeAction::Precopy { .. }
             | VolumeAction::LastPass { .. }
+            | VolumeAction::CheckFailover { .. }
             | VolumeAction::Install { .. }
+            | VolumeAction::Revert { .. }
             | VolumeAction::SetAside { .. }
             | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
         })
@@ -160,9 +179,21 @@ impl VolumeManager {
             VolumeAction::LastPass { to, .. } => {
                 unlisted.run_until_cancelled(self.last_pass(task, to)).await
             }
-            VolumeAction::Refresh { to, previous, every, ref services } => {
-                self.refresh(&Refresh { task, to, previous, every, services }, unlisted).await
+            VolumeAction::Refresh { to, previous, every, ref services, cutoff, deployments } => {
+                let refresh = Refresh { task, to, previous, every, services, cutoff, deployments };
+                self.refresh(&refresh, unlisted).await
             }
+            VolumeAction::CheckFailover { ref services } => {
+                let check = self.daemon.check_own_services(services, &task.group);
+                let checked = unlisted.run_until_cancelled(check).await?;
+                let checked = checked.map_err(self.daemon.prefix_with_node_name(self.view().me));
+                Some(checked.map(|()| self.clock.now().wall))
+            }
+            VolumeAction::Snapshot { time, ref services } => {
+                self.snapshot(task, time, services, unlisted).await
+            }
+            VolumeAction::RemoveSnapshot { time } => self.remove_snapshot(task, time).await,
+            VolumeAction::Revert { ref suffix, time } => self.revert(task, suffix, time).await,
             VolumeAction::Install { copy } => {
                 self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await
             }

@@ -55,7 +55,9 @@ impl VolumeManager {
         let sources = self.open_sources(task).await?;
         let mut progress = CopyProgress::default();
         for source in &sources {
-            self.daemon.check_receiver(to, &source.volume).await?;
+            if to != self.view().me {
+                self.daemon.check_receiver(to, &source.volume).await?;
+            }
             let volume = self.daemon.volumes.lock(&source.volume).await;
             progress.total_bytes +=
                 volume.measure(source.tree.root()).await.map_err(&local_error)?;
@@ -113,10 +115,10 @@ impl VolumeManager {
             sent_bytes: &sent_bytes,
             stream_bytes: progress,
         };
-        self.send(&sources, &pass).await.map(|_| began)
+        self.send(task, &sources, &pass).await.map(|_| began)
     }
 
-    async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
+    pub(super) async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
         let mut sources = vec![];
         for volume in &task.volumes_with_files {
             let opened = self.daemon.volumes.lock(volume).await.open_source().await;
@@ -129,10 +131,20 @@ impl VolumeManager {
     }
 
     /// Sends a pass over all volumes, and returns the worst outcome.
-    async fn send(&self, sources: &[Source], pass: &OutgoingPass<'_>) -> Result<Outcome, String> {
+    async fn send(
+        &self,
+        task: &VolumeTask,
+        sources: &[Source],
+        pass: &OutgoingPass<'_>,
+    ) -> Result<Outcome, String> {
         let mut worst = Outcome::Complete;
         for source in sources {
-            worst = worst.max(self.daemon.send_pass(source, pass).await?);
+            let outcome = if let VolumeAction::Snapshot { time, .. } = task.action {
+                self.send_beside(source, time, pass).await
+            } else {
+                self.daemon.send_pass(source, pass).await
+            };
+            worst = worst.max(outcome?);
         }
         Ok(worst)
     }
@@ -154,7 +166,7 @@ impl VolumeManager {
             }
         };
         tokio::select! {
-            outcome = self.send(sources, pass) => outcome,
+            outcome = self.send(task, sources, pass) => outcome,
             never = report_progress, if matches!(task.action, VolumeAction::Precopy { .. }) => never,
         }
     }

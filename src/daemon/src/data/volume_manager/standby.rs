@@ -4,8 +4,9 @@
 
 use std::{sync::PoisonError, time::Duration};
 
-use fizz_model::{Millis, RuntimeId, RuntimeState, ServiceKey, WallTime};
-use fizz_node::VolumeRequest;
+use fizz_model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime};
+use fizz_node::{VolumeRequest, VolumeTask};
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -19,6 +20,17 @@ const PAUSE_MAX: Millis = Millis::from_secs(30);
 /// The time between two checks that a holder could start the services.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How often a copy is attempted in a row if containers start during its last pass, as they do after `fizz start`.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// The end of a last pass that has not failed.
+enum LastPass {
+    /// The copy has the data of this moment.
+    Complete(WallTime),
+    /// A container has started or ended meanwhile, so the copy may have data of several moments.
+    Disturbed,
+}
+
 impl VolumeManager {
     /// Makes a new copy once it is due, and returns its time. `None` if `unlisted` is cancelled: the node no longer
     /// wants the task.
@@ -27,10 +39,23 @@ impl VolumeManager {
         refresh: &Refresh<'_>,
         unlisted: &CancellationToken,
     ) -> Option<Result<WallTime, String>> {
-        let precopy = async {
-            self.wait_until_due(refresh).await;
-            let _permit = self.copy_permits.acquire().await;
-            let duration = self.precopy(refresh.task, refresh.to, PassKind::Changes).await?;
+        unlisted.run_until_cancelled(self.wait_until_due(refresh)).await?;
+        self.copy_consistently(refresh.task, refresh.to, refresh.services, unlisted).await
+    }
+
+    /// Makes a copy with the data of one moment, and returns that moment. `None` if `unlisted` is cancelled.
+    pub(super) async fn copy_consistently(
+        &self,
+        task: &VolumeTask,
+        to: NodeId,
+        services: &[ServiceKey],
+        unlisted: &CancellationToken,
+    ) -> Option<Result<WallTime, String>> {
+        let precopy = || async {
+            // An update waits for its snapshot, so that does not wait for copies to other nodes.
+            let is_remote = to != self.view().me;
+            let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
+            let duration = self.precopy(task, to, PassKind::Changes).await?;
             if PAUSE_MAX < duration {
                 return Err(format!(
                     "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
@@ -38,19 +63,31 @@ impl VolumeManager {
             }
             Ok(self.daemon.volumes.acquire_pause_mutex().await)
         };
-        let _guard = match unlisted.run_until_cancelled(precopy).await? {
-            Ok(guard) => guard,
-            Err(why) => return Some(Err(why)),
-        };
-        let copied = self.copy_while_paused(refresh, unlisted).await;
-        self.unpause().await;
-        copied.transpose()
+        for _ in 0..ATTEMPTS_MAX {
+            let _guard = match unlisted.run_until_cancelled(precopy()).await? {
+                Ok(guard) => guard,
+                Err(why) => return Some(Err(why)),
+            };
+            let copied = self.copy_while_paused(task, to, services, unlisted).await;
+            self.unpause().await;
+            match copied.transpose()? {
+                Ok(LastPass::Complete(time)) => return Some(Ok(time)),
+                Ok(LastPass::Disturbed) => {}
+                Err(why) => return Some(Err(why)),
+            }
+        }
+        Some(Err(format!("containers started during each of {ATTEMPTS_MAX} final passes")))
     }
 
     /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy
-    /// is due at once if the last one was not verified, and after a failed check, as only a new copy clears the failure.
+    /// is due at once if the last one is outdated or was not verified, and after a failed check, as only a new copy clears the failure.
     async fn wait_until_due(&self, refresh: &Refresh<'_>) {
-        let mut due = refresh.previous.map_or(WallTime::default(), |time| time + refresh.every);
+        let mut due =
+            refresh.previous.map_or(WallTime::default(), |time| match time < refresh.cutoff {
+                // The cutoff may be from another node's clock, and an earlier copy would be outdated, too.
+                true => refresh.cutoff.min(time + refresh.every),
+                false => time + refresh.every,
+            });
         loop {
             let delay = match self.check_holder(refresh).await {
                 Ok(true) if self.clock.now().wall < due => {
@@ -70,10 +107,10 @@ impl VolumeManager {
     /// Checks that the holder could take over, unless that was just done. Returns false if its copy is not verified. The
     /// error is the report for the node.
     async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, Box<VolumeRequest>> {
-        let Refresh { task, to, services, .. } = *refresh;
+        let Refresh { task, to, services, deployments, .. } = *refresh;
         let checks = || self.holder_checks.lock().unwrap_or_else(PoisonError::into_inner);
         checks().retain(|_, passed| passed.elapsed() < CHECK_INTERVAL);
-        let key = (task.group.clone(), to);
+        let key = (task.group.clone(), to, deployments);
         if checks().contains_key(&key) {
             return Ok(true);
         }
@@ -95,9 +132,11 @@ impl VolumeManager {
 
     async fn copy_while_paused(
         &self,
-        &Refresh { task, to, services, .. }: &Refresh<'_>,
+        task: &VolumeTask,
+        to: NodeId,
+        services: &[ServiceKey],
         unlisted: &CancellationToken,
-    ) -> Result<Option<WallTime>, String> {
+    ) -> Result<Option<LastPass>, String> {
         let is_running = |(_, state): &(RuntimeId, RuntimeState)| {
             matches!(state, RuntimeState::Running { paused: false, .. })
         };
@@ -107,11 +146,12 @@ impl VolumeManager {
         self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
         let copy = async {
             let before = self.states_of(services).await?;
-            let time = self.last_pass_reporting(task, to, &pass.progress).await?;
+            let copied = self.last_pass_reporting(task, to, &pass.progress).await;
+            // A pass may fail because of the container's writes.
             if before.iter().any(is_running) || self.states_of(services).await? != before {
-                return Err("a container started during the final pass".to_owned());
+                return Ok(LastPass::Disturbed);
             }
-            Ok(time)
+            copied.map(LastPass::Complete)
         };
         match pass.watch(unlisted.run_until_cancelled(copy)).await {
             Ok(copied) => copied.transpose(),

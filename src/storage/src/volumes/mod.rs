@@ -18,6 +18,8 @@ use fizz_runtime::{KeyedLocks, Runtime, VolumeInfo, is_mount_point, labels};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+mod earlier_copies;
+
 use super::{
     copies::{self, Copies, DATA, Pass},
     tree::{DigestCache, Tree},

@@ -1,0 +1,99 @@
+//! The records of notices: things that happened to data, and that a person must learn of although they are over.
+
+use fizz_model::{NodeId, ProjectName, ServiceName, WallTime};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{codec_error::CodecError, lists::List};
+
+/// A notice. Its key is the id of its alert.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoticeRecord {
+    /// The project that it concerns.
+    pub project: ProjectName,
+    /// The volume or path that it concerns.
+    pub data: String,
+    /// The node that has, or had, the data that a person may want back.
+    pub node: NodeId,
+    /// When it happened.
+    pub at: WallTime,
+    /// What happened.
+    pub kind: NoticeKind,
+    /// Whether a person has acknowledged it. The record stays for a while, so that no node raises it again.
+    pub is_acknowledged: bool,
+}
+
+/// What a notice reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoticeKind {
+    /// Services continue with a standby copy, without the writes from the time of the copy to that of the notice.
+    WritesLost {
+        /// The time of the copy.
+        copy: WallTime,
+        /// The volumes and paths that the node sets aside with these writes. Empty if it has lost them.
+        kept: Vec<String>,
+    },
+    /// A service has started without data that it used before, and that still exists.
+    StartedEmpty {
+        /// The service.
+        service: ServiceName,
+        /// The path in the container at which it had the data.
+        target: String,
+    },
+}
+
+/// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct NoticeEncoding {
+    project: String,
+    data: String,
+    node: u128,
+    at: u64,
+    kind: KindEncoding,
+    is_acknowledged: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum KindEncoding {
+    WritesLost(u64, List<String>),
+    StartedEmpty(String, String),
+}
+
+impl From<&NoticeRecord> for NoticeEncoding {
+    fn from(notice: &NoticeRecord) -> Self {
+        Self {
+            project: notice.project.to_string(),
+            data: notice.data.clone(),
+            node: notice.node.0,
+            at: notice.at.0,
+            kind: match notice.kind.clone() {
+                NoticeKind::WritesLost { copy, kept } => {
+                    KindEncoding::WritesLost(copy.0, List(kept))
+                }
+                NoticeKind::StartedEmpty { service, target } => {
+                    KindEncoding::StartedEmpty(service.to_string(), target)
+                }
+            },
+            is_acknowledged: notice.is_acknowledged,
+        }
+    }
+}
+
+impl NoticeEncoding {
+    pub(in crate::state) fn into_record(self) -> Result<NoticeRecord, CodecError> {
+        Ok(NoticeRecord {
+            project: self.project.parse()?,
+            data: self.data,
+            node: NodeId(self.node),
+            at: WallTime(self.at),
+            kind: match self.kind {
+                KindEncoding::WritesLost(copy, kept) => {
+                    NoticeKind::WritesLost { copy: WallTime(copy), kept: kept.0 }
+                }
+                KindEncoding::StartedEmpty(service, target) => {
+                    NoticeKind::StartedEmpty { service: service.parse()?, target }
+                }
+            },
+            is_acknowledged: self.is_acknowledged,
+        })
+    }
+}

@@ -1,0 +1,166 @@
+//! Makes and removes the snapshots from before an update, and puts earlier copies back in place. A snapshot is made and
+//! verified like a standby copy, but this node is also the receiver.
+
+use std::collections::BTreeMap;
+
+use fizz_cluster::state::DataKind;
+use fizz_model::{ServiceKey, WallTime};
+use fizz_node::{NodeView, VolumeRequest, VolumeTask, leftover_data_name};
+use fizz_runtime::labels;
+use fizz_storage::rsync::Outcome;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::VolumeManager;
+use crate::{
+    data::volume_pass::{self, Pass},
+    members::{OutgoingPass, Source},
+};
+
+/// The buffer between the two sides of a pass.
+const PIPE_BYTES: usize = 256 * 1024;
+
+impl VolumeManager {
+    /// Copies the volumes of a task to their names with this time, and returns the moment whose data the copies have.
+    pub(super) async fn snapshot(
+        &self,
+        task: &VolumeTask,
+        time: WallTime,
+        services: &[ServiceKey],
+        unlisted: &CancellationToken,
+    ) -> Option<Result<WallTime, String>> {
+        let result = self.make_snapshot(task, time, services, unlisted).await.transpose();
+        for name in &task.volumes_with_files {
+            let copy = self.daemon.volumes.lock(&leftover_data_name(name, time)).await;
+            if let Err(why) = copy.discard_copies().await {
+                warn!(volume = name, why, "can't remove the temporary files of a snapshot");
+            }
+        }
+        result
+    }
+
+    async fn make_snapshot(
+        &self,
+        task: &VolumeTask,
+        time: WallTime,
+        services: &[ServiceKey],
+        unlisted: &CancellationToken,
+    ) -> Result<Option<WallTime>, String> {
+        let me = self.view().me;
+        let here = self.daemon.prefix_with_node_name(me);
+        let is_of_task = |name: &str, _: &_| task.group.iter().any(|volume| volume == name);
+        self.daemon.data.verify(is_of_task).await?;
+        for source in self.open_sources(task).await? {
+            let copy = self.daemon.volumes.lock(&leftover_data_name(&source.volume, time)).await;
+            // An interrupted attempt may have put some copies in place, and all must be of one moment. They are kept,
+            // as a restore in the same second would have left data of the same name.
+            if copy.has_content().await.map_err(&here)? {
+                copy.set_aside(&format!("{}-2", copy.name())).await.map_err(&here)?;
+            }
+            let facts = source.facts.for_earlier_copy();
+            copy.seed_with_reflinks(source.tree.root(), &facts).await.map_err(&here)?;
+        }
+        let Some(copied) = self.copy_consistently(task, me, services, unlisted).await else {
+            return Ok(None);
+        };
+        let taken = copied?;
+        self.daemon.data.verify(is_of_task).await?;
+        for name in &task.volumes_with_files {
+            let copy = self.daemon.volumes.lock(&leftover_data_name(name, time)).await;
+            copy.install(taken).await.map_err(&here)?;
+        }
+        Ok(Some(taken))
+    }
+
+    /// Runs a pass from a volume to its snapshot of this time.
+    pub(super) async fn send_beside(
+        &self,
+        source: &Source,
+        time: WallTime,
+        outgoing: &OutgoingPass<'_>,
+    ) -> Result<Outcome, String> {
+        let pass = Pass {
+            facts: source.facts.for_earlier_copy(),
+            began_ms: outgoing.began.0,
+            kind: outgoing.kind,
+            standby_copy_ms: None,
+        };
+        let programs = &self.daemon.rsync_programs();
+        let copy = self.daemon.volumes.lock(&leftover_data_name(&source.volume, time)).await;
+        let (near, mut far) = tokio::io::duplex(PIPE_BYTES);
+        let mut near = outgoing.counted(near);
+        let sender = volume_pass::Sender {
+            programs,
+            tree: &source.tree,
+            pass: &pass,
+            sent_bytes: outgoing.sent_bytes,
+        };
+        // Each side closes its end when it is done. The sender also learns why the receiver has failed.
+        let received = pass.clone();
+        let (sent, _) = tokio::join!(async move { sender.send(&mut near).await }, async move {
+            volume_pass::receive(&mut far, programs, &copy, received).await
+        },);
+        sent.map_err(|error| self.daemon.describe_error(outgoing.to, error))
+    }
+
+    /// Removes the snapshots of this time.
+    pub(super) async fn remove_snapshot(
+        &self,
+        task: &VolumeTask,
+        time: WallTime,
+    ) -> Option<Result<WallTime, String>> {
+        let _permit = self.cleanup_permits.acquire().await;
+        self.for_each_volume(task, |volume| async move {
+            self.daemon.volumes.lock(&leftover_data_name(volume.name(), time)).await.remove().await
+        })
+        .await
+    }
+
+    /// Puts the copies with this suffix in place, and names the replaced data after `time`. It reports its own success,
+    /// as what it leaves empty must stay until then.
+    pub(super) async fn revert(
+        &self,
+        task: &VolumeTask,
+        suffix: &str,
+        time: WallTime,
+    ) -> Option<Result<WallTime, String>> {
+        let names = |name: &str| [format!("{name}{suffix}"), leftover_data_name(name, time)];
+        let reverted = self.for_each_volume(task, |volume| async move {
+            let [copy, kept] = names(volume.name());
+            volume.revert(&copy, &kept, declared_labels(&self.view(), volume.name())).await
+        });
+        let reported = match reverted.await? {
+            Ok(now) => self.report(VolumeRequest::Finished(task.clone(), Ok(now))).await,
+            Err(why) => Err(why),
+        };
+        if let Err(why) = reported {
+            return Some(Err(why));
+        }
+        for name in task.volumes_with_files.iter().flat_map(|name| names(name)) {
+            let leftover = self.daemon.volumes.lock(&name).await;
+            if leftover.has_content().await == Ok(false)
+                && let Err(why) = leftover.remove().await
+            {
+                warn!(name, why, "can't remove an empty copy");
+            }
+        }
+        None
+    }
+}
+
+/// The labels with which a deployment creates a volume.
+fn declared_labels(view: &NodeView, name: &str) -> BTreeMap<String, String> {
+    let declared = view.projects.values().find_map(|project| {
+        let mut volumes = project.volumes.iter();
+        let (key, _) = volumes.find(|(_, spec)| spec.name == name && !spec.external)?;
+        Some([
+            (labels::NODE, view.me.to_string()),
+            (labels::PROJECT, project.name.to_string()),
+            (labels::RESOURCE, key.clone()),
+        ])
+    });
+    let recorded = view.state.data_named(name).next().filter(|(_, it)| it.kind == DataKind::Volume);
+    let recorded = recorded.map(|(_, data)| (labels::PROJECT, data.project.to_string()));
+    let all = recorded.into_iter().chain(declared.into_iter().flatten());
+    all.map(|(label, value)| (label.to_owned(), value)).collect()
+}

@@ -1,0 +1,162 @@
+//! `fizz rollback --with-data`: finds the snapshots that belong to a version, and plans the reverts to them.
+
+use std::collections::BTreeSet;
+
+use fizz_cluster::state::{
+    ClusterState, RevertRecord, RevisionKey, RevisionRecord, SnapshotKey, SnapshotRecord,
+    SnapshotStage,
+};
+use fizz_model::{NodeId, ProjectName, ServiceKey, WallTime};
+
+use crate::{
+    DataChange, DataEffect, Now, Refusal, describe_data, leftover_data_name,
+    store::Store,
+    volumes::revert::{EarlierCopy, plan_revert},
+};
+
+/// A snapshot that exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeptSnapshot {
+    /// The volume or path.
+    pub volume: String,
+    /// The node that has the copy.
+    pub node: NodeId,
+    /// The time in the name of the copy.
+    pub time: WallTime,
+    /// The moment whose data it has.
+    pub taken: WallTime,
+}
+
+/// The version that a rollback with data returns to by default: the last one that worked and has snapshots.
+pub fn last_version_with_data(
+    state: &ClusterState,
+    project: &ProjectName,
+) -> Result<RevisionKey, Refusal> {
+    let newest = |is_wanted: fn(&SnapshotRecord) -> bool| {
+        let kept = of_project(state, project).filter(|(key, snapshot)| {
+            matches!(snapshot.stage, SnapshotStage::Kept { .. })
+                && is_wanted(snapshot)
+                && revision_of(state, key, snapshot).is_some()
+        });
+        let (key, snapshot) = kept.max_by_key(|(key, _)| key.time)?;
+        revision_of(state, key, snapshot).map(|(revision, _)| revision.clone())
+    };
+    newest(|snapshot| snapshot.was_working).ok_or_else(|| {
+        Refusal::Conflict(match newest(|_| true) {
+            Some(RevisionKey { version, .. }) => format!(
+                "not all services of `{project}` were ready when its snapshots were made. Name the version that you \
+                 want, such as `fizz rollback {project} {version} --with-data`"
+            ),
+            None => no_snapshot(&format!("`{project}`")),
+        })
+    })
+}
+
+/// The snapshots from the end of a version: those of the first update that changed its services.
+pub fn snapshots_of_version(
+    state: &ClusterState,
+    (target, record): (&RevisionKey, &RevisionRecord),
+) -> Result<Vec<KeptSnapshot>, Refusal> {
+    let has_same_services = |other: &RevisionRecord| {
+        let mut pairs = other.services.values().zip(record.services.values());
+        other.services.keys().eq(record.services.keys()) && pairs.all(|(a, b)| a.is_same(b))
+    };
+    let later = state.revisions_of(&target.project).filter(|(key, _)| target.version < key.version);
+    let unchanged = later.take_while(|(_, later)| has_same_services(later)).map(|(key, _)| key);
+    let versions: Vec<&RevisionKey> = [target].into_iter().chain(unchanged).collect();
+    let of_version = || {
+        of_project(state, &target.project).filter(|(key, snapshot)| {
+            revision_of(state, key, snapshot).is_some_and(|(key, _)| versions.contains(&key))
+        })
+    };
+    let subject = format!("version {} of `{}`", target.version, target.project);
+    let time = of_version().map(|(key, _)| key.time).min();
+    let time = time.ok_or_else(|| Refusal::Conflict(no_snapshot(&subject)))?;
+    let kept = |(key, snapshot): (&SnapshotKey, &SnapshotRecord)| match snapshot.stage {
+        SnapshotStage::Kept { node, taken } => {
+            Ok(KeptSnapshot { volume: key.data.name.clone(), node, time, taken })
+        }
+        SnapshotStage::Pending { .. } => Err(Refusal::Conflict(format!(
+            "the update after {subject} still waits for its snapshot, so it has not changed any data: roll back \
+             without `--with-data`"
+        ))),
+    };
+    of_version().filter(|(key, _)| key.time == time).map(kept).collect()
+}
+
+fn no_snapshot(subject: &str) -> String {
+    format!(
+        "{subject} has no snapshot of its data. Fizz makes one before each update if a service has \
+         `x-fizz.update.snapshot: true`. Roll back without `--with-data`, or restore a backup with `fizz volume restore`"
+    )
+}
+
+fn of_project<'a>(
+    state: &'a ClusterState,
+    project: &'a ProjectName,
+) -> impl Iterator<Item = (&'a SnapshotKey, &'a SnapshotRecord)> {
+    let all = state.snapshots().iter().map(|(key, snapshot)| (key, &**snapshot));
+    all.filter(move |(_, snapshot)| snapshot.revision.project == *project)
+}
+
+/// The version that a snapshot belongs to. The numbers begin again after `fizz down`, so it must be older than the copy.
+fn revision_of<'a>(
+    state: &'a ClusterState,
+    key: &SnapshotKey,
+    snapshot: &'a SnapshotRecord,
+) -> Option<(&'a RevisionKey, &'a RevisionRecord)> {
+    let record = state.revisions().get(&snapshot.revision)?;
+    (record.created <= key.time).then_some((&snapshot.revision, record))
+}
+
+/// The reverts to some snapshots, and their lines in the plan. They also stop the services in `changed`, and are part
+/// of the rollback that becomes `version`.
+pub(super) fn plan_reverts(
+    store: &Store,
+    snapshots: &[KeptSnapshot],
+    changed: &BTreeSet<ServiceKey>,
+    (project, version): (&ProjectName, u64),
+    now: Now,
+) -> Result<(Vec<RevertRecord>, Vec<DataChange>), Refusal> {
+    let mut reverts: Vec<RevertRecord> = vec![];
+    let mut changes = vec![];
+    for KeptSnapshot { volume, node, time, taken } in snapshots {
+        let earlier = reverts.iter().find(|revert| revert.group.contains(volume));
+        if earlier.is_some_and(|revert| revert.node != *node) {
+            return Err(Refusal::Conflict(format!(
+                "several nodes have their own `{volume}`: roll back without `--with-data`, and then run \
+                 `fizz volume revert {volume} --node NODE` for each of them"
+            )));
+        }
+        if earlier.is_none() {
+            let beside = snapshots.iter().filter(|other| other.node == *node);
+            let available = &beside.map(|other| other.volume.clone()).collect();
+            let suffix = &leftover_data_name("", *time);
+            let copy = EarlierCopy { volume, node: *node, suffix, available };
+            let mut revert = plan_revert(store, &copy, now).map_err(Refusal::Conflict)?;
+            if let Some(other) = revert.services.iter().find(|key| key.project != *project) {
+                return Err(Refusal::Conflict(format!(
+                    "{other} also uses `{volume}`: roll back without `--with-data`, and then run \
+                         `fizz volume revert {volume}`"
+                )));
+            }
+            let services = revert.services.iter().chain(changed).cloned();
+            revert.services = services.collect::<BTreeSet<_>>().into_iter().collect();
+            revert.rollback = Some((project.clone(), version));
+            reverts.push(revert);
+        }
+        let data = store.state.data_named(volume).next().map(|(_, data)| data);
+        changes.push(DataChange {
+            effect: DataEffect::Reverted,
+            subject: data.map_or_else(|| volume.clone(), |data| describe_data(volume, &data.kind)),
+            message: format!(
+                "returns to its snapshot on {}; the writes since {} are discarded, and the current data is set aside",
+                store.state.node_name(*node),
+                taken.utc()
+            ),
+            last_backup: data.and_then(|data| data.backup.last_success),
+        });
+    }
+    Ok((reverts, changes))
+}

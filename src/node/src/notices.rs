@@ -1,0 +1,64 @@
+//! Raises and acknowledges notices: things that happened to data, which stay in `fizz status` until `fizz alert ack`.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{
+    Change, ClusterState, EncodingVersion, Feature, NoticeKind, NoticeRecord,
+};
+use fizz_model::{Millis, WallTime};
+
+use crate::{Now, RecordRequest, Refusal, store::Store};
+
+const NOTICES: Feature =
+    Feature { name: "notices", encoding_version: EncodingVersion(11), first_release: "0.4" };
+
+/// At this number, acknowledged notices are forgotten early. If there are none, no further notice is raised.
+const NOTICES_MAX: usize = 1024;
+
+/// How long an acknowledged notice is remembered.
+pub(crate) const ACKNOWLEDGED_KEPT: Millis = Millis::from_secs(90 * 24 * 3_600);
+
+/// Records a notice, unless the same one exists or a member could not read it.
+pub(crate) fn raise(store: &mut Store, notice: NoticeRecord, now: Now) {
+    let topic = match &notice.kind {
+        NoticeKind::WritesLost { copy, .. } => format!("writes after {}", copy.0),
+        NoticeKind::StartedEmpty { service, .. } => format!("{service} empty at {}", notice.at.0),
+    };
+    let id = format!("volume:{} {topic}", notice.data);
+    if !store.can_write(NOTICES) || store.state.notices().get(&id).is_some() {
+        return;
+    }
+    let mut acknowledged: Vec<_> =
+        store.state.notices().iter().filter(|(_, old)| old.is_acknowledged).collect();
+    acknowledged.sort_by_key(|(_, old)| old.at);
+    let excess = (store.state.notices().iter().count() + 1).saturating_sub(NOTICES_MAX);
+    if acknowledged.len() < excess {
+        return;
+    }
+    let expired = acknowledged.partition_point(|(_, old)| old.at + ACKNOWLEDGED_KEPT < now.wall);
+    let forgotten = acknowledged.iter().take(expired.max(excess));
+    let mut changes: Vec<_> =
+        forgotten.map(|(id, _)| Change::Notice((*id).clone(), None)).collect();
+    changes.push(Change::Notice(id, Some(Arc::new(notice))));
+    store.write_batch(changes, now);
+}
+
+impl RecordRequest {
+    /// Acknowledges the notice with this id.
+    #[must_use]
+    pub fn acknowledge(id: String, notice: &NoticeRecord) -> Self {
+        let acknowledged = NoticeRecord { is_acknowledged: true, ..notice.clone() };
+        let change = Change::Notice(id, Some(Arc::new(acknowledged)));
+        Self { change, feature: NOTICES, check: check_acknowledgement }
+    }
+}
+
+fn check_acknowledgement(
+    state: &ClusterState,
+    change: &Change,
+    _: WallTime,
+) -> Result<(), Refusal> {
+    let Change::Notice(id, _) = change else { return Ok(()) };
+    let notice = state.notices().get(id);
+    notice.map(drop).ok_or_else(|| Refusal::NotFound { what: "notice", name: id.clone() })
+}

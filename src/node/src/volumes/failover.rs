@@ -1,0 +1,263 @@
+//! Failovers: a standby copy takes the place of data whose owner is dead or has lost it.
+//!
+//! A copy takes over by itself only if its services are to run, its holder could start them, and it is not
+//! [outdated](StandbyCopy::is_outdated). The services are singletons, and a holder takes over only when it could start
+//! one, so the old owner has stopped them by then. `docs/decisions/031-data-has-one-owner.md` has the reasons.
+
+use fizz_cluster::state::{
+    DataCondition, MovePhase, NoticeKind, NoticeRecord, StandbyCopy, VolumeRecord,
+};
+use fizz_model::{Millis, NodeId, WallTime};
+
+use super::{
+    VolumeController,
+    group::{
+        VolumeGroup, advertises, check_destination, is_any_lost, next_term, update_volumes,
+        volume_group, write_volumes,
+    },
+    standby_specs::standby_specs,
+};
+use crate::{
+    Now, VolumeAction, VolumeTask,
+    agent::ContainerAgent,
+    data::records::data_key,
+    notices::{self, ACKNOWLEDGED_KEPT},
+    placement::inputs::is_owner_alive,
+    store::Store,
+};
+
+/// How long data must be lost before a copy takes over. A disk may be mounted a moment after the daemon has started,
+/// and a failover loses the writes since the copy.
+const LOST_DATA_DELAY: Millis = Millis::from_secs(10);
+
+impl VolumeController {
+    /// Takes over the group of a volume whose owner is dead, if this node has the newest data and no other node can
+    /// still write to it.
+    pub(super) fn take_over(
+        &self,
+        store: &mut Store,
+        agent: &ContainerAgent,
+        volume: &str,
+        record: &VolumeRecord,
+        now: Now,
+    ) {
+        let group = volume_group(store, volume, record.owner);
+        if !may_take_over(store, agent, now) || !is_recorded_together(store, record, &group) {
+            return;
+        }
+        // The previous owner keeps its data until the new owner has installed the copy, by renaming it into place.
+        // Until then its data is the newest.
+        let is_uninstalled = records_of(store, record).all(|it| it.copy_to_install.is_some());
+        let previous = record.previous_owner.filter(|node| {
+            is_uninstalled && store.is_alive(*node) && advertises(store, *node, volume)
+        });
+        if let Some(previous) = previous {
+            if previous == store.me {
+                become_successor(store, record, None, now);
+            }
+            return;
+        }
+        // The data of stopped services waits for its owner, unless that can't return.
+        let is_due = store.state.has_left(record.owner)
+            || (group.should_run(store, now) && self.tasks.could_start(&record.group));
+        let best = is_due.then(|| best_copy(store, record, &group, now)).flatten();
+        if let Some((_, copy)) = best.filter(|(holder, _)| *holder == store.me) {
+            become_successor(store, record, Some(copy), now);
+        }
+    }
+
+    /// The task that checks whether this node could start the services of a dead owner. It runs while the node waits
+    /// until it may take over. If it fails, the owner keeps the data, and no write is lost when it returns.
+    pub(super) fn failover_check(
+        &self,
+        store: &Store,
+        volume: &String,
+        record: &VolumeRecord,
+    ) -> Option<VolumeTask> {
+        let is_due = !is_owner_alive(store, record)
+            && record.group.first() == Some(volume)
+            && record.standby.get(&store.me).is_some_and(Option::is_some)
+            && !self.tasks.could_start(&record.group);
+        is_due.then(|| VolumeTask {
+            group: record.group.clone(),
+            volumes_with_files: vec![],
+            action: VolumeAction::CheckFailover {
+                services: volume_group(store, volume, record.owner).services().collect(),
+            },
+        })
+    }
+}
+
+/// Hands a group of this node over to the newest standby copy, if its services are to run and a volume that asks for
+/// copies is lost. Other data of the group that is still here is set aside, as after any failover.
+pub(super) fn fail_over_lost_data(store: &mut Store, volume: &str, group: &VolumeGroup, now: Now) {
+    let Some(record) = store.state.volume(volume).cloned() else { return };
+    let is_due =
+        standby_specs(store).filter(|(name, _)| record.group.contains(name)).any(|(name, _)| {
+            let data = store.state.data(name, store.me);
+            is_any_lost(store, std::slice::from_ref(name))
+                && data.is_some_and(|data| data.since + LOST_DATA_DELAY <= now.wall)
+        });
+    let is_possible = record.has_stable_owner() && is_recorded_together(store, &record, group);
+    if !(is_due && is_possible && group.should_run(store, now)) {
+        return;
+    }
+    let Some((holder, copy)) = best_copy(store, &record, group, now) else { return };
+    update_volumes(store, &record.group, now, |record| {
+        record.hand_over(holder, Some(copy), now.wall);
+        record.failover_copy_time = Some(copy);
+        record.standby_copy_failure = None;
+    });
+    raise_lost_writes(store, volume, now);
+}
+
+/// Takes over with this node's standby copy because a person asks for it, even if the copy is outdated.
+pub(super) fn adopt_standby_copy(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    now: Now,
+) -> Result<(), String> {
+    let record = store.state.volume(volume).cloned();
+    let own = record.as_ref().and_then(|record| {
+        store.state.standby_copies(record).find(|copy| copy.holder == store.me).map(|it| it.time)
+    });
+    let Some((record, copy)) = record.zip(own) else {
+        return Err(format!("this node has no complete standby copy of `{volume}`"));
+    };
+    let owner = store.state.node_name(record.owner);
+    let is_lost = |name: &String| store.state.data_loss(&data_key(name, record.owner)).is_some();
+    let has_lost_data = record.group.iter().any(is_lost) && !store.state.has_left(record.owner);
+    if is_owner_alive(store, &record) && !has_lost_data {
+        return Err(format!(
+            "{owner} is alive and has newer data than the standby copy: move it with `fizz volume mv`"
+        ));
+    }
+    if !may_take_over(store, agent, now) {
+        return Err(format!(
+            "{owner} may still be running the services. This node needs a majority of the nodes, and waits 30 s \
+             after {owner} is dead: try again then"
+        ));
+    }
+    store.refresh_node_cache();
+    let group = volume_group(store, volume, record.owner);
+    if !is_recorded_together(store, &record, &group) {
+        return Err(format!(
+            "the standby copy lacks other data that the services of `{volume}` use"
+        ));
+    }
+    check_destination(store, &group, (record.owner, store.me), now)?;
+    become_successor(store, &record, Some(copy), now);
+    if has_lost_data {
+        raise_lost_writes(store, volume, now);
+    }
+    Ok(())
+}
+
+/// Raises the notice of a failover to this node that lost writes. The previous owner's record may show that only when
+/// that node returns. Without such a record, it ran a release that had no notices.
+pub(super) fn report_lost_writes(store: &mut Store, volume: &str, now: Now) {
+    let is_due = store.state.volume(volume).is_some_and(|record| {
+        let previous = record.previous_owner;
+        record.is_usable_on(store.me)
+            && now.wall < record.since + ACKNOWLEDGED_KEPT
+            && previous.is_some_and(|node| store.state.standby_record(volume, node).is_some())
+    });
+    if is_due {
+        raise_lost_writes(store, volume, now);
+    }
+}
+
+fn raise_lost_writes(store: &mut Store, volume: &str, now: Now) {
+    let Some(record) = store.state.volume(volume) else { return };
+    let lost = store.state.writes_lost_after(record).zip(record.previous_owner);
+    let data = store.state.data_named(volume).next();
+    let Some(((copy, node), (_, data))) = lost.zip(data) else { return };
+    let is_kept = |name: &&String| {
+        let condition = store.state.data(name, node).map(|data| data.condition);
+        store.state.volume(name).is_some_and(|volume| volume.has_files)
+            && !matches!(condition, Some(DataCondition::Lost(_)))
+    };
+    let mut kept: Vec<String> = record.group.iter().filter(is_kept).cloned().collect();
+    if !kept.iter().any(|name| name == volume) {
+        kept.clear();
+    }
+    let notice = NoticeRecord {
+        project: data.project.clone(),
+        data: volume.to_owned(),
+        node,
+        at: record.since,
+        kind: NoticeKind::WritesLost { copy, kept },
+        is_acknowledged: false,
+    };
+    notices::raise(store, notice, now);
+}
+
+/// The time after which this node names data that another node owns now. It is the one that the notice of the failover
+/// has announced, even if the data has moved on since.
+pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -> WallTime {
+    let Some(own) = store.state.standby_record(name, store.me) else { return record.since };
+    let notices = store.state.notices().iter().map(|(_, notice)| notice);
+    let announced = notices.filter(|notice| match &notice.kind {
+        NoticeKind::WritesLost { kept, .. } => {
+            notice.node == store.me && own.cutoff < notice.at && kept.iter().any(|it| it == name)
+        }
+        NoticeKind::StartedEmpty { .. } => false,
+    });
+    announced.map(|notice| notice.at).min().unwrap_or(record.since)
+}
+
+/// Whether no node that this one can't reach still runs a singleton.
+fn may_take_over(store: &Store, agent: &ContainerAgent, now: Now) -> bool {
+    agent.is_minority_fenced(store, now)
+        && store.cluster.partition_recovery_until(now.monotonic).is_none()
+}
+
+/// Whether the records of a group have all its data, and agree on the owner. They may arrive one by one.
+fn is_recorded_together(store: &Store, record: &VolumeRecord, group: &VolumeGroup) -> bool {
+    group.volumes.iter().all(|name| record.group.contains(name))
+        && records_of(store, record).filter(|it| it.owner == record.owner).count()
+            == record.group.len()
+}
+
+/// The holder and the time of the copy that is to take over: the newest, preferably on a node that passed its checks.
+fn best_copy(
+    store: &Store,
+    record: &VolumeRecord,
+    group: &VolumeGroup,
+    now: Now,
+) -> Option<(NodeId, WallTime)> {
+    let is_usable = |copy: &StandbyCopy<'_>| {
+        !copy.is_outdated
+            && store.is_alive(copy.holder)
+            && check_destination(store, group, (record.owner, copy.holder), now).is_ok()
+    };
+    let usable = store.state.standby_copies(record).filter(is_usable);
+    let best = usable.max_by_key(|copy| (copy.is_ready(), copy.time, copy.holder))?;
+    Some((best.holder, best.time))
+}
+
+/// Makes this node the owner of a group in a new term, with its copy of this time, or with the data that it still has.
+fn become_successor(store: &mut Store, record: &VolumeRecord, copy: Option<WallTime>, now: Now) {
+    let term = next_term(records_of(store, record), now);
+    let failure =
+        MovePhase::Failed(format!("{} is dead", store.state.node_name(record.owner)).into());
+    let taken = records_of(store, record).map(|current| {
+        let mut taken = VolumeRecord { term, standby_copy_failure: None, ..current.clone() };
+        taken.standby.retain(|node, _| store.is_alive(*node));
+        let was_moving = !current.has_stable_owner() && current.failover_copy_time.is_none();
+        if let Some(last_move) = taken.last_move.as_mut().filter(|_| was_moving) {
+            last_move.phase = failure.clone();
+        }
+        taken.hand_over(store.me, copy, now.wall);
+        VolumeRecord { failover_copy_time: copy, ..taken }
+    });
+    write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
+}
+
+fn records_of<'a>(
+    store: &'a Store,
+    record: &'a VolumeRecord,
+) -> impl Iterator<Item = &'a VolumeRecord> {
+    record.group.iter().filter_map(|name| store.state.volume(name).map(AsRef::as_ref))
+}

@@ -1,0 +1,233 @@
+//! Reverts: an earlier copy, `NAME.before-TIME`, takes the place of the data, which is kept under such a name in turn.
+//!
+//! The record of a revert stops its services on all nodes. The node with the copy then renames both, and becomes the
+//! owner if it is not. So a revert completes without the client that has asked for it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use fizz_cluster::state::{Change, RevertRecord, RevertStage, VolumeRecord};
+use fizz_model::{Millis, NodeId, ProjectName, WallTime, earlier_copy_of};
+
+use super::{
+    group::{VolumeGroup, check_destination, has_files, next_term, volume_group, write_volumes},
+    snapshots::{SNAPSHOTS, forget_snapshot, notify},
+};
+use crate::{
+    Now, VolumeAction, VolumeTask, agent::ContainerAgent, data::requests::take_over_restored_data,
+    leftover_data_name, store::Store,
+};
+
+/// An earlier copy that is to replace a volume or path.
+pub(crate) struct EarlierCopy<'a> {
+    /// The data.
+    pub(crate) volume: &'a str,
+    /// The node that has the copy.
+    pub(crate) node: NodeId,
+    /// `.before-TIME`.
+    pub(crate) suffix: &'a str,
+    /// All data of which that node has a copy with this suffix.
+    pub(crate) available: &'a BTreeSet<String>,
+}
+
+/// The record of a revert to a copy. It includes the data that must stay consistent with it and has such a copy, too.
+pub(crate) fn plan_revert(
+    store: &Store,
+    copy: &EarlierCopy<'_>,
+    now: Now,
+) -> Result<RevertRecord, String> {
+    store.state.supports(SNAPSHOTS).map_err(|error| error.to_string())?;
+    let EarlierCopy { volume, node, suffix, available } = *copy;
+    let name = format!("{volume}{suffix}");
+    let (_, copy_time) =
+        earlier_copy_of(&name).ok_or_else(|| format!("`{name}` is not an earlier copy"))?;
+    let node_name = store.state.node_name(node);
+    if !store.is_alive(node) {
+        return Err(format!("{name} is on {node_name}, which is dead: start that node first"));
+    }
+    let owner = store.state.volume(volume).map_or(node, |record| record.owner);
+    let group = volume_group(store, volume, owner);
+    check_at_rest(store, &group)?;
+    if owner != node {
+        check_return(store, &group, owner, copy, now)?;
+    } else if store.state.data(volume, node).is_none()
+        && let Some((other, _)) = store.state.data_named(volume).find(|(_, it)| it.ties_to_node())
+    {
+        return Err(format!(
+            "`{volume}` is on {}, and {name} is on {node_name}: move it there first with `fizz volume mv {volume} \
+             {node_name}`",
+            store.state.node_name(other.node)
+        ));
+    }
+    // The names of copies have whole seconds.
+    let last = store.state.reverts().get(&volume.to_owned()).map(|revert| revert.time);
+    let time = now.wall.max(copy_time.max(last.unwrap_or_default()) + Millis::from_secs(1));
+    Ok(RevertRecord {
+        node,
+        suffix: suffix.to_owned(),
+        group: group.volumes.iter().filter(|name| available.contains(*name)).cloned().collect(),
+        time,
+        services: group.services().collect(),
+        rollback: None,
+        stage: RevertStage::Pending,
+    })
+}
+
+/// Checks that no move and no other revert is at work on a group.
+fn check_at_rest(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+    for name in &group.volumes {
+        if store.state.volume(name).is_some_and(|record| !record.has_stable_owner()) {
+            return Err(format!("`{name}` is being moved: wait until that has finished"));
+        }
+        let revert = store.state.reverts().get(name);
+        if revert.is_some_and(|it| it.is_in_progress() && revert_obstacle(store, it).is_none()) {
+            return Err(format!(
+                "`{name}` is already being reverted: wait until that has finished"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a group can return to the node with its earlier copies, all of its data together.
+fn check_return(
+    store: &Store,
+    group: &VolumeGroup,
+    owner: NodeId,
+    copy: &EarlierCopy<'_>,
+    now: Now,
+) -> Result<(), String> {
+    for name in &group.volumes {
+        let is_used = store.state.data(name, owner).is_some_and(|data| data.is_needed());
+        if is_used && has_files(store, name, group)? && !copy.available.contains(name) {
+            let node = store.state.node_name(copy.node);
+            return Err(format!(
+                "the services also need `{name}`, and {node} has no {name}{}: move the data there first with \
+                 `fizz volume mv {} {node}`",
+                copy.suffix, copy.volume
+            ));
+        }
+    }
+    check_destination(store, group, (owner, copy.node), now)
+        .map_err(|why| format!("the data would return to the node of the copy, but {why}"))
+}
+
+/// Writes the record of a revert for each volume and path that it replaces.
+pub(crate) fn write_revert(store: &mut Store, revert: RevertRecord, now: Now) {
+    let revert = Arc::new(revert);
+    let changes =
+        revert.group.iter().map(|name| Change::Revert(name.clone(), Some(revert.clone())));
+    store.write_batch(changes.collect(), now);
+}
+
+/// The reverts that are in progress, each once.
+pub(crate) fn reverts_in_progress(store: &Store) -> impl Iterator<Item = &RevertRecord> {
+    let all = store.state.reverts().iter();
+    let first = all.filter(|(name, revert)| revert.group.first() == Some(name));
+    first.map(|(_, revert)| &**revert).filter(|revert| revert.is_in_progress())
+}
+
+/// Why a revert in progress does not complete by itself, if it does not.
+pub(crate) fn revert_obstacle(store: &Store, revert: &RevertRecord) -> Option<String> {
+    match &revert.stage {
+        RevertStage::Failing(reason) => Some(reason.clone()),
+        RevertStage::Pending if !store.is_alive(revert.node) => {
+            Some(format!("the copy is on {}, which is dead", store.state.node_name(revert.node)))
+        }
+        RevertStage::Pending | RevertStage::Done | RevertStage::Abandoned => None,
+    }
+}
+
+/// Gives up the reverts that can't complete, as a person wants services of a project to run.
+pub(crate) fn abandon_stuck_reverts(store: &mut Store, project: &ProjectName, now: Now) {
+    let stuck = reverts_in_progress(store).filter(|revert| {
+        revert.services.iter().any(|key| key.project == *project)
+            && revert_obstacle(store, revert).is_some()
+    });
+    for revert in stuck.cloned().collect::<Vec<_>>() {
+        write_revert(store, RevertRecord { stage: RevertStage::Abandoned, ..revert }, now);
+    }
+}
+
+/// The tasks that put this node's copies in place, once no container of their services runs on any node.
+pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeTask> {
+    let is_due = |revert: &&RevertRecord| {
+        // Otherwise the version that is being rolled back would start again, with the old data.
+        let knows_rollback = revert.rollback.as_ref().is_none_or(|(project, version)| {
+            store.state.deployments().get(project).is_none_or(|it| *version <= it.version)
+        });
+        let mut containers =
+            revert.services.iter().flat_map(|key| store.containers.of_service(key));
+        revert.node == store.me
+            && knows_rollback
+            && !containers.any(|it| it.state.is_up() && store.is_alive(it.node))
+            && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
+    };
+    let task = |revert: &RevertRecord| VolumeTask {
+        group: revert.group.clone(),
+        volumes_with_files: revert.group.clone(),
+        action: VolumeAction::Revert { suffix: revert.suffix.clone(), time: revert.time },
+    };
+    reverts_in_progress(store).filter(is_due).map(task).collect()
+}
+
+/// Lets the services start with the copies that this node has put in place, or records why it could not.
+pub(super) fn revert_finished(
+    store: &mut Store,
+    volumes: &[String],
+    result: Result<WallTime, String>,
+    now: Now,
+) {
+    let Some(first) = volumes.first() else { return };
+    let Some(revert) = store.state.reverts().get(first).map(|it| RevertRecord::clone(it)) else {
+        return;
+    };
+    let stage = result.map_or_else(RevertStage::Failing, |_| RevertStage::Done);
+    if stage == RevertStage::Done {
+        become_owner(store, first, revert.time, now);
+        for name in volumes {
+            store.host.advertised_inventory.add_moved_data(name);
+            take_over_restored_data(store, name, now);
+            let copy = format!("{name}{}", revert.suffix);
+            forget_snapshot(store, &copy, now);
+            let kept = leftover_data_name(name, revert.time);
+            notify(
+                store,
+                name,
+                "reverted",
+                format!("to {copy}; the replaced data is kept as {kept}"),
+            );
+        }
+        store.write_own_record(now);
+    }
+    if stage != revert.stage {
+        write_revert(store, RevertRecord { stage, ..revert }, now);
+    }
+}
+
+/// Takes a group over from another node in a new term. That node then names its data after `time`.
+fn become_owner(store: &mut Store, volume: &str, time: WallTime, now: Now) {
+    let Some(current) = store.state.volume(volume).filter(|it| it.owner != store.me) else {
+        return;
+    };
+    let records =
+        || current.group.iter().filter_map(|name| Some((name, store.state.volume(name)?)));
+    let term = next_term(records().map(|(_, record)| &**record), now);
+    let taken = records().map(|(name, record)| {
+        let mut record = VolumeRecord { term, last_move: None, ..VolumeRecord::clone(record) };
+        record.hand_over(store.me, None, time);
+        (name.clone(), record)
+    });
+    write_volumes(store, taken.collect(), now);
+}
+
+/// Forgets this node's finished reverts of data that no longer exists.
+pub(super) fn remove_obsolete_reverts(store: &mut Store, now: Now) {
+    let obsolete = store.state.reverts().iter().filter(|(name, revert)| {
+        let is_responsible = revert.node == store.me
+            || (store.state.has_left(revert.node) && store.cluster.has_lowest_live_id());
+        // The client that waits for a revert must see its end.
+        let is_over = !revert.is_in_progress() && revert.time + Millis::from_secs(3_600) < now.wall;
+        is_responsible && is_over && store.state.data_named(name).next().is_none()
+    });
+    store.write_batch(obsolete.map(|(name, _)| Change::Revert(name.clone(), None)).collect(), now);
+}

@@ -1,0 +1,294 @@
+//! Snapshots (`x-fizz.update.snapshot`): copies of a project's data from the moment before each update.
+//!
+//! The node that applies an update requests them before it writes the deployment. So every node that knows the new
+//! version also knows that it must wait. The node with the data makes the copy, and its record ends the wait.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{
+    Change, DataKey, EncodingVersion, Feature, SnapshotKey, SnapshotRecord, SnapshotStage,
+};
+use fizz_model::{
+    Millis, NodeId, ProjectName, ServiceName, WallTime,
+    spec::{ProjectSpec, ServiceSpec},
+};
+
+use super::group::{has_files, is_any_reverting, volume_group};
+use crate::{
+    EventSubject, FieldError, Now, VolumeAction, VolumeTask, data::users::data_of,
+    leftover_data_name, store::Store,
+};
+
+/// Older releases would update the services without waiting for the copy.
+pub(super) const SNAPSHOTS: Feature = Feature {
+    name: "snapshots and reverts",
+    encoding_version: EncodingVersion(11),
+    first_release: "0.4",
+};
+
+/// How many snapshots of a volume or path a node keeps, beside the newest one of a version that worked.
+const KEPT_MAX: usize = 3;
+
+/// Errors for the snapshots of a project that could never be made.
+pub(crate) fn snapshot_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
+    let services = project.services.values().filter(|service| service.x_fizz.snapshot);
+    let errors = services.filter_map(|service| {
+        let message = match store.state.supports(SNAPSHOTS) {
+            Err(error) => error.to_string(),
+            Ok(()) if data_to_copy(service, project).is_empty() => {
+                "neither this service nor one that it depends on writes to a named local volume or a bind mount; set \
+                 `snapshot` on the service that has the data"
+                    .to_owned()
+            }
+            Ok(()) => return None,
+        };
+        let path = ["services", service.name.as_str(), "x-fizz", "update", "snapshot"];
+        Some(FieldError::new(&path, message))
+    });
+    errors.collect()
+}
+
+/// The data that a service writes to. For a service without any, that of the services that it depends on.
+fn data_to_copy(service: &ServiceSpec, project: &ProjectSpec) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let mut visited = BTreeSet::from([&service.name]);
+    let mut pending = vec![service];
+    while let Some(service) = pending.pop() {
+        let written =
+            data_of(service, project).filter(|data| data.is_written && data.is_recorded());
+        let own: Vec<String> = written.map(|data| data.name).collect();
+        if own.is_empty() {
+            let needed = service.depends_on.keys().chain(service.pre_rollout_jobs());
+            let unvisited = needed.filter(|name| visited.insert(name));
+            pending
+                .extend(unvisited.filter_map(|name| project.services.get(name).map(AsRef::as_ref)));
+        }
+        names.extend(own);
+    }
+    names
+}
+
+/// Requests the snapshots for which the update of the services `changed` waits. `wanted` is the new version of the
+/// project. It is `None` for a rollback, which never waits. A request that is still pending covers this update, too.
+pub(crate) fn request_snapshots(
+    store: &mut Store,
+    project: &ProjectName,
+    wanted: Option<&ProjectSpec>,
+    mut changed: BTreeSet<ServiceName>,
+    now: Now,
+) {
+    store.refresh_node_cache();
+    let own = || store.state.snapshots().iter().filter(|(_, it)| it.revision.project == *project);
+    let mut changes = BTreeMap::new();
+    let mut request = None;
+    for (key, snapshot) in own() {
+        if let SnapshotStage::Pending { waiting, .. } = &snapshot.stage {
+            changed.extend(waiting.iter().cloned());
+            request = Some((key.time, snapshot.revision.clone(), snapshot.was_working));
+            changes.insert(key.clone(), None);
+        }
+    }
+    let request = request.or_else(|| {
+        let (revision, record) = store.state.revisions_of(project).last()?;
+        let was_working = store.state.services_of(project).all(|(key, service)| {
+            store.last_published_status.is_ready(key)
+                && record.services.get(&key.service).is_some_and(|it| it.is_same(&service.template))
+        });
+        // The names of copies have whole seconds.
+        let earliest = own().map(|(key, _)| key.time + Millis::from_secs(1));
+        Some((earliest.fold(now.wall, Ord::max), revision.clone(), was_working))
+    });
+    let wanted = wanted.filter(|_| !changed.is_empty());
+    if let Some(((time, revision, was_working), wanted)) = request.zip(wanted) {
+        let stage =
+            SnapshotStage::Pending { waiting: changed.into_iter().collect(), failure: None };
+        let record = Arc::new(SnapshotRecord { revision, was_working, stage });
+        for data in existing_data(store, wanted) {
+            let key = SnapshotKey { data, time };
+            if store.state.snapshots().get(&key).is_none() || changes.contains_key(&key) {
+                changes.insert(key, Some(Arc::clone(&record)));
+            }
+        }
+    }
+    let changes = changes.into_iter().map(|(key, record)| Change::Snapshot(key, record));
+    store.write_batch(changes.collect(), now);
+}
+
+/// The data to copy before an update, with all that must stay consistent with it. An update may change a service's
+/// mounts, so those of the deployed version count, too.
+fn existing_data(store: &Store, wanted: &ProjectSpec) -> BTreeSet<DataKey> {
+    let deployed = store.projects.get(&wanted.name).map(|parsed| &*parsed.spec);
+    let mut names = BTreeSet::new();
+    for service in wanted.services.values().filter(|service| service.x_fizz.snapshot) {
+        names.extend(data_to_copy(service, wanted));
+        let before = deployed.and_then(|it| Some((it.services.get(&service.name)?, it)));
+        names.extend(before.into_iter().flat_map(|(service, it)| data_to_copy(service, it)));
+    }
+    let exists = |key: &DataKey| {
+        store.state.data(&key.name, key.node).is_some_and(|data| data.ties_to_node())
+            && store.state.is_current_data(key)
+            && store.state.data_loss(key).is_none()
+    };
+    let mut keys = BTreeSet::new();
+    for (key, _) in names.iter().flat_map(|name| store.state.data_named(name)) {
+        if exists(key) {
+            let group = volume_group(store, &key.name, key.node);
+            let with_files =
+                group.volumes.iter().filter(|it| has_files(store, it, &group) == Ok(true));
+            let members = with_files.map(|name| DataKey { name: name.clone(), node: key.node });
+            keys.extend(members.filter(exists));
+        }
+    }
+    keys
+}
+
+/// The node that is to make a snapshot. The data may have moved since it was requested.
+pub(crate) fn snapshot_node(store: &Store, key: &SnapshotKey) -> NodeId {
+    store.state.volume(&key.data.name).map_or(key.data.node, |volume| volume.owner)
+}
+
+/// The tasks that make this node's snapshots, and remove its old ones.
+pub(super) fn snapshot_tasks(store: &Store) -> Vec<VolumeTask> {
+    let mut pending: BTreeMap<WallTime, Vec<String>> = BTreeMap::new();
+    let mut kept: BTreeMap<&String, Vec<(WallTime, bool)>> = BTreeMap::new();
+    for (key, snapshot) in store.state.snapshots().iter() {
+        let name = &key.data.name;
+        match snapshot.stage {
+            SnapshotStage::Pending { .. } if snapshot_node(store, key) == store.me => {
+                pending.entry(key.time).or_default().push(name.clone());
+            }
+            SnapshotStage::Kept { node, .. } if node == store.me => {
+                kept.entry(name).or_default().push((key.time, snapshot.was_working));
+            }
+            SnapshotStage::Pending { .. } | SnapshotStage::Kept { .. } => {}
+        }
+    }
+    let task = |group: Vec<String>, action| VolumeTask {
+        volumes_with_files: group.clone(),
+        group,
+        action,
+    };
+    let mut tasks = vec![];
+    for (time, group) in pending {
+        let is_in_place = |name: &String| {
+            store.state.volume(name).is_none_or(|volume| volume.is_usable_on(store.me))
+        };
+        if group.iter().all(is_in_place) && !is_any_reverting(store, &group) {
+            let groups = group.iter().map(|name| volume_group(store, name, store.me));
+            let services: BTreeSet<_> =
+                groups.flat_map(|group| group.services().collect::<Vec<_>>()).collect();
+            let services = services.into_iter().collect();
+            tasks.push(task(group, VolumeAction::Snapshot { time, services }));
+        }
+    }
+    for (name, snapshots) in kept {
+        let group = vec![name.clone()];
+        let old = expired(snapshots).filter(|_| !is_any_reverting(store, &group));
+        tasks.extend(old.map(|time| task(group.clone(), VolumeAction::RemoveSnapshot { time })));
+    }
+    tasks
+}
+
+/// The times of the snapshots that are no longer kept. Each comes with whether its version worked.
+fn expired(mut snapshots: Vec<(WallTime, bool)>) -> impl Iterator<Item = WallTime> {
+    snapshots.sort_unstable();
+    let last_working = snapshots.iter().rfind(|(_, was_working)| *was_working).copied();
+    snapshots.truncate(snapshots.len().saturating_sub(KEPT_MAX));
+    snapshots.into_iter().filter(move |it| Some(*it) != last_working).map(|(time, _)| time)
+}
+
+/// Records this node's snapshots of a time with the moment of their data, or why there are none.
+pub(super) fn snapshot_finished(
+    store: &mut Store,
+    volumes: &[String],
+    time: WallTime,
+    result: &Result<WallTime, String>,
+    now: Now,
+) {
+    let finished = store.state.snapshots().iter().filter(|(key, _)| {
+        key.time == time
+            && volumes.contains(&key.data.name)
+            && snapshot_node(store, key) == store.me
+    });
+    let finished: Vec<_> = finished.map(|(key, it)| (key.clone(), Arc::clone(it))).collect();
+    for (key, current) in finished {
+        let SnapshotStage::Pending { waiting, .. } = current.stage.clone() else { continue };
+        let stage = match result.clone() {
+            Ok(taken) => SnapshotStage::Kept { node: store.me, taken },
+            Err(why) => SnapshotStage::Pending { waiting, failure: Some(why) },
+        };
+        if stage == current.stage {
+            continue;
+        }
+        let (state, reason) = match result {
+            Ok(_) => ("snapshot_made", leftover_data_name(&key.data.name, time)),
+            Err(why) => ("snapshot_failed", why.clone()),
+        };
+        notify(store, &key.data.name, state, reason);
+        let record = SnapshotRecord { stage, ..SnapshotRecord::clone(&current) };
+        store.write_low_priority(Change::Snapshot(key, Some(Arc::new(record))), now);
+    }
+}
+
+/// Forgets an old snapshot that the daemon has removed, and reports that.
+pub(super) fn snapshot_expired(store: &mut Store, volume: &str, time: WallTime, now: Now) {
+    let copy = leftover_data_name(volume, time);
+    forget_snapshot(store, &copy, now);
+    notify(store, volume, "snapshot_removed", format!("{copy}; the newest {KEPT_MAX} are kept"));
+}
+
+/// Forgets this node's snapshot with the name `copy`, if there is one.
+pub(crate) fn forget_snapshot(store: &mut Store, copy: &str, now: Now) {
+    let gone = store.state.snapshots().iter().filter(|(key, snapshot)| {
+        matches!(snapshot.stage, SnapshotStage::Kept { node, .. } if node == store.me)
+            && leftover_data_name(&key.data.name, key.time) == copy
+    });
+    store.write_batch(gone.map(|(key, _)| Change::Snapshot(key.clone(), None)).collect(), now);
+}
+
+/// Forgets the snapshots of nodes that have left, and those of removed projects that are pending or whose data is gone.
+pub(super) fn remove_obsolete_snapshots(store: &mut Store, now: Now) {
+    let obsolete = store.state.snapshots().iter().filter(|(key, snapshot)| {
+        let is_removed = store.state.deployments().get(&snapshot.revision.project).is_none();
+        match snapshot.stage {
+            SnapshotStage::Pending { .. } => is_removed && snapshot_node(store, key) == store.me,
+            SnapshotStage::Kept { node, .. } if node == store.me => {
+                is_removed && !store.state.data_named(&key.data.name).any(|(_, it)| it.is_needed())
+            }
+            SnapshotStage::Kept { node, .. } => {
+                store.state.has_left(node) && store.cluster.has_lowest_live_id()
+            }
+        }
+    });
+    store.write_batch(obsolete.map(|(key, _)| Change::Snapshot(key.clone(), None)).collect(), now);
+}
+
+/// Publishes an event about this node's data.
+pub(super) fn notify(store: &mut Store, volume: &str, state: &str, reason: String) {
+    let subject = EventSubject::Volume(volume.to_owned());
+    store.pending_output.notify(
+        "volume.state",
+        subject,
+        Some(state.to_owned()),
+        Some(reason.into()),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_updates_do_not_displace_the_snapshot_of_the_last_working_version() {
+        let expired_of = |working: &[bool]| -> Vec<u64> {
+            let snapshots = (0..).map(WallTime).zip(working.iter().copied()).collect();
+            expired(snapshots).map(|time| time.0).collect()
+        };
+        assert_eq!(expired_of(&[true, true, true]), [0; 0]);
+        assert_eq!(expired_of(&[true, true, true, true, true]), [0, 1]);
+        assert_eq!(expired_of(&[true, true, false, false, false, false]), [0, 2]);
+    }
+}

@@ -1,0 +1,106 @@
+//! The owner's record of its standby copies: since when they must be, whether anything has written since, and which
+//! holders could not start the services. The holders decide by this record whether they may take over.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_cluster::state::{
+    Change, ContainerRecord, DataKey, EncodingVersion, Feature, StandbyRecord,
+};
+use fizz_model::NodeId;
+
+use super::group::{advertises, is_stopped, own_containers_of, volume_group};
+use crate::{
+    Now,
+    agent::ContainerAgent,
+    data::{records::data_key, users::data_of_container},
+    store::Store,
+};
+
+/// Nodes that could not start the services of a group, each with the reason.
+pub(super) type Rejections = BTreeMap<NodeId, String>;
+
+const STANDBY_RECORDS: Feature = Feature {
+    name: "last standby copies",
+    encoding_version: EncodingVersion(11),
+    first_release: "0.4",
+};
+
+/// Moves the cutoff of a volume of this node past each planned stop, so that a last copy is made.
+pub(super) fn record_stops(store: &mut Store, agent: &ContainerAgent, volume: &str, now: Now) {
+    let record = store.state.volume(volume).filter(|record| record.is_usable_on(store.me));
+    let Some(record) = record.cloned() else { return };
+    let group = volume_group(store, volume, store.me);
+    let containers = own_containers_of(store, &group);
+    let stopped = containers.iter().filter(|container| {
+        container.one_off.is_none()
+            && container.state.has_ended()
+            && is_stopped(store, &container.service)
+    });
+    let stops = stopped.map(|container| container.state_since);
+    let mut cutoff = stops.fold(store.state.standby_cutoff(&record), Ord::max);
+    let is_idle = !group.should_run(store, now)
+        && agent.last_start_if_all_stopped(store, volume).is_some()
+        && containers.iter().all(|it| it.one_off.is_none() || it.state.has_ended());
+    let was_idle =
+        |name: &String| store.state.standby_record(name, store.me).is_some_and(|it| it.is_idle);
+    if is_idle && !record.group.iter().all(was_idle) {
+        cutoff = cutoff.max(now.wall);
+    }
+    update(store, &record.group, now, |standby| {
+        standby.cutoff = cutoff;
+        standby.is_idle |= is_idle;
+    });
+}
+
+/// Records that a container is about to write to its data. The record is durable before the container starts.
+pub(crate) fn record_start(store: &mut Store, container: &ContainerRecord, now: Now) {
+    if store.state.standby_records().iter().next().is_none() {
+        return;
+    }
+    let mounted = data_of_container(store, container).into_iter().map(|data| data.name);
+    let recorded: Vec<String> =
+        mounted.filter(|name| store.state.standby_record(name, store.me).is_some()).collect();
+    update(store, &recorded, now, |standby| standby.is_idle = false);
+}
+
+/// Records the holders of a group that could not start its services.
+pub(super) fn record_unready_holders(
+    store: &mut Store,
+    volumes: &[String],
+    unready: Rejections,
+    now: Now,
+) {
+    update(store, volumes, now, |standby| standby.unready.clone_from(&unready));
+}
+
+/// Removes the records that no longer tell anything. That of a previous owner tells whether a failover lost writes.
+pub(super) fn remove_obsolete_standby_records(store: &mut Store, now: Now) {
+    let is_obsolete = |key: &DataKey| {
+        let is_consulted = store.state.volume(&key.name).is_some_and(|volume| {
+            volume.owner == key.node || volume.previous_owner == Some(key.node)
+        });
+        !is_consulted
+            && match key.node == store.me {
+                true => !advertises(store, store.me, &key.name),
+                false => {
+                    store.state.joined_node(key.node).is_none()
+                        && store.cluster.has_lowest_live_id()
+                }
+            }
+    };
+    let keys = store.state.standby_records().iter().map(|(key, _)| key);
+    let removals =
+        keys.filter(|key| is_obsolete(key)).map(|key| Change::Standby(key.clone(), None));
+    store.write_batch(removals.collect(), now);
+}
+
+fn update(store: &mut Store, volumes: &[String], now: Now, change: impl Fn(&mut StandbyRecord)) {
+    let changes = volumes.iter().filter(|_| store.can_write(STANDBY_RECORDS)).filter_map(|name| {
+        let current = store.state.standby_record(name, store.me);
+        let mut record = current.cloned().unwrap_or_default();
+        change(&mut record);
+        (current != Some(&record))
+            .then(|| Change::Standby(data_key(name, store.me), Some(Arc::new(record))))
+    });
+    store.write_batch(changes.collect(), now);
+}
