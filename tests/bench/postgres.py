@@ -2,6 +2,7 @@
 """PostgreSQL under pgbench while Fizz copies its data.
 
     sudo tests/bench/postgres.py target/release/fizz moves      # how long it commits nothing in `fizz volume mv`
+    sudo tests/bench/postgres.py target/release/fizz drains     # the same in `fizz drain`, with a standby copy
     sudo tests/bench/postgres.py target/release/fizz backups    # how many backups open without an error; some 7 s for each
 
 Both are this machine's programs, each in a service. pgbench finds the server by name, and reconnects after an error.
@@ -12,6 +13,7 @@ import json
 import shutil
 import statistics
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from lab import Lab, run, wait_until
@@ -39,7 +41,7 @@ LONGEST_GAP = """SELECT extract(epoch FROM max(gap)) FROM (
     SELECT mtime - lag(mtime) OVER (ORDER BY mtime) gap FROM pgbench_history WHERE '{since}' < mtime) gaps"""
 
 
-def deploy(lab: Lab, scale: int) -> None:
+def deploy(lab: Lab, scale: int, volume: dict) -> None:
     """Starts the server and its client, and waits for the first transactions."""
     paths = ["/usr/lib", "/usr/share", "/etc/passwd"]
     programs = [f"{shutil.which('busybox')}:/bin/sh", f"{shutil.which('setpriv')}:/bin/setpriv"]
@@ -59,9 +61,10 @@ def deploy(lab: Lab, scale: int) -> None:
         "volumes": mounts,
         "stop_signal": "SIGKILL",
         "command": ["sh", "-c", LOAD.format(scale=scale)],
+        "x-fizz": {"placement": {"nodes": ["a"]}},
     }
     file = lab.dir / "compose.yaml"
-    file.write_text(json.dumps({"name": "bank", "services": {"db": db, "load": load}, "volumes": {"data": {}}}))
+    file.write_text(json.dumps({"name": "bank", "services": {"db": db, "load": load}, "volumes": {"data": volume}}))
     lab.fizz("-f", file, "up", "--wait")
     wait_for_commits(lab)
 
@@ -80,19 +83,42 @@ def wait_for_commits(lab: Lab) -> None:
     wait_until("transactions are committed", has_committed)
 
 
-def measure_moves(lab: Lab, count: int) -> None:
+def owner_of_volume(lab: Lab) -> dict:
+    return next(volume for volume in lab.json("volume", "ls") if volume["name"] == VOLUME)
+
+
+def measure_gaps(lab: Lab, count: int, what: str, operation: Callable[[str], object]) -> None:
+    """Prints the longest time without a commit during each run of an operation, which gets the node of the data."""
     gaps = []
     for _ in range(count):
         since = query(lab, "SELECT localtimestamp")
         time.sleep(5)
-        owner = next(volume["node_name"] for volume in lab.json("volume", "ls") if volume["name"] == VOLUME)
-        lab.fizz("volume", "mv", VOLUME, "b" if owner == "a" else "a")
+        operation(owner_of_volume(lab)["node_name"])
         wait_for_commits(lab)
         gaps.append(float(query(lab, LONGEST_GAP.format(since=since))))
         assert query(lab, IS_BALANCED) == "t"
         print(f"no commit for {gaps[-1]:.2f} s", flush=True)
     size = query(lab, "SELECT pg_size_pretty(pg_database_size('postgres'))")
-    print(f"a move of a database of {size}: no commit for {statistics.median(gaps):.2f} s, at most {max(gaps):.2f} s")
+    print(f"{what} of a database of {size}: no commit for {statistics.median(gaps):.2f} s, at most {max(gaps):.2f} s")
+
+
+def measure_moves(lab: Lab, count: int) -> None:
+    measure_gaps(lab, count, "a move", lambda owner: lab.fizz("volume", "mv", VOLUME, "b" if owner == "a" else "a"))
+
+
+def measure_drains(lab: Lab, count: int) -> None:
+    def wait_for_copy() -> None:
+        wait_until("a standby copy is ready", lambda: bool(owner_of_volume(lab)["standby"]["copies_ms"]))
+
+    def drain(owner: str) -> None:
+        wait_for_copy()
+        # On the node of the client, which stays, it exits with 3.
+        result = lab.attempt("drain", owner)
+        assert f"Moved {VOLUME}" in result.stderr, result.stderr
+        lab.fizz("uncordon", owner)
+
+    wait_for_copy()
+    measure_gaps(lab, count, "a drain", drain)
 
 
 def measure_backups(lab: Lab, count: int) -> None:
@@ -142,15 +168,19 @@ def check(data: Path) -> int:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("fizz", type=Path)
-    parser.add_argument("part", choices=["moves", "backups"])
+    parser.add_argument("part", choices=["moves", "drains", "backups"])
     parser.add_argument("--count", type=int, default=5)
     parser.add_argument("--scale", type=int, default=1, help="pgbench's scale factor, 15 MB each")
     args = parser.parse_args()
-    nodes, measure = (2, measure_moves) if args.part == "moves" else (1, measure_backups)
+    nodes, measure, volume = {
+        "moves": (2, measure_moves, {}),
+        "drains": (3, measure_drains, {"x-fizz": {"standby": {"every": "1h"}}}),
+        "backups": (1, measure_backups, {}),
+    }[args.part]
     lab = Lab(f"bench-pg-{args.part}", nodes, args.fizz, args.fizz)
     try:
         lab.up()
-        deploy(lab, args.scale)
+        deploy(lab, args.scale, volume)
         measure(lab, args.count)
     finally:
         lab.down()
