@@ -15,6 +15,7 @@ use fizz_cluster::{
     secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
     state::{ApplyOutcome, ClusterState, EncodingVersion, SecretPath, WriterId, decode_write},
 };
+use fizz_history::{History, SIZE_MIN, Selection};
 use fizz_model::{ProjectName, SecretScope, WallTime};
 use fizz_registry as registry;
 use fizz_wire::Backup;
@@ -184,4 +185,44 @@ async fn the_image_list_of_0_2_keeps_its_names() {
     let names: Vec<String> =
         images.iter().flat_map(|image| &image.names).map(|(name, _)| name.to_string()).collect();
     assert_eq!(names, ["shop/app:1"]);
+}
+
+#[test]
+fn a_data_directory_of_0_3_opens_with_the_records_of_encoding_versions_7_to_10() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.3");
+    assert_eq!(state.encoding_version(), EncodingVersion(10));
+    let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
+    assert!(state.data("shop_data", me).unwrap().is_needed());
+    assert_eq!(state.channels().iter().count(), 1);
+    assert_eq!(state.silences().get(&"shop/db".to_owned()).unwrap().comment, "maintenance");
+    assert_eq!(state.console().unwrap().host.to_string(), "console.test");
+    assert_eq!(state.neighbours().iter().count(), 1);
+    let copies = state.standby_copies(state.volume("shop_data").unwrap());
+    assert_eq!(copies.filter(|copy| copy.is_ready()).count(), 1, "it may still take over");
+}
+
+#[test]
+fn a_backup_of_0_3_is_read_without_loss() {
+    let saved = released_file("0.3/backup.json");
+    let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
+    assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
+}
+
+#[tokio::test]
+async fn the_history_of_0_3_keeps_its_events_and_its_audit_trail() {
+    let scratch = Scratch::new();
+    for file in ["history.db", "history.db-wal"] {
+        std::fs::write(scratch.0.join(file), inflated_file(&format!("0.3/{file}.deflate")))
+            .unwrap();
+    }
+    std::fs::write(scratch.0.join("node.key"), released_file("0.3/node.key")).unwrap();
+    let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
+    let written = WallTime(1_798_605_300_000);
+    let history = History::new(&scratch.0, me, SIZE_MIN, move || written);
+    let all = || Selection::between(WallTime(0), written);
+    let events = history.events(all(), usize::MAX).await.unwrap().items;
+    assert!(events.iter().any(|event| event.project.as_deref() == Some("shop")));
+    assert!(!history.audit(all(), usize::MAX).await.unwrap().items.is_empty());
+    assert_eq!(history.problem(), None);
 }

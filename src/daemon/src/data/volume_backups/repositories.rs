@@ -171,6 +171,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_file_of_release_0_3_is_read() {
+        let released = "../../tests/released/0.3/backup-repositories.json";
+        let known = KnownRepositories(Path::new(env!("CARGO_MANIFEST_DIR")).join(released));
+        assert_eq!(known.read().unwrap().len(), 1);
+    }
+
+    #[test]
     fn only_the_expected_repository_is_written_to() {
         for (expectation, accepts) in [
             (Expectation::Id("a".to_owned()), [false, true, false]),
