@@ -10,7 +10,7 @@ import tempfile
 from dataclasses import dataclass
 
 from journal import Journal
-from judge import Judge
+from judge import Judge, stretched
 from lab import Lab, execute
 
 QUERY_SECONDS_MAX = 60
@@ -54,13 +54,13 @@ class CommandLine:
     def attempt(self, *words: object, node: str = "", stdin: str = "") -> Result:
         node = node or self.living_node()
         self.journal.action(f"fizz lab exec {node} -- fizz {shlex.join(map(str, words))}")
-        result = self.run(words, node, stdin, 2 * self.judge.patience_seconds)
+        result = self.run(words, node, stdin, seconds=None)
         self.journal.log(f"`fizz {words[0]}` exited with {result.status}", result.text)
         return result
 
     def ask(self, *words: object, node: str = "") -> Result:
         """Runs a command that changes nothing."""
-        return self.run(words, node or self.living_node(), "", QUERY_SECONDS_MAX)
+        return self.run(words, node or self.living_node(), "", stretched(QUERY_SECONDS_MAX))
 
     def query(self, *words: object, node: str = "") -> list | dict | None:
         """The JSON that a listing prints, or `None` if it fails."""
@@ -86,7 +86,7 @@ class CommandLine:
     def living_node(self, but: str = "") -> str:
         return next((node for node in self.nodes if node not in self.lab.off and node != but), self.nodes[0])
 
-    def run(self, words: tuple, node: str, stdin: str, seconds: float) -> Result:
+    def run(self, words: tuple, node: str, stdin: str, seconds: float | None) -> Result:
         arguments = [str(word) for word in words]
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.lab.dir), "FIZZ_HOST": self.lab.machines[node]["host"]}
         with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:

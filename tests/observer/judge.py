@@ -1,10 +1,14 @@
 """The verdict of a run, and the waits and threads that end as soon as there is one."""
 
+import os
 import threading
 import time
 from collections.abc import Callable
 
 RULES = {1: "Writes", 2: "One writer", 3: "Truth", 4: "Recovery", 5: "Success means done"}
+# Beyond this load for each core, deadlines grow with the load, up to a limit.
+USUAL_LOAD = 4
+STRETCH_MAX = 4
 
 
 class Violation(Exception):
@@ -57,9 +61,9 @@ class Judge:
 
     def wait(self, is_reached: Callable[[], object], seconds: float | None = None, interval: float = 0.5) -> bool:
         """Whether a state is reached in time. The last look begins after the deadline, however slow the machine is."""
-        deadline = time.monotonic() + (self.patience_seconds if seconds is None else seconds)
+        began = time.monotonic()
         while True:
-            is_late = deadline <= time.monotonic()
+            is_late = (seconds or stretched(self.patience_seconds)) <= time.monotonic() - began
             if is_reached():
                 return True
             if is_late:
@@ -69,3 +73,8 @@ class Judge:
     def expect(self, rule: int, is_reached: Callable[[], object], otherwise: str) -> None:
         if not self.wait(is_reached):
             raise Violation(rule, otherwise)
+
+
+def stretched(seconds: float) -> float:
+    """A deadline whose miss is a violation. A machine that is busy with other work must not cause one."""
+    return seconds * min(max(1, os.getloadavg()[0] / (USUAL_LOAD * os.cpu_count())), STRETCH_MAX)

@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 from journal import Journal
@@ -38,6 +39,7 @@ class Lab:
         self.machines: dict[str, dict] = {}
         self.off: set[str] = set()
         self.mounts: list[Path] = []
+        self.last_act = 0.0
 
     def up(self) -> None:
         self.command("up", "--nodes", len(NODES) + 1, "--runtime", "docker", "--no-cluster")
@@ -116,6 +118,7 @@ class Lab:
     def act(self, command: str, *words: object) -> bool:
         """Runs a lab command that belongs in the script of a failure. Returns whether it succeeded."""
         self.journal.action(shlex.join(["fizz", "lab", command, *map(str, words)]))
+        self.last_act = time.time()
         done = execute(self.fizz, "lab", command, "--name", self.name, *words, check=False)
         if done.returncode:
             self.journal.log(f"`fizz lab {command}` exited with {done.returncode}", done.stderr)

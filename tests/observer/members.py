@@ -47,6 +47,6 @@ class Members:
             self.data[number] = (identity, node)
             self.checked_starts.add(start)
 
-    def forget(self, node: str = "", above: int = 0) -> None:
-        """The operator gives up the data of the replicas with higher numbers, on one node or on all."""
-        self.data = {number: it for number, it in self.data.items() if number <= above or node not in ("", it[1])}
+    def forget(self, node: str = "") -> None:
+        """The operator gives up the data of the replicas on one node or on all."""
+        self.data = {number: it for number, it in self.data.items() if node not in ("", it[1])}

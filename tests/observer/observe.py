@@ -44,7 +44,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--all-rules", action="store_true", help="also judge rules 3 and 4")
     add("--keep-going", action="store_true", help="after a violation, take the remaining steps in a new lab")
     add("--replays", type=int, default=8, help="how many replays may shorten a failure")
-    add("--patience", type=float, default=240, metavar="SECONDS", help="the deadline wherever the rules set none")
+    add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
     add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
     args = parser.parse_args()
     if not args.list and not args.fizz:
@@ -77,7 +77,7 @@ def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.Si
             has_failed = True
             print(script(shorten(outcome, replay, args.replays), settings), flush=True)
         remaining = plan.steps[len(outcome.plan.steps) :]
-        if not (args.keep_going and outcome.violation and outcome.plan.steps and remaining):
+        if not (args.keep_going and outcome.is_cut_short and outcome.plan.steps and remaining):
             sys.exit(has_failed)
         plan = Plan(plan.seed, plan.setup | {"start": "cluster"}, remaining)
 

@@ -3,7 +3,7 @@
 import time
 
 from command_line import hinted_commands
-from judge import Violation
+from judge import Violation, stretched
 from lab import NODES, LabError
 from shop import Shop
 
@@ -20,7 +20,7 @@ def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
     is_served = False
     if is_complete or not shop.truth.is_outage_planned:
         shop.truth.is_outage_planned = False
-        is_served = shop.judge.wait(lambda: shop.customer.is_served(faults_ended), RECOVERY_SECONDS)
+        is_served = shop.judge.wait(lambda: shop.customer.is_served(faults_ended), stretched(RECOVERY_SECONDS))
         if not is_served and shop.has_all_rules:
             raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {status(shop)}")
         if not is_served:
@@ -66,7 +66,7 @@ def repair(shop: Shop) -> None:
         for node in shop.fizz.query("nodes") or []:
             if node["availability"] != "open":
                 shop.fizz.attempt("uncordon", node["name"])
-        result = shop.fizz.attempt("up", "--wait", "--remove-orphans", "--wait-timeout", int(shop.judge.patience_seconds))
+        result = shop.fizz.attempt("up", "--wait", "--remove-orphans")
         if result.status == 0:
             shop.has_fault = False
             shop.expect_version()

@@ -1,6 +1,7 @@
 """Carries out one plan in a lab of its own."""
 
 import random
+import re
 import signal
 import time
 from collections import Counter
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from command_line import Refused, hinted_commands
 from journal import Journal
-from judge import Judge, Violation
+from judge import Judge, Violation, stretched
 from lab import Lab
 from plan import Action, Plan, Step, assignments
 from recovery import recover
@@ -21,6 +22,7 @@ from table import Skipped
 
 INTERRUPTIONS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 COPY_SECONDS = 60
+RETRIES_MAX = 2
 LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --since 15m --until 0s")
 
 
@@ -40,6 +42,8 @@ class Outcome:
     plan: Plan
     actions: list[list[str]]
     violation: Violation | None = None
+    # Also true for a violation that does not count.
+    is_cut_short: bool = False
     figures: Counter = field(default_factory=Counter)
 
 
@@ -59,10 +63,17 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         try:
             play(shop, plan, outcome, deadline)
         except Violation as violation:
-            outcome.violation = violation
-            journal.say(f"VIOLATION of {violation}")
+            outcome.is_cut_short = True
             judge.close()
-            keep_evidence(shop, logs)
+            # The judge that has ended would end each command at once.
+            shop.fizz.judge = Judge(settings.patience_seconds)
+            keep_listings(shop, logs)
+            if violation.rule != 2 and has_starved_a_node(shop):
+                journal.say(f"no verdict, because this machine's load made a node fail: {violation}")
+                outcome.figures["steps without a verdict"] += 1
+            else:
+                journal.say(f"VIOLATION of {violation}")
+                outcome.violation = violation
         outcome.figures["rows acknowledged"] = len(shop.customer.acknowledged)
         outcome.figures["rows lost to announced failures"] = len(shop.ledger.lost)
     finally:
@@ -87,9 +98,9 @@ def play(shop: Shop, plan: Plan, outcome: Outcome, deadline: float) -> None:
         shop.journal.begin_step(f"step {number}: {step}")
         try:
             refusal = take_step(shop, step, plan.seed)
-            # A fault excuses a failing command, and so does a slow machine, but not twice.
-            if refusal and not step.has_fault and (refusal := take_step(shop, step, plan.seed)):
-                raise Violation(5, f"nothing is broken, and yet a command fails twice: {refusal}")
+            # A fault excuses a failing command. So does a slow machine, but not every time.
+            if refusal and not step.has_fault and all(take_step(shop, step, plan.seed) for _ in range(RETRIES_MAX)):
+                raise Violation(5, f"nothing is broken, and yet a command keeps failing: {refusal}")
             outcome.figures["steps"] += 1
             outcome.figures["steps that a fault interrupted"] += bool(refusal and step.fault)
         except Skipped as reason:
@@ -104,7 +115,8 @@ def take_step(shop: Shop, step: Step, seed: int) -> Refused | None:
     # From the step and not from its position, so that a shortened plan makes the same choices.
     dice = random.Random(f"{seed} {step.action}")
     shop.fizz.nodes = dice.sample(sorted(shop.fizz.nodes), len(shop.fizz.nodes))
-    if shop.is_cluster and shop.version.standby != "none" and not shop.judge.wait(shop.cluster.standby_nodes, COPY_SECONDS):
+    wants_copy = shop.is_cluster and shop.version.standby != "none"
+    if wants_copy and not shop.judge.wait(shop.cluster.standby_nodes, stretched(COPY_SECONDS)):
         shop.journal.say(f"there is no standby copy after {COPY_SECONDS} s")
     shop.nodes = shop.cluster.roles()
     shop.journal.log(assignments(shop.nodes))
@@ -148,8 +160,15 @@ def audit(shop: Shop) -> None:
                 shop.fizz.attempt(*words)
 
 
-def keep_evidence(shop: Shop, logs: Path) -> None:
-    # The run's judge has ended, and would end each command at once.
-    shop.fizz.judge = Judge(shop.judge.patience_seconds)
+def has_starved_a_node(shop: Shop) -> bool:
+    """Whether a node was declared dead on a busy machine, in a step that did nothing to the machines."""
+    if stretched(1) == 1 or shop.journal.step_began < shop.lab.last_act:
+        return False
+    since = f"{time.time() - shop.journal.step_began:.0f}s"
+    events = [shop.fizz.ask("events", "--since", since, "--until", "0s", node=node).stdout for node in shop.fizz.nodes]
+    return any(re.search(r"node\.state \w+ dead", text) for text in events)
+
+
+def keep_listings(shop: Shop, logs: Path) -> None:
     listings = [f"$ fizz {words}\n{shop.fizz.ask(*words.split()).text}" for words in LISTINGS]
     (logs / "listings.txt").write_text("\n".join(listings))

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 
 from application import Version, compose_file
 from cluster import Cluster
@@ -82,12 +83,12 @@ class Shop:
         self.fizz.must("secret", "create", "token", stdin="1\n")
         self.fizz.must("secret", "create", "backup_password", stdin="observer")
         self.fizz.must("notify", "add", "pager", "--type", "webhook", stdin=self.pager.url)
-        self.fizz.must("notify", "test", "pager")
+        self.insist(lambda: self.fizz.must("notify", "test", "pager"))
         if is_standalone:
             self.version = self.version.changed(members=1)
         self.customer.entrances = set(self.fizz.nodes)
         self.members.begin_placement()
-        self.deploy(self.version)
+        self.insist(lambda: self.deploy(self.version))
         self.expect_version()
         if self.has_all_rules:
             self.judge.spawn(self.truth.watch)
@@ -95,7 +96,7 @@ class Shop:
     def form_cluster(self) -> None:
         self.fizz.must("init")
         for node in NODES[1:]:
-            self.join(node)
+            self.insist(partial(self.join, node))
 
     def join(self, node: str) -> None:
         member = self.fizz.living_node(but=node)
@@ -153,7 +154,7 @@ class Shop:
             return True
 
         if not self.judge.wait(succeeds, interval=10):
-            raise Violation(5, f"a command that the guide prescribes keeps failing: {refusals[-1]}")
+            raise Violation(5, f"nothing is broken, and yet a command keeps failing: {refusals[-1]}")
 
     def take_orders(self) -> None:
         """Waits for rows that no copy so far has."""

@@ -93,9 +93,8 @@ def image_only_on_owner(shop: Shop) -> None:
     shop.lab.act_on(owner, "docker", "tag", IMAGE, image)
 
     def is_listing_true() -> bool:
-        standby = shop.cluster.database_volume().get("standby", {})
         has_image = lambda node: shop.lab.on(node, "docker", "image", "inspect", image, check=False).returncode == 0
-        return bool(standby.get("failure")) or all(map(has_image, standby.get("copies_ms", {})))
+        return all(map(has_image, shop.cluster.standby_nodes()))
 
     try:
         shop.deploy(shop.version.changed(database_image=image), node=owner)

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from judge import Violation
+from judge import Violation, stretched
 from lab import OUTSIDE
 from pager import PORT as PAGER_PORT
 from shop import BACKUP_PORT, Shop
@@ -111,10 +111,11 @@ def receiver_down(shop: Shop) -> None:
 def backup_target_down(shop: Shop) -> None:
     began = time.time()
     with unreachable(shop, BACKUP_PORT):
-        shop.judge.wait(lambda: shop.commands_ended.is_set() or began + 5 < shop.customer.last_success(), FROZEN_SECONDS_MAX)
-        is_frozen = shop.customer.last_success() < began + 5 and not shop.commands_ended.is_set()
-        if is_frozen and (paused := shop.cluster.containers_on(shop.nodes["owner"], "paused")):
-            raise Violation(4, f"the backup target is unreachable, and {paused} has been paused for {FROZEN_SECONDS_MAX} s")
+        is_thawed = lambda: shop.commands_ended.is_set() or shop.customer.is_served(began)
+        if not shop.judge.wait(is_thawed, stretched(FROZEN_SECONDS_MAX)):
+            if paused := shop.cluster.containers_on(shop.nodes["owner"], "paused"):
+                seconds = time.time() - shop.customer.last_success()
+                raise Violation(4, f"the backup target is unreachable, and {paused} has been paused for {seconds:.0f} s")
         shop.judge.wait(shop.commands_ended.is_set, FAILOVER_SECONDS)
 
 

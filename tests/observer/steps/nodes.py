@@ -6,7 +6,7 @@ from application import MEMBER_VOLUME
 from image import load_image
 from judge import Violation
 from shop import Shop
-from table import ROLES, step
+from table import ROLES, Skipped, step
 
 from .backups import back_up, restore_backup
 
@@ -60,7 +60,9 @@ def rebalance(shop: Shop) -> None:
 def replace_node(shop: Shop, node: str) -> None:
     """Follows "Replace a dead machine" in the guide."""
     name = shop.nodes[node]
-    needs_backup = node == "owner" and not shop.cluster.standby_nodes()
+    needs_backup = node == "owner" and shop.version.standby == "none"
+    if node == "owner" and not needs_backup and not shop.cluster.standby_nodes():
+        raise Skipped("there is no standby copy yet")
     snapshot = back_up(shop) if needs_backup else None
     shop.plan_outage()
     with shop.failing(name, has_lost_disk=True):

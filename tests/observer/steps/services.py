@@ -42,7 +42,6 @@ def scale_web(shop: Shop, replicas: str) -> None:
 @step(1.5, needs=("cluster",))
 def scale_members(shop: Shop) -> None:
     """Never more replicas than living nodes, as an explicit `scale` may then put two of them on one directory."""
-    shop.members.forget(above=2)
     with shop.exposed():
         scale(shop, "member", 2)
     shop.judge.wait(shop.cluster.is_whole)
