@@ -35,6 +35,8 @@ DEEP=(
     cluster::volume_moves::a_service_continues cluster::volume_moves::postgresql
     # The simulator has failovers, and cluster::volume_moves:: copies and installs data in the same way.
     cluster::standby:: cluster::lost_data::lost_data_fails_over
+    # The simulator moves and resets the volumes of single replicas, too.
+    cluster::replica_data::
     # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
     # The simulator's other scenarios converge in the same way, with fewer nodes and more faults.
@@ -242,6 +244,7 @@ at_full_depth() {
     export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
     export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}" FIZZ_SIM_DATA_SEEDS="${FIZZ_SIM_DATA_SEEDS:-0..1000}"
     export FIZZ_SIM_MIGRATION_SEEDS="${FIZZ_SIM_MIGRATION_SEEDS:-0..200}" FIZZ_SIM_OPERATOR_SEEDS="${FIZZ_SIM_OPERATOR_SEEDS:-0..1000}"
+    export FIZZ_SIM_REPLICA_SEEDS="${FIZZ_SIM_REPLICA_SEEDS:-0..200}"
 }
 
 simulator() {

@@ -47,6 +47,8 @@ mod network;
 mod workload;
 #[path = "sim/regressions.rs"]
 mod regressions;
+#[path = "sim/replica_data.rs"]
+mod replica_data;
 #[path = "sim/runtime.rs"]
 mod runtime;
 #[path = "sim/scenario.rs"]
@@ -84,6 +86,7 @@ use fizz::{model::Random, node};
 use fizz_testing::MILLI;
 use key_rotations::{CONCURRENT_ROTATIONS, SECRETS_CHECKED};
 use regressions::{REGRESSIONS, WORKLOAD_REGRESSIONS};
+use replica_data::Upgrade;
 use simulation::Simulation;
 
 /// The seeds of a short run: the fastest of the first 80 that together cover every fault, most of them six times.
@@ -312,6 +315,49 @@ fn without_records_of_data_a_container_starts_empty() {
     let mut failures =
         DATA_SEEDS.iter().filter_map(|seed| run_data_seed(*seed, false, true).failure);
     assert!(failures.any(|failure| failure.contains(" on empty ")));
+}
+
+/// The seeds of a short run of the scenario with several replicas.
+const REPLICA_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 6, 7];
+
+fn run_replica_seed(
+    seed: u64,
+    log: bool,
+    sharing: Option<&'static str>,
+    upgrade: Upgrade,
+) -> SeedResult {
+    run_scenario(3 + Random::new(!seed).below(2), seed, log, |simulation| {
+        simulation.run_replica_data(sharing, upgrade)
+    })
+}
+
+#[test]
+fn no_replica_starts_on_another_replicas_data() {
+    let seeds = seeds("FIZZ_SIM_REPLICA_SEEDS", REPLICA_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "no_replica", |seed, log| {
+        let sharing = replica_data::SETTINGS[seed as usize % replica_data::SETTINGS.len()];
+        let is_upgraded = sharing.is_none() && seed.is_multiple_of(4);
+        let upgrade =
+            if is_upgraded { Upgrade::AfterDeployment } else { Upgrade::BeforeDeployment };
+        run_replica_seed(seed, log, sharing, upgrade)
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, REPLICA_SEEDS) {
+        let missing = counters.missing(replica_data::REQUIRED);
+        assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// Shows that the check of the test above can fail, and that a cluster with an older member places as that one does.
+#[test]
+fn without_bindings_a_replica_starts_on_another_replicas_data() {
+    let results =
+        REPLICA_SEEDS.iter().map(|seed| run_replica_seed(*seed, false, None, Upgrade::Never));
+    let mut failures = results.filter_map(|result| result.failure);
+    assert!(failures.any(|failure| failure.contains(" on the directory of ")));
 }
 
 /// The numbers of nodes and services of the large cluster, unless `FIZZ_SIM_LARGE=300x1000` sets them.

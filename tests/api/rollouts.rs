@@ -49,6 +49,24 @@ async fn the_placement_of_each_replica_is_explained() {
 }
 
 #[tokio::test]
+async fn the_plan_of_a_scale_lists_new_volumes_and_changes_nothing() {
+    let harness = Harness::new();
+    let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
+    let model = json!({"name": "shop", "services": {"web": {"image": "web", "volumes": mounts}},
+        "networks": {"default": {"name": "shop_default"}},
+        "volumes": {"data": {"name": "shop_data", "x-fizz": {"sharing": "per_replica"}}}});
+    assert_eq!(harness.post("/v1/deployments", json!({"model": model})).await.status, 202);
+    let plan = harness.get("/v1/deployments/shop/services/web/scale-plan?replicas=2").await.json();
+    assert_eq!(
+        (&plan[0]["effect"], &plan[0]["subject"]),
+        (&json!("sharing"), &json!("volume shop_data-2"))
+    );
+    assert_eq!(get_web(&harness).await["replicas"], 1);
+    let missing = harness.get("/v1/deployments/shop/services/none/scale-plan?replicas=2").await;
+    missing.expect_problem(404, "not-found");
+}
+
+#[tokio::test]
 async fn a_replica_without_a_node_lists_the_objections_of_each_node() {
     let harness = Harness::new();
     let constraints = json!({"placement": {"constraints": ["node.labels.disk == ssd"]}});

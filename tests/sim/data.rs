@@ -100,7 +100,7 @@ impl Simulation {
         self.expect_recovery(&operator);
     }
 
-    fn advance_with_data(&mut self, micros: Micros) {
+    pub(crate) fn advance_with_data(&mut self, micros: Micros) {
         for _ in 0..micros.div_ceil(200 * MILLI) {
             self.advance(200 * MILLI);
             if self.failure.is_none() {
@@ -109,19 +109,19 @@ impl Simulation {
         }
     }
 
-    fn working_member(&mut self, except: Option<usize>) -> Option<usize> {
+    pub(crate) fn working_member(&mut self, except: Option<usize>) -> Option<usize> {
         self.random_machine(|machine| {
             machine.is_member() && machine.is_running() && Some(machine.index) != except
         })
     }
 
-    fn command(&mut self, request: Request) {
+    pub(crate) fn command(&mut self, request: Request) {
         if let Some(index) = self.working_member(None) {
             self.send_request(index, request, Purpose::Other);
         }
     }
 
-    fn volume_command(&mut self, index: usize, request: VolumeRequest) {
+    pub(crate) fn volume_command(&mut self, index: usize, request: VolumeRequest) {
         self.send_request(index, Request::Volume(Box::new(request)), Purpose::Other);
     }
 
@@ -257,6 +257,10 @@ impl Simulation {
     fn rejoin(&mut self, index: usize, introducer: usize, operator: &mut Operator) {
         // A snapshot is of no use once the members have changed.
         operator.snapshots.fill(None);
+        self.wipe_and_join(index, introducer);
+    }
+
+    pub(crate) fn wipe_and_join(&mut self, index: usize, introducer: usize) {
         self.wipe_machine(index);
         match self.machines[index].membership {
             Membership::Outside => self.join(index, introducer),
@@ -312,7 +316,7 @@ impl Simulation {
 }
 
 /// The lost data, with its nodes.
-fn lost_data(state: &ClusterState) -> Vec<(String, NodeId)> {
+pub(crate) fn lost_data(state: &ClusterState) -> Vec<(String, NodeId)> {
     let lost = state.all_data().filter(|(key, _)| state.data_loss(key).is_some());
     lost.map(|(key, _)| (key.name.clone(), key.node)).collect()
 }

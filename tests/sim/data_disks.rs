@@ -15,14 +15,16 @@ use fizz::{
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::{events::SimEvent, runtime, simulation::Simulation, users::Purpose};
+use crate::{
+    events::SimEvent, replica_data::ReplicaHistory, runtime, simulation::Simulation, users::Purpose,
+};
 
 /// The disk of the path, and the root file system that is there while it is not mounted.
 const DISK: &str = "/srv";
 const ROOT: &str = "/";
 
 /// How long a container must have run until its first write counts: the daemon looks once a second, and then gossips.
-const NOTICE_TIME: Micros = 3 * SECOND;
+pub(crate) const NOTICE_TIME: Micros = 3 * SECOND;
 
 /// A volume or path that exists.
 #[derive(Clone, Debug)]
@@ -53,6 +55,8 @@ pub(crate) struct DataDisks {
     pub(crate) machines: Vec<Places>,
     /// The volumes and paths that must not be empty at a start.
     pub(crate) used: BTreeSet<String>,
+    /// In the scenario with several replicas, what these have done.
+    pub(crate) replicas: Option<ReplicaHistory>,
 }
 
 impl DataDisks {
@@ -151,11 +155,17 @@ impl Simulation {
             mounted_data(&launch.spec, &settings, &launch.project).map(|data| data.name).collect();
         self.verify_data(index, run_id, &names)?;
         let (now, wall) = (self.queue.now, self.machines[index].now(self.queue.now).wall);
+        let replicas = self.data_disks().replicas.as_ref();
+        let may_be_empty =
+            launch.no_start || replicas.is_some_and(ReplicaHistory::has_volume_on_each_node);
+        if !launch.no_start {
+            self.check_replica_start(index, launch, &names);
+        }
         for name in &names {
             let place = self.places(index).ensure(name, wall);
             let was_empty = !place.has_content;
             place.has_content |= !launch.no_start;
-            if was_empty && !launch.no_start && self.data_disks().used.contains(name) {
+            if was_empty && !may_be_empty && self.data_disks().used.contains(name) {
                 self.fail(format!("n{index} starts {} on empty {name}", launch.name));
             }
         }

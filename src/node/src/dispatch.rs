@@ -11,7 +11,7 @@ use super::{
     certificates::requests::change_certificate,
     data::records::write_own_data,
     deployments::{
-        commands::{apply_verb, down},
+        commands::{apply_verb, down, plan_scale},
         deploy::deploy,
         migrate::migrate,
         rollout::{RollbackData, control_rollout, roll_back},
@@ -87,6 +87,7 @@ impl Node {
             }
             Request::Migrate(request) => migrate(store, &request, now),
             Request::Explain(key) => explain(store, &key, now),
+            Request::PlanScale(key, replicas) => plan_scale(store, &key, replicas, now),
             Request::Rebalance { dry_run } => Ok(rebalance(store, dry_run, now)),
             Request::SetAvailability(availability) => {
                 store.update_own_record(now, |node| node.settings.availability = availability);

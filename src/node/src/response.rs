@@ -229,7 +229,7 @@ pub enum DataEffect {
     StartsEmpty,
     /// A service no longer gets it.
     LeftBehind,
-    /// A second service writes to it.
+    /// A second service or replica writes to it.
     SecondWriter,
     /// It is lost, so its services wait.
     Lost,
@@ -241,4 +241,6 @@ pub enum DataEffect {
     ProtectionReduced,
     /// It is replaced with an earlier copy.
     Reverted,
+    /// The replicas of a service get their directories.
+    Sharing,
 }

@@ -45,6 +45,11 @@ impl<'s, 'a> Allocations<'s, 'a> {
         self.positions.iter().map(|position| position.map_or(0, count)).collect()
     }
 
+    /// Whether a node has any of the containers.
+    pub(super) fn has_any(&self, index: usize) -> bool {
+        self.positions[index].is_some()
+    }
+
     /// Whether one more container fits on a node. `container` is an existing container on the node, which may stay
     /// where a new one would not fit.
     pub(super) fn fits(&self, index: usize, container: Option<&ExistingContainer>) -> bool {

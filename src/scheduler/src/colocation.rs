@@ -7,6 +7,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use fizz_model::{ContainerId, NodeId, Slot};
 
 use super::{
+    bindings::BoundData,
     hash::{Score, service_seed, slot_seed},
     node_capacity::PlacementContext,
     node_info::Schedulability,
@@ -19,6 +20,8 @@ pub(super) struct Colocation<'s, 'a> {
     context: &'s PlacementContext<'a>,
     /// The containers of each service's slots. In each slot, the one that should stay comes first.
     containers: Vec<Vec<&'a ExistingContainer>>,
+    /// The data of the slots that have their own, by the position of the service's request and the slot.
+    bound: BTreeMap<(usize, Slot), Vec<BoundData>>,
 }
 
 /// The replicas that fit on one node, and those that do not.
@@ -32,9 +35,16 @@ pub(super) struct FittingSlots {
 
 impl<'s, 'a> Colocation<'s, 'a> {
     pub(super) fn new(context: &'s PlacementContext<'a>) -> Self {
+        let requests = context.requests.iter().enumerate();
+        let requests = requests.filter(|(_, request)| request.rules.has_local_data());
+        let slots = requests.flat_map(|(request_index, request)| {
+            let slots = request.slots().into_iter();
+            slots.map(move |slot| ((request_index, slot), context.bound_data(request, slot)))
+        });
         Self {
             context,
             containers: context.requests.iter().map(|request| request.containers()).collect(),
+            bound: slots.filter(|(_, data)| !data.is_empty()).collect(),
         }
     }
 
@@ -97,6 +107,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
                         let schedulability =
                             self.context.node_table.entries()[index].node_info.schedulability;
                         let is_suitable = self.meets_constraints(index)
+                            && self.has_bound_data(index)
                             && !self.lacks_image(index)
                             && !self.lacks_devices(index)
                             && !self.has_external_conflict(index);
@@ -157,6 +168,23 @@ impl<'s, 'a> Colocation<'s, 'a> {
         })
     }
 
+    /// Whether a node has the data of any slot that has its own, or no slot has any.
+    fn has_bound_data(&self, index: usize) -> bool {
+        let is_here =
+            |data: &Vec<BoundData>| self.context.missing_bound_data(data, index).is_none();
+        self.bound.is_empty() || self.bound.values().any(is_here)
+    }
+
+    /// A rejection if a slot would not get its own data on a node, or would get that of another slot.
+    fn data_rejection(&self, request_index: usize, slot: Slot, index: usize) -> Option<Rejection> {
+        match self.bound.get(&(request_index, slot)) {
+            Some(data) => self.context.missing_bound_data(data, index),
+            None => {
+                self.context.directory_conflict(self.context.requests[request_index], index, false)
+            }
+        }
+    }
+
     fn lacks_data(&self, index: usize) -> bool {
         self.context
             .requests
@@ -199,7 +227,10 @@ impl<'s, 'a> Colocation<'s, 'a> {
                 .iter()
                 .all(|request| self.context.has_image_and_data(request, index))
         };
-        self.context.is_schedulable(index) && self.meets_constraints(index) && has_images_and_data()
+        self.context.is_schedulable(index)
+            && self.meets_constraints(index)
+            && self.has_bound_data(index)
+            && has_images_and_data()
     }
 
     /// The slots that fit on a node. Existing containers are placed first.
@@ -222,7 +253,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
             for (slot, container) in held_slots
                 .chain(slots_with_containers().filter(|(_, container)| container.is_none()))
             {
-                match self.context.rejection(request, &capacity, container) {
+                let rejection = self.data_rejection(request_index, slot, index);
+                match rejection.or_else(|| self.context.rejection(request, &capacity, container)) {
                     None => {
                         capacity.allocate(request, slot);
                         fitting.assignments.push((request_index, slot));

@@ -3,6 +3,8 @@
 //! Rendezvous hashing (Thaler, Ravishankar, 1998): each node has a score for each key, and the highest wins. When a
 //! node is removed, only its own replicas move.
 
+mod bindings;
+mod bound_data;
 mod hash;
 mod rejection;
 mod place;
@@ -22,6 +24,7 @@ mod request;
 mod turns;
 mod usage;
 
+pub use bindings::{BoundData, ReplicaBindings};
 pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };

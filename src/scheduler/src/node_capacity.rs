@@ -204,7 +204,15 @@ impl<'a> PlacementContext<'a> {
         if !rules.has_local_data() || (!self.colocated && request.count == Count::OnePerNode) {
             return None;
         }
-        rules.local_volumes_and_paths().find_map(|resource| {
+        // A replica with a directory of its own creates it, and its scratch data. It cannot create an external volume.
+        let exclusive = &rules.bindings.exclusive;
+        let is_created = |resource: &String| {
+            (exclusive.contains(resource)
+                || (!exclusive.is_empty() && rules.is_disposable(resource)))
+                && !rules.external_volumes.contains(resource)
+        };
+        let needed = rules.local_volumes_and_paths();
+        needed.filter(|resource| !is_created(resource)).find_map(|resource| {
             self.missing_resource(resource, index, |node| {
                 rules.waits_for(resource, node.schedulability)
             })

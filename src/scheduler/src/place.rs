@@ -78,7 +78,9 @@ pub(super) fn contexts<'a>(
     }
     requests
         .into_iter()
-        .map(|request| PlacementContext::new(vec![request], false, node_table, usage))
+        .map(|request| {
+            PlacementContext::new(vec![request], request.rules.shares_volume(), node_table, usage)
+        })
         .collect()
 }
 
@@ -156,10 +158,14 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                             });
                         }
                         None => {
-                            let rejections = shared_rejections.get_or_insert_with(|| {
-                                self.first_rejections(|index| replicated.rejections(index))
-                            });
-                            let rejections = Arc::clone(rejections);
+                            let rejections = match replicated.bound.get(&slot) {
+                                Some(data) => self.first_rejections(|index| {
+                                    replicated.bound_rejections(data, index)
+                                }),
+                                None => Arc::clone(shared_rejections.get_or_insert_with(|| {
+                                    self.first_rejections(|index| replicated.rejections(index))
+                                })),
+                            };
                             placement.unplaced.push(UnplacedSlot {
                                 service,
                                 slot,

@@ -163,7 +163,7 @@ impl<'a> Rebalancer<'a> {
         for (slot, node, reason) in assignments {
             placed += 1;
             self.loads[node] += 1;
-            if self.is_movable(node, reason) {
+            if self.is_movable(node, reason) && !placement.bound.contains_key(&slot) {
                 let seed = slot_seed(service_seed, slot);
                 group.movable.push(MovableGroup { seed, slots: vec![(0, slot)], node });
             }

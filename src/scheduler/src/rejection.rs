@@ -53,6 +53,11 @@ pub enum Rejection {
         /// The names of the nodes that have it, and whether these accept containers.
         nodes: Vec<(String, Schedulability)>,
     },
+    /// The node's volume or path belongs to another replica of the service.
+    OtherReplicasData {
+        /// The volume's name, or the host path.
+        resource: String,
+    },
     /// The node already has the maximum number of the service's containers.
     PerNodeMax {
         /// The maximum for each node.
@@ -119,6 +124,7 @@ impl Rejection {
             | Self::Name { .. }
             | Self::Label { .. }
             | Self::Constraint { .. }
+            | Self::OtherReplicasData { .. }
             | Self::PerNodeMax { .. }
             | Self::Cpus { .. }
             | Self::Memory { .. }
@@ -146,6 +152,7 @@ impl Rejection {
             | Self::Label { .. }
             | Self::Constraint { .. }
             | Self::MissingResource { .. }
+            | Self::OtherReplicasData { .. }
             | Self::PerNodeMax { .. }
             | Self::Cpus { .. }
             | Self::Memory { .. }
@@ -184,6 +191,9 @@ impl fmt::Display for Rejection {
             Self::MissingResource { resource, nodes } => {
                 let resource = local_resources::describe(resource);
                 write!(f, "its {resource} is on {}", nodes_text(nodes))
+            }
+            Self::OtherReplicasData { resource } => {
+                write!(f, "its {} belongs to another replica", local_resources::describe(resource))
             }
             Self::PerNodeMax { max: 1 } => {
                 f.write_str("it already has a replica, and the limit is 1 per node")

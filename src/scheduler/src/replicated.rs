@@ -5,12 +5,15 @@
 //! A *slot* is the number of a replica, as in `web-1`. `node_loads` counts the containers of each node and chooses the
 //! node of the next slot.
 
+use std::collections::BTreeMap;
+
 use fizz_model::{NodeId, Slot};
 
 use super::{
     allocations::Allocations,
+    bindings::BoundData,
     hash::{service_seed, slot_seed},
-    node_capacity::PlacementContext,
+    node_capacity::{PlacementContext, Sharing},
     node_info::Schedulability,
     node_loads::NodeLoads,
     rejection::Rejection,
@@ -28,6 +31,8 @@ pub(super) struct ReplicatedPlacement<'s, 'a> {
     pub(super) assignments: Vec<Option<(usize, PlacementReason)>>,
     /// The slots that wait for the target node.
     waiting: Vec<Slot>,
+    /// The slots that have data of their own. They get the node with that data, or none.
+    pub(super) bound: BTreeMap<Slot, Vec<BoundData>>,
 }
 
 impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
@@ -40,8 +45,14 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let allocations = Allocations::new(context, request, slots.len());
         let assignments = vec![None; slots.len()];
         let waiting = Vec::new();
-        let mut placement = Self { context, request, allocations, slots, assignments, waiting };
-        let containers = request.containers();
+        let bound = BTreeMap::new();
+        let mut placement =
+            Self { context, request, allocations, slots, assignments, waiting, bound };
+        let mut containers = request.containers();
+        if request.rules.has_local_data() {
+            placement.place_bound_slots(&containers);
+            containers.retain(|container| !placement.bound.contains_key(&container.slot));
+        }
         let slot_groups = || containers.chunk_by(|a, b| a.slot == b.slot);
         for group in
             slot_groups().filter(|group| !request.target_nodes.contains_key(&group[0].slot))
@@ -51,6 +62,9 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         for (slot, node) in
             request.target_nodes.iter().filter(|requested| request.includes(*requested.0))
         {
+            if placement.bound.contains_key(slot) {
+                continue;
+            }
             let group = slot_groups().find(|group| group[0].slot == *slot).unwrap_or_default();
             placement.apply_target_node(*slot, *node, group);
         }
@@ -61,6 +75,46 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             }
         }
         placement
+    }
+
+    /// Places the slots that have data of their own on the nodes with that data. Existing containers come first, as a
+    /// node may be too small for all.
+    fn place_bound_slots(&mut self, containers: &[&ExistingContainer]) {
+        let slots =
+            self.slots.iter().map(|slot| (*slot, self.context.bound_data(self.request, *slot)));
+        let bound: BTreeMap<_, _> = slots.filter(|(_, data)| !data.is_empty()).collect();
+        let has_data =
+            |data: &[BoundData], node: NodeId| data.iter().all(|data| data.nodes.contains(&node));
+        for group in containers.chunk_by(|a, b| a.slot == b.slot) {
+            let Some(data) = bound.get(&group[0].slot) else { continue };
+            let mut group = group.to_vec();
+            group.retain(|container| has_data(data, container.node));
+            if !group.is_empty() {
+                self.keep_placed_slot(&group);
+                self.keep_on_draining_nodes(&group);
+            }
+        }
+        for (slot, data) in &bound {
+            let node =
+                data.iter().flat_map(|data| data.nodes.first()).find(|node| has_data(data, **node));
+            if let Some(index) = node.and_then(|node| self.context.node_table.index(*node))
+                && self.is_unplaced(*slot)
+                && self.is_eligible(index)
+                && self.allocations.fits(index, None)
+            {
+                self.assign(*slot, index, PlacementReason::Chosen);
+            }
+        }
+        self.bound = bound;
+    }
+
+    /// Whether a node can take a slot that has neither data nor a target node.
+    fn takes_new_slot(&self, index: usize, sharing: Sharing) -> bool {
+        self.allocations.fits_in_pass(index, sharing) && self.directory_conflict(index).is_none()
+    }
+
+    fn directory_conflict(&self, index: usize) -> Option<Rejection> {
+        self.context.directory_conflict(self.request, index, self.allocations.has_any(index))
     }
 
     fn is_unplaced(&self, slot: Slot) -> bool {
@@ -138,7 +192,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let remaining: Vec<Slot> = assignments
             .filter(|assignment| assignment.1.is_none())
             .map(|assignment| *assignment.0)
-            .filter(|slot| !self.waiting.contains(slot))
+            .filter(|slot| !self.waiting.contains(slot) && !self.bound.contains_key(slot))
             .collect();
         if remaining.is_empty() {
             return;
@@ -148,7 +202,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         let service_seed = service_seed(self.request.service);
         let mut remaining = remaining.into_iter().peekable();
         for sharing in self.context.passes(self.request) {
-            loads.set_available(|index| self.allocations.fits_in_pass(index, *sharing));
+            loads.set_available(|index| self.takes_new_slot(index, *sharing));
             while let Some(slot) = remaining.peek().copied() {
                 let seed = slot_seed(service_seed, slot);
                 let best = loads
@@ -159,7 +213,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
                 self.assign(slot, index, PlacementReason::Chosen);
                 loads.add_container(best);
                 remaining.next();
-                if !self.allocations.fits_in_pass(index, *sharing) {
+                if !self.takes_new_slot(index, *sharing) {
                     loads.set_full(best);
                 }
             }
@@ -187,6 +241,18 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     /// The reasons against one more container on a node.
     pub(super) fn rejections(&self, index: usize) -> Vec<Rejection> {
+        let mut rejections = self.node_rejections(index);
+        rejections.extend(self.directory_conflict(index));
+        rejections
+    }
+
+    /// The reasons against a node for a slot that has this data.
+    pub(super) fn bound_rejections(&self, data: &[BoundData], index: usize) -> Vec<Rejection> {
+        let missing = self.context.missing_bound_data(data, index);
+        missing.map_or_else(|| self.node_rejections(index), |missing| vec![missing])
+    }
+
+    fn node_rejections(&self, index: usize) -> Vec<Rejection> {
         let mut rejections =
             self.context.constraint_and_availability_rejections(self.request, index);
         rejections.extend(self.allocations.rejections(index));

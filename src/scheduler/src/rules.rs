@@ -6,14 +6,15 @@ use std::{
 };
 
 use fizz_model::{
-    ServiceKey, ServiceName,
+    ServiceKey, ServiceName, Slot,
     spec::{
         Constraint, MountKind, NetworkPartitionMode, NodeAttribute, ProjectSpec, ResourceLimits,
-        ServiceSpec, VolumeSpec, is_node_local_volume,
+        ServiceSpec, VolumeSharing, VolumeSpec, is_node_local_volume, replica_of_volume,
     },
 };
 
 use super::{
+    bindings::ReplicaBindings,
     devices::DeviceClaim,
     local_resources,
     mounted_data::mounted_data,
@@ -45,6 +46,11 @@ pub struct PlacementRules {
     pub(super) volumes: Vec<String>,
     /// The runtime's names of the external volumes.
     pub(super) external_volumes: Vec<String>,
+    /// The volumes with `sharing: per_replica`, by their names without a replica's number.
+    replica_volumes: Vec<String>,
+    /// Whether it mounts a volume with `sharing: shared`.
+    shares_volume: bool,
+    pub(super) bindings: ReplicaBindings,
     /// The paths of bind mounts with the service's data.
     paths: Vec<String>,
     /// Those of its volumes and paths that have scratch data.
@@ -142,6 +148,9 @@ impl PlacementRules {
             resource_claim: Arc::new(resource_claim(spec, false)),
             volumes: volumes(spec, project, false),
             external_volumes: volumes(spec, project, true),
+            replica_volumes: volumes_with(VolumeSharing::PerReplica, spec, project),
+            shares_volume: !volumes_with(VolumeSharing::Shared, spec, project).is_empty(),
+            bindings: ReplicaBindings::default(),
             paths: local_resources::paths_among(&relations.written_paths, spec, project),
             disposable: mounted_data(&spec.container, &spec.x_fizz, project)
                 .filter(|data| data.is_disposable)
@@ -165,6 +174,18 @@ impl PlacementRules {
     #[must_use]
     pub fn with_image(self, image: Option<String>) -> Self {
         Self { image, ..self }
+    }
+
+    /// The rules with the directories that replicas are bound to.
+    #[must_use]
+    pub fn with_bindings(self, bindings: ReplicaBindings) -> Self {
+        Self { bindings, ..self }
+    }
+
+    /// The directories that replicas are bound to.
+    #[must_use]
+    pub fn bindings(&self) -> &ReplicaBindings {
+        &self.bindings
     }
 
     /// The rules with an image for these architectures. A `platform` of the service has precedence.
@@ -195,6 +216,23 @@ impl PlacementRules {
         self.volumes.iter().map(String::as_str)
     }
 
+    /// The volumes of which each replica has its own, by their names without a replica's number.
+    pub fn replica_volumes(&self) -> impl Iterator<Item = &str> {
+        self.replica_volumes.iter().map(String::as_str)
+    }
+
+    /// The replica whose own volume has this name.
+    #[must_use]
+    pub fn replica_of(&self, name: &str) -> Option<Slot> {
+        self.replica_volumes().find_map(|volume| replica_of_volume(volume, name))
+    }
+
+    /// Whether all replicas must run on one node, to share a volume.
+    #[must_use]
+    pub fn shares_volume(&self) -> bool {
+        self.shares_volume
+    }
+
     /// The host paths with the service's data.
     #[must_use]
     pub fn paths(&self) -> &[String] {
@@ -215,7 +253,7 @@ impl PlacementRules {
     /// Whether any local volume or path binds the service to a node.
     #[must_use]
     pub fn has_local_data(&self) -> bool {
-        !(self.volumes.is_empty() && self.external_volumes.is_empty() && self.paths.is_empty())
+        self.local_volumes_and_paths().next().is_some() || !self.replica_volumes.is_empty()
     }
 
     /// Whether the service's containers write to a local volume.
@@ -459,10 +497,24 @@ fn resource_claim(spec: &ServiceSpec, overlay: bool) -> ResourceClaim {
     }
 }
 
+/// The volumes that tie the whole service to the nodes that have them.
 fn volumes(spec: &ServiceSpec, project: &ProjectSpec, external: bool) -> Vec<String> {
-    let names =
-        local_volumes(spec, project, external).map(|local_volume| local_volume.0.name.clone());
-    names.collect::<BTreeSet<_>>().into_iter().collect()
+    let volumes = local_volumes(spec, project, external).map(|(volume, _)| volume);
+    sorted_names(
+        volumes
+            .filter(|volume| matches!(volume.x_fizz.sharing, None | Some(VolumeSharing::Shared))),
+    )
+}
+
+fn volumes_with(sharing: VolumeSharing, spec: &ServiceSpec, project: &ProjectSpec) -> Vec<String> {
+    let volumes = local_volumes(spec, project, false).chain(local_volumes(spec, project, true));
+    let volumes = volumes.map(|(volume, _)| volume);
+    sorted_names(volumes.filter(|volume| volume.x_fizz.sharing == Some(sharing)))
+}
+
+fn sorted_names<'a>(volumes: impl Iterator<Item = &'a VolumeSpec>) -> Vec<String> {
+    let names: BTreeSet<&String> = volumes.map(|volume| &volume.name).collect();
+    names.into_iter().cloned().collect()
 }
 
 /// The volumes of a service that only one node has, and whether the service only reads them. `external` selects

@@ -18,6 +18,9 @@ pub struct Data {
     pub project: String,
     /// The services of that project that mount it, or did so when they were removed.
     pub services: Vec<String>,
+    /// The replicas that stay with it, such as `shop/db-2`, if it has no `x-fizz.sharing`.
+    #[serde(default)]
+    pub replicas: Vec<String>,
     /// The id of its node.
     pub node: String,
     /// That node's name.
@@ -112,7 +115,7 @@ text_enum! {
         LeftBehind = "left_behind",
         /// It is deleted.
         Deleted = "deleted",
-        /// A second service writes to it.
+        /// A second service or replica writes to it.
         SecondWriter = "second_writer",
         /// It is lost, so its services wait.
         Lost = "lost",
@@ -126,5 +129,7 @@ text_enum! {
         ProtectionReduced = "protection_reduced",
         /// It is replaced with an earlier copy, without the writes since then.
         Reverted = "reverted",
+        /// The replicas of a service get their directories.
+        Sharing = "sharing",
     }
 }

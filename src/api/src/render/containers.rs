@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage};
 use fizz_model::{
     ObservedPort,
+    spec::replica_volume_name,
     spec::{CommandLine, ServiceSpec},
 };
 use fizz_node::{Activity, CheckResult, NodeView};
@@ -108,7 +109,13 @@ fn mounts(view: &NodeView, record: &ContainerRecord, definition: &Value) -> Vec<
         let source = mount.get("source")?.as_str()?;
         let volume = project.filter(|_| mount["type"] == "volume");
         let volume = volume.and_then(|project| project.volumes.get(source));
-        Some(volume.map_or(source, |volume| &volume.name).to_owned())
+        Some(match volume {
+            Some(volume) if volume.is_per_replica() => {
+                replica_volume_name(&volume.name, record.slot)
+            }
+            Some(volume) => volume.name.clone(),
+            None => source.to_owned(),
+        })
     };
     mounts.filter_map(name).collect()
 }

@@ -1,6 +1,7 @@
 //! Converts the records of data, and what a plan does to data, to the API's types.
 
-use fizz_cluster::state::{DataCondition, DataKey, DataKind, DataRecord};
+use fizz_cluster::state::{BindingKey, DataCondition, DataKey, DataKind, DataRecord};
+use fizz_model::{ServiceKey, Slot};
 use fizz_node::{DataChange, DataEffect, NodeView, describe_data, describe_loss, ways_out_of_loss};
 use fizz_wire as wire;
 
@@ -30,12 +31,26 @@ pub(super) fn data(view: &NodeView, key: &DataKey, record: &DataRecord) -> Optio
         None => wire::DataState::Available,
     };
     let backup = &record.backup;
+    let bindings = record.services.first().into_iter().flat_map(|service| {
+        let service = ServiceKey { project: record.project.clone(), service: service.clone() };
+        let first = BindingKey { data: key.clone(), slot: Slot(0), service };
+        view.state
+            .bindings()
+            .from(first)
+            .map(|(binding, _)| binding)
+            .take_while(|it| it.data == *key)
+    });
+    let replicas = bindings.filter(|binding| {
+        let service = view.state.services().get(&binding.service);
+        service.is_some_and(|service| binding.slot.0 <= service.replicas)
+    });
     Some(wire::Data {
         name: key.name.clone(),
         kind,
         description: describe_data(&key.name, &record.kind),
         project: record.project.to_string(),
         services: record.services.iter().map(ToString::to_string).collect(),
+        replicas: replicas.map(|it| format!("{}-{}", it.service, it.slot)).collect(),
         node: key.node.to_string(),
         node_name: view.name_of(key.node),
         state,
@@ -49,7 +64,7 @@ pub(super) fn data(view: &NodeView, key: &DataKey, record: &DataRecord) -> Optio
     })
 }
 
-pub(super) fn data_change(change: DataChange) -> wire::DataChange {
+pub(crate) fn data_change(change: DataChange) -> wire::DataChange {
     let effect = match change.effect {
         DataEffect::StartsEmpty => wire::DataEffect::StartsEmpty,
         DataEffect::LeftBehind => wire::DataEffect::LeftBehind,
@@ -59,6 +74,7 @@ pub(super) fn data_change(change: DataChange) -> wire::DataChange {
         DataEffect::ProtectionChanged => wire::DataEffect::ProtectionChanged,
         DataEffect::ProtectionReduced => wire::DataEffect::ProtectionReduced,
         DataEffect::Reverted => wire::DataEffect::Reverted,
+        DataEffect::Sharing => wire::DataEffect::Sharing,
     };
     let last_backup_ms = change.last_backup.map(|time| time.0);
     wire::DataChange { effect, subject: change.subject, message: change.message, last_backup_ms }

@@ -17,7 +17,7 @@ mod volumes;
 pub use certificates::certificates;
 pub(super) use cluster_images::{cluster_images, stored_image};
 pub(super) use containers::{container, definition, log_line, stats, warning_line};
-pub(super) use data::all_data;
+pub(super) use data::{all_data, data_change};
 pub(super) use federation::federation;
 pub(super) use http::{http_routes, opened_routes};
 pub(super) use nodes::{member_status, node, nodes, token};

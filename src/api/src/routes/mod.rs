@@ -282,10 +282,15 @@ fn rollouts() -> Vec<Route> {
             rollouts::explain,
         )
         .summary("Explains the placement of a service's replicas")
-        .response::<wire::Explanation>(
-            "200",
-            "The reason for each replica's node, and why other nodes were rejected",
-        ),
+        .response::<wire::Explanation>("200", "The reasons for and against each node"),
+        Route::get(
+            "/v1/deployments/{project}/services/{service}/scale-plan",
+            read(Project),
+            rollouts::plan_scale,
+        )
+        .summary("Shows what scaling a service would do to data")
+        .query::<rollouts::ScalePlanQuery>()
+        .list_response::<wire::DataChange>("The directories that new replicas would get"),
         Route::post("/v1/rebalance", deploy(Cluster), rollouts::rebalance)
             .summary("Spreads replicas evenly over all nodes, including nodes that joined later")
             .json_body::<wire::Rebalance>()

@@ -189,6 +189,26 @@ pub(super) async fn explain(
     Ok(Json(rollouts::explanation(&app.backend.view(), &key, *explanation, now)))
 }
 
+/// The number of replicas to plan for.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ScalePlanQuery {
+    /// The new number of replicas.
+    replicas: u32,
+}
+
+pub(super) async fn plan_scale(
+    State(app): State<App>,
+    PathParams((project, service)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<ScalePlanQuery>,
+) -> ApiResult<Json<Vec<wire::DataChange>>> {
+    let request = Request::PlanScale(parse_key(&project, &service)?, query.replicas);
+    let NodeResponse::Planned(plan) = app.send_request(request).await? else {
+        return Err(unexpected_response());
+    };
+    Ok(Json(plan.data.into_iter().map(render::data_change).collect()))
+}
+
 pub(super) async fn rebalance(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::Rebalance>,

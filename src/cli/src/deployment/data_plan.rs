@@ -68,7 +68,7 @@ pub(crate) fn users(data: &Data) -> String {
 }
 
 /// Shows which data the replicas of a node leave behind if it is drained, and asks whether to continue. Only those can
-/// move whose service has data of the same name on another node.
+/// move that are not bound to it, and whose service has data of the same name on another node.
 pub(crate) async fn confirm_drain(
     invocation: &Invocation,
     node: &str,
@@ -76,11 +76,12 @@ pub(crate) async fn confirm_drain(
 ) -> Result<(), CliError> {
     let all = list_data(invocation, None).await?;
     let left = on_node(invocation, &all, node).await?.into_iter().filter(|data| {
-        all.iter().any(|other| {
-            other.name == data.name
-                && other.node != data.node
-                && other.state == DataState::Available
-        })
+        data.replicas.is_empty()
+            && all.iter().any(|other| {
+                other.name == data.name
+                    && other.node != data.node
+                    && other.state == DataState::Available
+            })
     });
     let changes = left.map(|data| {
         let message = format!(
@@ -102,15 +103,13 @@ pub(crate) async fn confirm_departure(
     let all = list_data(invocation, None).await?;
     let changes = on_node(invocation, &all, node).await?.into_iter().map(|data| {
         let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
+        let waits = "waits until you restore, adopt or reset it";
         let consequence = match has_others || data.kind == DataKind::AnonymousVolume {
-            true => "continues without it",
-            false => "waits until you restore, adopt or reset it",
+            true if data.replicas.is_empty() => format!("{} continues without it", users(data)),
+            true => format!("{} {waits}", data.replicas.join(", ")),
+            false => format!("{} {waits}", users(data)),
         };
-        change(
-            data,
-            DataEffect::LeftBehind,
-            format!("stays on {}; {} {consequence}", data.node_name, users(data)),
-        )
+        change(data, DataEffect::LeftBehind, format!("stays on {}; {consequence}", data.node_name))
     });
     show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
 }
@@ -123,7 +122,7 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
         let (style, mark) = match change.effect {
             DataEffect::StartsEmpty => (GREEN, "+"),
             DataEffect::Deleted => (RED, "-"),
-            DataEffect::ProtectionChanged => (YELLOW, "~"),
+            DataEffect::ProtectionChanged | DataEffect::Sharing => (YELLOW, "~"),
             DataEffect::LeftBehind
             | DataEffect::Reverted
             | DataEffect::ProtectionReduced
@@ -176,6 +175,7 @@ fn needs_confirmation(change: &DataChange) -> bool {
         DataEffect::Lost
         | DataEffect::OptionsDiffer
         | DataEffect::Anonymous
+        | DataEffect::Sharing
         | DataEffect::ProtectionChanged => false,
         DataEffect::StartsEmpty
         | DataEffect::LeftBehind

@@ -8,7 +8,8 @@ use std::{
 use clap::Args;
 use fizz_client::Route;
 use fizz_wire::{
-    Accepted, Container, ContainerState, Service, ServiceAction, ServiceIntent, ServiceVerb,
+    Accepted, Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent,
+    ServiceVerb,
 };
 
 use super::{deployments, edited_files, replica_counts::parse_scale};
@@ -16,7 +17,7 @@ use crate::{
     containers::{self, operation},
     data::standby_waits::wait_for_last_copies,
     deployment::{
-        lost_containers,
+        data_plan, lost_containers,
         readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
         watch::ProjectWatcher,
     },
@@ -95,6 +96,9 @@ pub(crate) struct ScaleArgs {
     /// Don't start linked services (always the case; accepted for compatibility)
     #[arg(long)]
     pub(crate) no_deps: bool,
+    /// Do not ask for confirmation of changes to data
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// Requests an action on services of a project. Returns an event id: later events in the daemon's stream show the
@@ -297,6 +301,7 @@ fn removable<'a>(
 /// `fizz scale`.
 pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<(), CliError> {
     let scale = parse_scale(&args.scale)?;
+    data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, args.yes)?;
     let services: Vec<String> = scale.keys().cloned().collect();
     let action =
         ServiceAction { scale: scale.clone(), ..service_action(ServiceVerb::Scale, &services) };
@@ -307,6 +312,28 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
         }
     })
     .await
+}
+
+/// What scaling would do to data. A daemon before version 0.4 has no such plan, and an unknown project or service is
+/// reported when it is scaled.
+async fn plan_scale(
+    invocation: &Invocation,
+    scale: &BTreeMap<String, u32>,
+) -> Result<Vec<DataChange>, CliError> {
+    let project = invocation.project_name()?;
+    let mut changes = vec![];
+    for (service, replicas) in scale {
+        let route = Route::new(&["deployments", &project, "services", service, "scale-plan"]);
+        match invocation
+            .client
+            .get::<Vec<DataChange>>(&route.with_param("replicas", replicas))
+            .await
+        {
+            Err(error) if error.is_not_found() => {}
+            planned => changes.extend(planned?),
+        }
+    }
+    Ok(changes)
 }
 
 /// Whether no service has more running containers than its new number of replicas.

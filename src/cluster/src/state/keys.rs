@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use fizz_model::{
     ContainerId, ContentHash, NodeId, SecretName, SecretScope, SecretVersion, SecretsLockId,
-    ServiceKey, TokenId, WallTime,
+    ServiceKey, Slot, TokenId, WallTime,
 };
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +64,7 @@ pub(super) enum RecordKeyEncoding {
     Standby(String, u128),
     Snapshot(String, u128, u64),
     Revert(String),
+    Binding(String, u128, u32, String, String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -140,6 +141,13 @@ impl From<&RecordKey> for RecordKeyEncoding {
                 Self::Snapshot(data.name.clone(), data.node.0, time.0)
             }
             RecordKey::Revert(name) => Self::Revert(name.clone()),
+            RecordKey::Binding(BindingKey { data, slot, service }) => Self::Binding(
+                data.name.clone(),
+                data.node.0,
+                slot.0,
+                service.project.to_string(),
+                service.service.to_string(),
+            ),
         }
     }
 }
@@ -208,6 +216,11 @@ impl RecordKeyEncoding {
                 time: WallTime(time),
             }),
             Self::Revert(name) => RecordKey::Revert(name),
+            Self::Binding(name, node, slot, project, service) => RecordKey::Binding(BindingKey {
+                data: data_key(name, node),
+                slot: Slot(slot),
+                service: ServiceKey { project: project.parse()?, service: service.parse()? },
+            }),
         })
     }
 }

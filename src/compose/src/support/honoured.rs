@@ -296,6 +296,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("volumes.*.x-fizz", CONFINED),
     ("volumes.*.x-fizz.backup", BACKUP),
     ("volumes.*.x-fizz.disposable", CONFINED),
+    ("volumes.*.x-fizz.sharing", CONFINED),
     ("volumes.*.x-fizz.standby", CONFINED),
     ("x-fizz", CONFINED),
 ];

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use fizz_model::{
     Millis,
-    spec::{StandbyCopySpec, VolumeFizzSettings},
+    spec::{StandbyCopySpec, VolumeFizzSettings, VolumeSharing},
 };
 
 use super::{backup, keys::mapping_with_keys};
 use crate::decode::{cursor::Cursor, declared_names::DeclaredNames, text};
 
 /// The keys of a volume's `x-fizz`.
-const KEYS: [&str; 3] = ["backup", "disposable", "standby"];
+const KEYS: [&str; 4] = ["backup", "disposable", "sharing", "standby"];
 
 /// The maximum number of standby copies. Making each of them pauses the services.
 const COPIES_MAX: i64 = 4;
@@ -28,7 +28,30 @@ pub(crate) fn decode(volume: &Cursor<'_>, names: &DeclaredNames<'_>) -> VolumeFi
         backup: backup::decode(&cursor.key("backup"), names),
         standby: standby(&cursor.key("standby")),
         disposable: disposable(&cursor),
+        sharing: sharing(volume, &cursor),
     }
+}
+
+fn sharing(volume: &Cursor<'_>, settings: &Cursor<'_>) -> Option<VolumeSharing> {
+    let cursor = settings.key("sharing");
+    let sharing = cursor.keyword(&[
+        ("per_replica", VolumeSharing::PerReplica),
+        ("per_node", VolumeSharing::PerNode),
+        ("shared", VolumeSharing::Shared),
+    ])?;
+    let has_driver = volume.key("driver").text().is_some_and(|driver| driver != "local");
+    if has_driver || !volume.key("driver_opts").pairs().is_empty() {
+        cursor.error(
+            "is only for local volumes without `driver_opts`, because the driver decides where other volumes keep \
+             their data; remove it",
+        );
+    } else if sharing != VolumeSharing::Shared && settings.key("standby").is_set() {
+        cursor.error(
+            "must be `shared` for a volume with `standby`, because standby copies are made of one volume; change it, \
+             or remove `standby`",
+        );
+    }
+    Some(sharing)
 }
 
 /// The paths in the container of a service's mounts that have `x-fizz.disposable`.

@@ -42,7 +42,7 @@ pub use placement::{Constraint, InvalidPlacement, NodeAttribute, PlacementSpec, 
 pub use port::{PortSpec, Protocol, PublishedPorts};
 pub use resource::{
     ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, bind_source,
-    is_node_local_volume,
+    is_node_local_volume, replica_of_volume, replica_volume_name,
 };
 pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
@@ -51,7 +51,7 @@ pub use volume_backup::{
 pub use x_fizz::{
     Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, HttpCheck, IngressSpec, JobSpec,
     MissedRunPolicy, NetworkPartitionMode, ServiceFizzSettings, StandbyCopySpec, TcpCheck,
-    VolumeFizzSettings,
+    VolumeFizzSettings, VolumeSharing,
 };
 
 use super::{ContainerName, ProjectName, ServiceKey, ServiceName, federation::ImportSource};
@@ -76,6 +76,12 @@ pub struct ProjectSpec {
 }
 
 impl ProjectSpec {
+    /// The volume that has a name in the runtime, for one replica or for all.
+    #[must_use]
+    pub fn volume_named(&self, name: &str) -> Option<&VolumeSpec> {
+        self.volumes.values().find(|volume| volume.has_name(name))
+    }
+
     /// Everything that can have HTTP routes: its services, and the stand-ins of its imports.
     pub fn route_targets(&self) -> impl Iterator<Item = &ServiceSpec> {
         let stand_ins = self.x_fizz.imports.values().map(|import| &import.stand_in);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::VolumeFizzSettings;
-use crate::SecretVersion;
+use super::{VolumeFizzSettings, VolumeSharing};
+use crate::{SecretVersion, Slot};
 
 /// A network of a project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +95,38 @@ impl VolumeSpec {
     pub fn bind_source(&self) -> Option<&str> {
         bind_source(&self.driver_options).filter(|_| !self.external)
     }
+
+    /// Whether each replica has a volume of its own.
+    #[must_use]
+    pub fn is_per_replica(&self) -> bool {
+        self.x_fizz.sharing == Some(VolumeSharing::PerReplica)
+    }
+
+    /// The replica whose own volume has this name in the runtime.
+    #[must_use]
+    pub fn replica_of(&self, name: &str) -> Option<Slot> {
+        replica_of_volume(&self.name, name).filter(|_| self.is_per_replica())
+    }
+
+    /// Whether this is its name in the runtime, for one replica or for all.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        self.name == name || self.replica_of(name).is_some()
+    }
+}
+
+/// The runtime's name of one replica's volume: `shop_data-2`. A container of `fizz run` has no number, and gets the
+/// volume of the first replica.
+#[must_use]
+pub fn replica_volume_name(volume: &str, slot: Slot) -> String {
+    format!("{volume}-{}", slot.0.max(1))
+}
+
+/// The replica for which [`replica_volume_name`] returns `name`.
+#[must_use]
+pub fn replica_of_volume(volume: &str, name: &str) -> Option<Slot> {
+    let slot = Slot(name.strip_prefix(volume)?.strip_prefix('-')?.parse().ok()?);
+    (replica_volume_name(volume, slot) == name).then_some(slot)
 }
 
 /// A config of a project, which containers can mount as a file.

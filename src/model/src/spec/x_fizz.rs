@@ -86,6 +86,19 @@ pub struct VolumeFizzSettings {
     pub standby: Option<StandbyCopySpec>,
     /// `disposable`: it has scratch data, so its services may start empty.
     pub disposable: bool,
+    /// How the replicas of a service share it. `None`: each stays with the data that it first used.
+    pub sharing: Option<VolumeSharing>,
+}
+
+/// `x-fizz.sharing` of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VolumeSharing {
+    /// Each replica has a volume of its own, whose name ends with the replica's number.
+    PerReplica,
+    /// The replicas on a node share that node's volume, and may move freely.
+    PerNode,
+    /// All replicas run on one node, and share the volume.
+    Shared,
 }
 
 /// `x-fizz.standby` of a volume: copies on other nodes, with which its services continue if its node dies.

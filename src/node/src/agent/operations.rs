@@ -14,8 +14,8 @@ use super::{
     local_container::{LocalContainer, Operation},
 };
 use crate::{
-    Activity, Effect, Launch, Now, deployments::lookup::removal_of, store::Store,
-    trial_launch::image_policy,
+    Activity, Effect, Launch, Now, data::replica_volumes::project_for_replica,
+    deployments::lookup::removal_of, store::Store, trial_launch::image_policy,
 };
 
 /// The time for connection draining if the Compose file does not set one.
@@ -119,7 +119,7 @@ impl ContainerAgent {
             one_off: record.one_off.is_some(),
             no_start,
             spec,
-            project: project.clone(),
+            project: project_for_replica(project, record.slot),
             pull,
             image: record.desired_image.clone(),
             requires_exact_image,

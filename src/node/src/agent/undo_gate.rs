@@ -34,7 +34,7 @@ impl ContainerAgent {
             let is_obsolete = |container: &ContainerRecord| {
                 revert.rollback.is_some() && is_being_replaced(store, container)
             };
-            self.stop_services(store, (project, &held), is_obsolete, &mut plan.steps, now);
+            self.stop_services(store, (project, &held, None), is_obsolete, &mut plan.steps, now);
             let stuck = revert_obstacle(store, revert).map(|why| {
                 format!(
                     "{} can't be reverted: {why}. To continue with the current data, run `fizz -p {project} start`",

@@ -6,13 +6,15 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{ContainerRecord, DesiredState, MovePhase, VolumeRecord};
-use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName, WallTime};
+use fizz_model::{
+    ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime, spec::NetworkPartitionMode,
+};
 use fizz_reconcile::Step;
 
 use super::{ContainerAgent, job::save_completed_job_slots};
 use crate::{
     Now,
-    data::users::data_of_container,
+    data::{replica_volumes::volumes_of_replica, users::data_of_container},
     placement::{
         inputs::{is_owner_alive, node_bound_volumes},
         services::{colocation_group_of, colocation_groups},
@@ -43,32 +45,71 @@ impl ContainerAgent {
             let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
             let gated: BTreeSet<ServiceName> =
                 group.iter().filter(|service| services.contains(*service)).cloned().collect();
-            self.stop_services(store, (project, &gated), |_| has_moved, steps, now);
+            self.stop_services(store, (project, &gated, None), |_| has_moved, steps, now);
+        }
+        for service in services {
+            let key = ServiceKey { project: project.clone(), service: service.clone() };
+            self.hold_back_replicas(store, &key, steps, now);
+        }
+    }
+
+    /// Does the same for the single replicas of a service that may not use their own volumes on this node.
+    fn hold_back_replicas(
+        &self,
+        store: &Store,
+        key: &ServiceKey,
+        steps: &mut Vec<(ServiceName, Step)>,
+        now: Now,
+    ) {
+        let Some(rules) = store.projects.rules_of(key) else { return };
+        let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available);
+        let is_blocking = |volume: &VolumeRecord| {
+            !volume.is_usable_on(store.me) && (!is_available || is_owner_alive(store, volume))
+        };
+        let blocking = store.state.volumes().filter(|(_, volume)| is_blocking(volume));
+        let slots: BTreeSet<Slot> =
+            blocking.filter_map(|(name, _)| rules.replica_of(name)).collect();
+        for slot in slots {
+            let names = volumes_of_replica(store, key, slot);
+            let mut volumes = names.iter().filter_map(|name| store.state.volume(name));
+            let has_moved = volumes.all(|volume| has_moved_away(store, volume));
+            let service = [key.service.clone()].into();
+            self.stop_services(
+                store,
+                (&key.project, &service, Some(slot)),
+                |_| has_moved,
+                steps,
+                now,
+            );
         }
     }
 
     /// Replaces the planned steps of some services with those that stop their containers on this node, and then remove
-    /// the obsolete ones.
+    /// the obsolete ones. With a slot, only that replica is stopped.
     pub(super) fn stop_services(
         &self,
         store: &Store,
-        (project, services): (&ProjectName, &BTreeSet<ServiceName>),
+        (project, services, replica): (&ProjectName, &BTreeSet<ServiceName>, Option<Slot>),
         is_obsolete: impl Fn(&ContainerRecord) -> bool,
         steps: &mut Vec<(ServiceName, Step)>,
         now: Now,
     ) {
         let mut removals = BTreeSet::new();
-        steps.retain(|(service, step)| match step {
+        // A container of `fizz run` has the volumes of the first replica.
+        let is_stopped = |slot: Slot| replica.is_none_or(|replica| replica == slot.max(Slot(1)));
+        steps.retain(|(service, step)| match *step {
             _ if !services.contains(service) => true,
-            Step::Remove { container, .. } => removals.insert(*container),
-            Step::CreateRecord(..)
-            | Step::Launch { .. }
-            | Step::Start(..)
-            | Step::Stop(_)
-            | Step::Wait(..) => false,
+            Step::Remove { container, .. } => removals.insert(container),
+            Step::CreateRecord(slot, _) => !is_stopped(slot),
+            Step::Launch { container: id, .. }
+            | Step::Start(id, _)
+            | Step::Stop(id)
+            | Step::Wait(id, _) => {
+                store.state.container(id).is_some_and(|container| !is_stopped(container.slot))
+            }
         });
         let containers = store.containers.of_services(project, services);
-        for container in containers.filter(|container| container.node == store.me) {
+        for container in containers.filter(|it| it.node == store.me && is_stopped(it.slot)) {
             let id = container.id;
             let step = match self.containers.get(&id) {
                 _ if removals.contains(&id) => continue,

@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{DataCondition, DataKey, DataRecord};
-use fizz_model::{NodeId, ServiceKey, Slot, spec::NetworkPartitionMode};
+use fizz_model::{
+    NodeId, ServiceKey, Slot,
+    spec::{NetworkPartitionMode, VolumeSharing, replica_volume_name},
+};
+use fizz_scheduler::ReplicaBindings;
 
 use super::{
     anonymous::anonymous_volumes,
@@ -26,7 +30,13 @@ pub(crate) struct DataWait {
 pub(crate) struct DataNeeds<'a> {
     store: &'a Store,
     service: &'a ServiceKey,
+    /// The data that all replicas need.
     names: BTreeSet<String>,
+    /// The volumes of which each replica has its own, by their names without a replica's number.
+    replica_volumes: BTreeSet<String>,
+    /// The data for which only the directory on a replica's own node matters.
+    per_node: BTreeSet<String>,
+    bindings: Option<&'a ReplicaBindings>,
     /// Whether the data of other nodes does not matter: the service is global, or has `partition: available`.
     may_start_empty: bool,
 }
@@ -39,11 +49,17 @@ impl<'a> DataNeeds<'a> {
         let spec = parsed.spec.services.get(&service.service)?;
         let rules = parsed.rules.get(&service.service)?;
         let mut names: BTreeSet<String> = rules.paths().iter().cloned().collect();
+        let (mut replica_volumes, mut per_node) = (BTreeSet::new(), BTreeSet::new());
         for data in data_of(spec, &parsed.spec) {
             if data.is_disposable {
                 names.remove(&data.name);
             } else if data.is_recorded() {
-                names.insert(data.name);
+                let volume = parsed.spec.volume_named(&data.name);
+                match volume.and_then(|volume| volume.x_fizz.sharing) {
+                    Some(VolumeSharing::PerReplica) => replica_volumes.insert(data.name),
+                    Some(VolumeSharing::PerNode) => per_node.insert(data.name),
+                    Some(VolumeSharing::Shared) | None => names.insert(data.name),
+                };
             }
         }
         let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available)
@@ -52,21 +68,49 @@ impl<'a> DataNeeds<'a> {
             store,
             service,
             names,
+            replica_volumes,
+            per_node,
+            bindings: None,
             may_start_empty: is_available || spec.deploy.mode.is_global(),
         })
+    }
+
+    /// The needs of a service whose replicas are bound to separate directories, among which the scheduler chooses.
+    pub(crate) fn with_bindings(mut self, bindings: Option<&'a ReplicaBindings>) -> Self {
+        for name in bindings.into_iter().flat_map(|bindings| &bindings.exclusive) {
+            self.per_node.extend(self.names.take(name));
+        }
+        Self { bindings, ..self }
     }
 
     /// Why a replica may not start on a node. Without a node: why it may start on none.
     pub(crate) fn wait(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
         let state = &self.store.state;
-        let named = self.names.iter().find_map(|name| self.wait_for(name, node));
-        named.or_else(|| {
+        let own = self.replica_volumes.iter();
+        let own = own.map(|volume| replica_volume_name(volume, slot.unwrap_or(Slot(1))));
+        let mut names = self.names.iter().cloned().chain(own);
+        let named = names.find_map(|name| self.wait_for(&name, node));
+        named.or_else(|| self.wait_for_directory(slot, node)).or_else(|| {
             let is_renewed = state.services().get(self.service)?.renew_volumes;
             let mut volumes = anonymous_volumes(self.store, self.service).filter(|volume| {
                 !is_renewed && (Some(volume.slot), Some(volume.key.node)) == (slot, node)
             });
             volumes.find_map(|volume| self.wait_for_lost(volume.key))
         })
+    }
+
+    /// The loss of a directory on a replica's node. Without a node: of one that the replica is bound to, or would get.
+    fn wait_for_directory(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
+        let nodes: Vec<NodeId> = match (node, slot.zip(self.bindings)) {
+            (None, Some((slot, bindings))) => match bindings.bound.get(&slot) {
+                Some(data) => data.iter().filter_map(|data| data.nodes.first().copied()).collect(),
+                None => bindings.unclaimed.iter().copied().collect(),
+            },
+            (Some(_), _) | (None, None) => node.into_iter().collect(),
+        };
+        let mut keys =
+            self.per_node.iter().flat_map(|name| nodes.iter().map(|node| data_key(name, *node)));
+        keys.find_map(|key| self.wait_for_lost(&key))
     }
 
     fn wait_for(&self, name: &str, node: Option<NodeId>) -> Option<DataWait> {
@@ -89,7 +133,7 @@ impl<'a> DataNeeds<'a> {
         }
         // The scheduler avoids such a node, and moves have their own gate.
         let is_misplaced = node.is_some()
-            && !has_data_on_each_node(self.store, self.service)
+            && !has_data_on_each_node(self.store, self.service, name)
             && state.volume(name).is_none();
         is_misplaced.then(|| {
             let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
@@ -119,9 +163,11 @@ impl<'a> DataNeeds<'a> {
     /// Whether a replica must leave a node, as only other nodes have data that it needs. A replica of several that was
     /// created stays: it has data of its own.
     pub(crate) fn must_leave(&self, node: NodeId, is_created: bool) -> bool {
-        let is_independent =
-            self.may_start_empty || (is_created && has_data_on_each_node(self.store, self.service));
-        !is_independent && self.names.iter().any(|name| self.lacks(name, node))
+        let is_independent = |name: &str| {
+            self.may_start_empty
+                || (is_created && has_data_on_each_node(self.store, self.service, name))
+        };
+        self.names.iter().any(|name| !is_independent(name) && self.lacks(name, node))
     }
 
     /// Whether another node has used data of a name, and this one has none.
@@ -140,9 +186,9 @@ impl<'a> DataNeeds<'a> {
             Some(record) if record.condition == DataCondition::Released => true,
             Some(record) if record.is_used => false,
             Some(record) if record.identity.is_some() => {
-                !has_data_on_each_node(self.store, self.service)
+                !has_data_on_each_node(self.store, self.service, name)
             }
-            Some(_) if has_data_on_each_node(self.store, self.service) => false,
+            Some(_) if has_data_on_each_node(self.store, self.service, name) => false,
             Some(_) | None => !may_have_it(),
         }
     }

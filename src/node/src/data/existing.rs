@@ -8,12 +8,13 @@ use std::{
 
 use fizz_cluster::state::{Change, DATA_RECORDS, DataCondition, DataKind, DataRecord};
 use fizz_model::{
-    NodeId, ServiceKey, ServiceName,
-    spec::{DeployMode, NetworkPartitionMode, ProjectSpec, ServiceSpec},
+    NodeId, ServiceKey, ServiceName, Slot,
+    spec::{DeployMode, NetworkPartitionMode, ProjectSpec, ServiceSpec, VolumeSharing},
 };
 use fizz_scheduler::MountedData;
 
 use super::{
+    bindings::bindings_to,
     records::{can_record_data, data_key},
     users::{DataUsers, data_of},
 };
@@ -54,7 +55,16 @@ fn candidates(
     let has_containers =
         |(key, _): &(ServiceKey, MountedData)| store.containers.of_service(key).next().is_some();
     let unplaced = mounts.into_iter().filter(|(name, (_, specs))| {
-        specs.iter().all(is_single)
+        let is_bound = |spec: &&ServiceSpec| {
+            let key = ServiceKey { project: project.name.clone(), service: spec.name.clone() };
+            bindings_to(store, name, &key).any(|(binding, _)| binding.slot == Slot(1))
+        };
+        let needs_one = match project.volume_named(name).and_then(|volume| volume.x_fizz.sharing) {
+            Some(VolumeSharing::Shared) => true,
+            Some(VolumeSharing::PerReplica | VolumeSharing::PerNode) => false,
+            None => specs.iter().all(is_single) && !specs.iter().any(is_bound),
+        };
+        needs_one
             && store.state.volume(name).is_none()
             && !users.of(name).iter().any(has_containers)
     });

@@ -5,12 +5,16 @@
 
 pub(super) mod anonymous;
 pub(super) mod availability;
+pub(super) mod bindings;
+pub(super) mod directories;
 pub(super) mod existing;
 pub(super) mod findings;
 pub(super) mod loss;
 pub(super) mod plan;
 mod protection;
 pub(super) mod records;
+pub(super) mod replica_volumes;
 pub(super) mod report;
 pub(super) mod requests;
+pub(super) mod sharing;
 pub(super) mod users;

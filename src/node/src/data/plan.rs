@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::state::{DataKey, DataKind, DataRecord, DesiredState};
 use fizz_model::{
-    ServiceKey, ServiceName,
+    ServiceKey, ServiceName, Slot,
     spec::{MountKind, ProjectSpec, ServiceSpec},
 };
 use fizz_scheduler::MountedData;
@@ -14,6 +14,8 @@ use super::{
     anonymous::anonymous_volumes,
     loss::{describe_data, explain_loss},
     protection::protection_changes,
+    replica_volumes::{for_replicas, recorded_replicas},
+    sharing::sharing_changes,
     users::{DataUsers, data_of},
 };
 use crate::{DataChange, DataEffect, store::Store};
@@ -37,7 +39,7 @@ pub(crate) struct PlannedServices<'a> {
 /// What a deployment does to data.
 pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<DataChange> {
     let planner =
-        Planner { store, planned, users: DataUsers::new(store), mounts: planned.mounts() };
+        Planner { store, planned, users: DataUsers::new(store), mounts: planned.mounts(store) };
     let left_behind = planner.left_behind();
     let mut changes = planner.starting_empty(!left_behind.is_empty());
     changes.extend(left_behind);
@@ -45,6 +47,7 @@ pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<
     changes.extend(planner.lost());
     changes.extend(planner.anonymous());
     changes.extend(planner.protection());
+    changes.extend(sharing_changes(store, planned.project));
     changes
 }
 
@@ -62,10 +65,16 @@ impl PlannedServices<'_> {
     }
 
     /// The applied services by the data that they mount.
-    fn mounts(&self) -> BTreeMap<String, Vec<(ServiceName, MountedData)>> {
+    fn mounts(&self, store: &Store) -> BTreeMap<String, Vec<(ServiceName, MountedData)>> {
         let mut mounts: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        let slots = |volume: &str| {
+            let mut slots = recorded_replicas(&store.state, volume);
+            slots.insert(Slot(1));
+            slots
+        };
         for spec in self.specs() {
-            for data in data_of(spec, self.project) {
+            let mounted = data_of(spec, self.project);
+            for data in mounted.flat_map(|data| for_replicas(data, self.project, slots)) {
                 mounts.entry(data.name.clone()).or_default().push((spec.name.clone(), data));
             }
         }

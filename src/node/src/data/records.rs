@@ -7,7 +7,10 @@ use fizz_cluster::state::{
 };
 use fizz_model::NodeId;
 
-use super::users::data_of_container;
+use super::{
+    bindings::{bind_container, unbind},
+    users::data_of_container,
+};
 use crate::{Now, store::Store};
 
 /// The key of data on a node.
@@ -29,7 +32,7 @@ pub(crate) fn write_own_data(store: &mut Store, name: &str, record: Option<DataR
     }
 }
 
-/// Records the data that a container of this node mounts. `is_starting`: the container is about to be created or
+/// Records the data that a container of this node mounts, and binds its replica to that. `is_starting`: the container is about to be created or
 /// started, so data that was given up counts again, as new data.
 pub(crate) fn record_mounted_data(
     store: &mut Store,
@@ -49,8 +52,10 @@ pub(crate) fn record_mounted_data(
             services: [container.service.service.clone()].into(),
             ..DataRecord::new(container.service.project.clone(), data.kind, now.wall)
         };
+        unbind(store, &data.name, now);
         write_own_data(store, &data.name, Some(record), now);
     }
+    bind_container(store, container, now);
 }
 
 /// The change that gives data up. A node that has left the cluster needs no record any more.

@@ -7,6 +7,7 @@ use fizz_model::{ContainerId, Millis, ProjectName, WallTime, copied_data_name};
 
 use super::{
     anonymous::update_anonymous_volumes,
+    bindings::remove_obsolete_bindings,
     findings::DataReport,
     records::{can_record_data, data_key, record_mounted_data, write_own_data},
     users::{DataUsers, containers_using, data_of_container},
@@ -45,6 +46,7 @@ pub(crate) fn data_reported(
     if let Some(survey) = report.survey {
         update_records(store, &missing, now);
         record_existing_data(store, survey.project_volumes, now);
+        remove_obsolete_bindings(store, now);
     }
 }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use fizz_cluster::state::{
     BackupStatus, Change, DATA_RECORDS, DataCondition, DataKey, DataKind, DataLoss, DataRecord,
 };
-use fizz_model::{NodeId, ProjectName, copies_name};
+use fizz_model::{NodeId, ProjectName, copies_name, spec::VolumeSharing};
 
 use super::{
+    bindings::unbind,
     loss::describe_data,
     records::{can_record_data, data_key, release, take_over_data, write_own_data},
-    users::{DataUsers, containers_using, has_data_on_each_node},
+    users::{DataUsers, containers_using, has_data_on_each_node, sharing_of},
 };
 use crate::{Now, Refusal, Response, store::Store};
 
@@ -55,7 +56,7 @@ pub(crate) fn check_adoption(store: &Store, name: &str) -> Result<(), Refusal> {
         container.node != store.me
             && container.state.is_up()
             && store.cluster.is_alive(container.node)
-            && !has_data_on_each_node(store, &container.service)
+            && !has_data_on_each_node(store, &container.service, name)
     });
     user.map_or(Ok(()), |container| {
         let (project, service) = (&container.service.project, &container.service.service);
@@ -95,9 +96,12 @@ pub(crate) fn adopt_data(
         Some(DataRecord { is_used: true, condition: DataCondition::Present, ..own }),
         now,
     );
-    let is_shared = users.of(name).iter().any(|(key, _)| has_data_on_each_node(store, key));
-    let is_replaced =
-        |store: &Store, node| !is_shared || (!has_own_copy && store.state.has_left(node));
+    let is_shared = users.of(name).iter().any(|(key, _)| has_data_on_each_node(store, key, name));
+    let replaced = replaced_directory(store, name, |node| store.state.has_left(node));
+    let is_replaced = |_: &Store, node| !is_shared || (!has_own_copy && replaced == Some(node));
+    if !is_shared {
+        unbind(store, name, now);
+    }
     take_over_data(store, name, DataCondition::Present, is_replaced, now);
     Ok(())
 }
@@ -106,12 +110,33 @@ pub(crate) fn adopt_data(
 /// or have lost it, unless this node had data of its own.
 pub(crate) fn take_over_restored_data(store: &mut Store, name: &str, now: Now) {
     let has_own_copy = store.state.data(name, store.me).is_some_and(|record| record.is_needed());
+    let is_gone = |store: &Store, node| {
+        !is_reachable(store, node) || store.state.data_loss(&data_key(name, node)).is_some()
+    };
+    let users = DataUsers::new(store);
+    let is_shared = users.of(name).iter().any(|(key, _)| has_data_on_each_node(store, key, name));
+    let replaced = replaced_directory(store, name, |node| is_gone(store, node));
     let is_replaced = |store: &Store, node| {
-        let is_lost = || store.state.data_loss(&data_key(name, node)).is_some();
         store.state.volume(name).is_some()
-            || (!has_own_copy && (!is_reachable(store, node) || is_lost()))
+            || (!has_own_copy && is_gone(store, node) && (!is_shared || replaced == Some(node)))
     };
     take_over_data(store, name, DataCondition::MayBeEmpty, is_replaced, now);
+}
+
+/// The one node whose directory this node's replaces, where each node has its own: the replicas of the others still
+/// wait for theirs. A machine that replaces another usually has its name.
+fn replaced_directory(
+    store: &Store,
+    name: &str,
+    is_gone: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let state = &store.state;
+    let needed = state.data_named(name).filter(|(_, record)| record.is_needed());
+    let gone = needed.map(|(key, _)| key.node).filter(|node| *node != store.me && is_gone(*node));
+    gone.min_by_key(|node| {
+        let is_lost = state.data_loss(&data_key(name, *node)).is_some();
+        (state.node_name(*node) != state.node_name(store.me), !is_lost)
+    })
 }
 
 /// Records the backups of data that this node has.
@@ -148,13 +173,14 @@ pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now)
 }
 
 /// The changes that mark the used data of a node as lost, as the node is removed from the cluster. No service can wait
-/// for its other data, nor for that of global services.
+/// for its other data, nor for that of global services, nor for a volume with `sharing: per_node`.
 pub(crate) fn lose_data_of(store: &Store, node: NodeId, now: Now) -> Vec<Change> {
     let users = DataUsers::new(store);
     let is_global = |key: &DataKey| {
         let mut specs =
             users.of(&key.name).iter().filter_map(|(user, _)| store.projects.spec_of(user));
         specs.any(|spec| spec.deploy.mode.is_global())
+            || sharing_of(store, &key.name) == Some(VolumeSharing::PerNode)
     };
     let records =
         store.state.all_data().filter(|(key, _)| key.node == node && can_record_data(store));

@@ -8,17 +8,18 @@ use std::{
     sync::Arc,
 };
 
-use fizz_cluster::state::{Change, DeploymentRecord, DesiredState, Removal};
+use fizz_cluster::state::{Change, DeploymentRecord, DesiredState, Removal, ServiceRecord};
 use fizz_model::{Millis, ProjectName, ServiceKey, ServiceName};
 
 use super::{
     cron::resume_cron_schedule,
     init::{init_container_of, keys_with_init_containers, start_init_containers},
     lookup::{refuse_during_removal, service_keys},
+    new_replicas::{ReplicaPlan, plan_new_replicas},
     ports::{refuse_conflicts, refuse_to_start},
 };
 use crate::{
-    DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
+    DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
     data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
     projects::definition,
     store::Store,
@@ -125,6 +126,7 @@ pub(crate) fn apply_verb(
         if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
             continue;
         }
+        place_removed_replicas(store, &key, &verb, now);
         match &verb {
             ServiceVerb::Start => store.update_service(&key, now, |record| {
                 resume_cron_schedule(time, record);
@@ -230,13 +232,67 @@ fn scale_services(
         if replicas != 0 {
             start_init_containers(store, &key, now);
         }
+        let (planned, plan) = plan_replicas(store, &key, Some(replicas), now).unzip();
+        store.write_batch(plan.unwrap_or_default().bindings, now);
         store.update_service(&key, now, |record| {
+            if let Some(planned) = planned {
+                record.target_nodes = planned.target_nodes;
+            }
             record.start_requests += u64::from(record.desired_state != DesiredState::Run);
             resume_cron_schedule(time, record);
             (record.replicas, record.desired_state) = (replicas, DesiredState::Run);
         });
     }
     Ok(Response::Done)
+}
+
+/// Chooses the directories of replicas that start again after `fizz rm`. They have none yet if their containers were
+/// removed before the cluster bound replicas.
+fn place_removed_replicas(store: &mut Store, key: &ServiceKey, verb: &ServiceVerb, now: Now) {
+    let desired_state = store.state.services().get(key).map(|service| service.desired_state);
+    if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. })
+        && matches!(desired_state, Some(DesiredState::RemoveContainers { .. }))
+        && let Some((record, plan)) = plan_replicas(store, key, None, now)
+    {
+        store.write_batch(plan.bindings, now);
+        store.update_service(key, now, |current| current.target_nodes = record.target_nodes);
+    }
+}
+
+/// What scaling a service would do to data.
+pub(crate) fn plan_scale(
+    store: &mut Store,
+    key: &ServiceKey,
+    replicas: u32,
+    now: Now,
+) -> Result<Response, Refusal> {
+    service_keys(&store.state, &key.project, std::slice::from_ref(&key.service))?;
+    if let Some(spec) = store.projects.spec_of(key) {
+        definition::check_scale(spec, replicas)?;
+    }
+    let (_, plan) = plan_replicas(store, key, Some(replicas), now).unzip();
+    let data = plan.unwrap_or_default().changes;
+    Ok(Response::Planned(Box::new(DeploymentPlan { data, ..DeploymentPlan::default() })))
+}
+
+/// The record of a service that is to run, with the target nodes of its new replicas, and their plan. `scale` is the
+/// number of replicas that a person has asked for.
+fn plan_replicas(
+    store: &mut Store,
+    key: &ServiceKey,
+    scale: Option<u32>,
+    now: Now,
+) -> Option<(ServiceRecord, ReplicaPlan)> {
+    store.refresh_node_cache();
+    let current = store.state.services().get(key)?;
+    let mut record = ServiceRecord {
+        replicas: scale.unwrap_or(current.replicas),
+        desired_state: DesiredState::Run,
+        ..ServiceRecord::clone(current)
+    };
+    let parsed = store.projects.get(&key.project)?;
+    let plan = plan_new_replicas(store, parsed, key, &mut record, scale.is_some(), now);
+    Some((record, plan))
 }
 
 /// Sends a signal to every running container of a service on this node. After a signal that terminates a container,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fizz_model::{ServiceKey, ServiceName};
 
-use super::{data_location::planned_colocation_groups, decision::ServiceDecision};
+use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
 use crate::{
     DeployRequest, FieldError, Now, placement::services::simulate_placement,
     projects::parsed_project::ParsedProject, store::Store,

@@ -6,7 +6,6 @@
 //! replicated state.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -17,10 +16,15 @@ use fizz_scheduler::{
     self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
 };
 
-use super::decision::ServiceDecision;
+use super::{
+    decision::ServiceDecision,
+    planned_groups::{is_node_local, planned_colocation_groups},
+};
 use crate::{
-    DataLocation, DeployRequest, NodeBoundService, Now, placement::services::simulate_placement,
-    projects::parsed_project::ParsedProject, store::Store,
+    DataLocation, DeployRequest, NodeBoundService, Now,
+    placement::{inputs::NewReplicas, services::simulate_placement_with},
+    projects::parsed_project::ParsedProject,
+    store::Store,
 };
 
 /// The services of a planned deployment that can run on one node only, with that node. Empty without a cluster.
@@ -83,31 +87,6 @@ pub(crate) fn node_bound_services(
         }
     }
     node_bound_services
-}
-
-/// The groups of services in a planned deployment that must share a node. Services with the same data path are in
-/// one group, unless the path is on a network file system or the services already run on different nodes.
-pub(super) fn planned_colocation_groups<'a>(
-    store: &Store,
-    parsed: &'a ParsedProject,
-) -> Cow<'a, [Vec<ServiceName>]> {
-    let project = &parsed.spec.name;
-    let current = store.projects.get(project);
-    parsed.colocation_groups(|path, services| {
-        let uses_path = |service: &&ServiceName| {
-            let rules = current.and_then(|parsed| parsed.rules.get(*service));
-            rules.is_some_and(|rules| rules.paths().iter().any(|data_path| data_path == path))
-        };
-        let current_users: Vec<ServiceName> = services.iter().filter(uses_path).cloned().collect();
-        is_node_local(store, path) && store.containers.are_on_one_node(project, &current_users)
-    })
-}
-
-/// Whether the data of a path belongs to one node: a node advertises it, or the path is not on a network file
-/// system.
-fn is_node_local(store: &Store, path: &str) -> bool {
-    !store.host.advertised_inventory.is_shared(path)
-        || store.node_cache.nodes_with_data_or_image(path).next().is_some()
 }
 
 /// The node for the data of a colocation group, and whether the data is new there. This is the node that has the
@@ -279,11 +258,12 @@ pub(super) fn choose_nodes_for_new_volumes(
             let record = planned.or_else(|| store.state.services().get(&key).cloned())?;
             Some((key, record))
         });
-        let placement = simulate_placement(
+        let placement = simulate_placement_with(
             store,
             parsed,
             group_records.collect(),
             store.node_cache.nodes(),
+            NewReplicas::MayShare,
             now,
         );
         for assignment in placement.assignments {
@@ -294,12 +274,26 @@ pub(super) fn choose_nodes_for_new_volumes(
     }
 }
 
-/// Advertises the new data and the built images of this node, and records the node of each of these services as the
-/// target node of its replicas.
+/// Records the node on which each of these services starts as the target node of its replicas.
 pub(super) fn set_target_nodes(
-    store: &mut Store,
     node_bound_services: &[NodeBoundService],
     decisions: &mut [ServiceDecision],
+) {
+    for NodeBoundService { service, starts_on, .. } in node_bound_services {
+        let Some(node) = *starts_on else { continue };
+        let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
+        // A scheduled service has a new slot for each run.
+        let decision = decision.filter(|decision| decision.record.cron_start_time.is_none());
+        if let Some(ServiceDecision { record, .. }) = decision {
+            record.target_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
+        }
+    }
+}
+
+/// Advertises the new data and the built images of this node.
+pub(super) fn advertise_local_resources(
+    store: &mut Store,
+    node_bound_services: &[NodeBoundService],
     request: &DeployRequest,
     now: Now,
 ) {
@@ -309,21 +303,15 @@ pub(super) fn set_target_nodes(
         .collect::<BTreeSet<_>>()
         .into_iter()
         .for_each(|image| store.host.advertised_inventory.add_path_or_image(image));
-    for NodeBoundService { service, data, starts_on, .. } in node_bound_services {
+    for NodeBoundService { data, .. } in node_bound_services {
         let new_data = data.iter().filter(|location| location.is_new && location.node == store.me);
         let paths: Vec<String> =
             new_data.flat_map(|location| location.paths.iter().cloned()).collect();
         paths.into_iter().for_each(|path| store.host.advertised_inventory.add_path_or_image(path));
-        let Some(node) = *starts_on else { continue };
-        let decision = decisions.iter_mut().find(|decision| decision.plan.service == *service);
-        // A scheduled service has a new slot for each run.
-        let decision = decision.filter(|decision| decision.record.cron_start_time.is_none());
-        if let Some(ServiceDecision { record, .. }) = decision {
-            record.target_nodes.extend((1..=record.replicas).map(|number| (Slot(number), node)));
-        }
     }
     let external = request.external_volumes.iter().cloned();
     external.for_each(|volume| store.host.advertised_inventory.add_external_volume(volume));
     // The record is written before the deployment, so that the other nodes place its services correctly.
     store.write_own_record(now);
+    store.refresh_node_cache();
 }

@@ -20,12 +20,16 @@ use super::{
     completed_init::skip_completed_init_containers,
     compose_adoption::place_adopted_replicas,
     cron::cron_start_time,
-    data_location::{choose_nodes_for_new_volumes, node_bound_services, set_target_nodes},
+    data_location::{
+        advertise_local_resources, choose_nodes_for_new_volumes, node_bound_services,
+        set_target_nodes,
+    },
     decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
     lookup::{dependents_by_job, refuse_during_removal},
+    new_replicas::plan_new_replicas,
     overlay::can_use_overlay,
     placement_checks::check_placement,
     planned_services::{planned_service, planned_services},
@@ -33,14 +37,16 @@ use super::{
     replace_reasons::explain_replacements,
 };
 use crate::{
-    DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, Refusal, Response,
+    DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, PlannedService,
+    Refusal, Response,
     cluster_images::cluster_image_errors,
     data::{
         existing::{data_errors, record_existing_volumes},
         plan::{PlannedServices, data_changes},
+        sharing::sharing_errors,
     },
     preflight,
-    projects::{definition, parsed_compose::Definition},
+    projects::{definition, parsed_compose::Definition, parsed_project::ParsedProject},
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
     store::Store,
     volumes::{
@@ -109,12 +115,10 @@ pub(crate) fn deploy(
         unplaced: vec![],
         imports: import_changes(store, Some(project)),
     };
+    choose_nodes(store, &parsed, &mut decisions, &mut planned, request, now);
     if request.dry_run {
         check_placement(store, &parsed, &decisions, &mut planned, now);
     } else {
-        let volumes = &request.external_volumes;
-        choose_nodes_for_new_volumes(store, &parsed, &mut decisions, volumes, now);
-        set_target_nodes(store, &planned.node_bound_services, &mut decisions, request, now);
         let deployment = NewDeployment {
             model: &parsed_compose.model_without_services,
             spec: Some(project),
@@ -130,6 +134,31 @@ pub(crate) fn deploy(
         apply(store, &name, deployment, decisions, &removed, now);
     }
     Ok(Response::Planned(Box::new(planned)))
+}
+
+/// Chooses the nodes of the replicas that get new data or a built image, and adds their directories to the plan.
+fn choose_nodes(
+    store: &mut Store,
+    parsed: &ParsedProject,
+    decisions: &mut [ServiceDecision],
+    plan: &mut DeploymentPlan,
+    request: &DeployRequest,
+    now: Now,
+) {
+    if !request.dry_run {
+        choose_nodes_for_new_volumes(store, parsed, decisions, &request.external_volumes, now);
+        advertise_local_resources(store, &plan.node_bound_services, request, now);
+    }
+    set_target_nodes(&plan.node_bound_services, decisions);
+    for ServiceDecision { plan: PlannedService { service, .. }, record } in decisions {
+        let key = ServiceKey { project: parsed.spec.name.clone(), service: service.clone() };
+        let is_scaled = request.scale.contains_key(service);
+        let replicas = plan_new_replicas(store, parsed, &key, record, is_scaled, now);
+        plan.data.extend(replicas.changes);
+        if !request.dry_run {
+            store.write_batch(replicas.bindings, now);
+        }
+    }
 }
 
 /// The current version of a project's deployment, if a request may change it. It is 0 if there is none.
@@ -224,6 +253,8 @@ fn deployment_errors(
     errors.extend(standby_copy_errors(store, project));
     errors.extend(snapshot_errors(store, project));
     errors.extend(data_errors(store, project, selected, request));
+    errors
+        .extend(sharing_errors(store, project, |name| request.existing_volumes.contains_key(name)));
     errors
 }
 

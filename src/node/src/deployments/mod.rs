@@ -14,6 +14,8 @@ pub(super) mod init;
 pub(super) mod lookup;
 pub(super) mod migrate;
 pub(super) mod overlay;
+mod new_replicas;
+mod planned_groups;
 mod placement_checks;
 mod planned_services;
 pub(super) mod ports;

@@ -12,10 +12,10 @@ use std::{
 use fizz_model::{ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_scheduler::{Placement, Rejection, TakenPortOrName, UnplacedSlot};
 
-use super::{data_location::planned_colocation_groups, decision::ServiceDecision};
+use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
 use crate::{
     DeploymentPlan, FieldError, Now, PlannedAction,
-    placement::services::simulate_placement,
+    placement::services::{describe_unplaced, simulate_placement},
     projects::{definition, parsed_project::ParsedProject},
     store::Store,
 };
@@ -70,7 +70,7 @@ pub(super) fn check_placement(
             let (service, slot) = (unplaced.service.as_str(), unplaced.slot);
             let message = format!(
                 "{service}-{slot} can't be placed: {}",
-                store.node_cache.describe_rejections(&unplaced.rejections)
+                describe_unplaced(store, project, unplaced)
             );
             let is_placed = placement
                 .assignments
@@ -160,6 +160,7 @@ fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
         | Rejection::Label { .. }
         | Rejection::Constraint { .. }
         | Rejection::MissingResource { .. }
+        | Rejection::OtherReplicasData { .. }
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }
         | Rejection::Memory { .. }
@@ -182,6 +183,7 @@ fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
         | Rejection::Label { .. }
         | Rejection::Constraint { .. }
         | Rejection::MissingResource { .. }
+        | Rejection::OtherReplicasData { .. }
         | Rejection::PerNodeMax { .. }
         | Rejection::Cpus { .. }
         | Rejection::Memory { .. }

@@ -36,7 +36,10 @@ use super::{
 };
 use crate::{
     DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
-    data::plan::{PlannedServices, data_changes},
+    data::{
+        plan::{PlannedServices, data_changes},
+        sharing::sharing_errors,
+    },
     preflight,
     projects::definition,
     secrets::mounts::lost_secret_errors,
@@ -213,6 +216,7 @@ fn check_rollback(
     let mut errors = conflicts(store, target, &applied, &replicas.collect(), overlay);
     errors.extend(lost_secret_errors(&store.state, target, &applied));
     errors.extend(console_host_errors(store, target, &applied));
+    errors.extend(sharing_errors(store, target, |_| false));
     preflight::refuse_errors(&errors)
 }
 

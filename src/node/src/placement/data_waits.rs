@@ -45,8 +45,10 @@ pub(super) fn take_waiting(
     placement: &mut Placement,
 ) -> Vec<(ServiceName, Unplaced)> {
     let mut waiting = vec![];
-    for key in inputs.iter().map(|input| &input.key) {
+    for input in inputs {
+        let key = &input.key;
         let Some(needs) = DataNeeds::of(store, key) else { continue };
+        let needs = needs.with_bindings(input.bindings());
         let is_global =
             store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global());
         let mut may_start = |slot: Slot, node: Option<NodeId>| {

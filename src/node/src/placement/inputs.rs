@@ -16,14 +16,14 @@ use fizz_model::{
 };
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
 use fizz_scheduler::{
-    Count, ExistingContainer, PlacementGroup, PlacementRequest, STOPPED_KEEP_PRIORITY_MAX,
-    local_image_key,
+    Count, ExistingContainer, PlacementGroup, PlacementRequest, PlacementRules, ReplicaBindings,
+    STOPPED_KEEP_PRIORITY_MAX, local_image_key,
 };
 
 use super::container_sync::has_synced;
 use crate::{
     Now,
-    data::{anonymous::anonymous_volumes, availability::DataNeeds},
+    data::{anonymous::anonymous_volumes, availability::DataNeeds, directories::Directories},
     projects::parsed_project::ParsedProject,
     store::Store,
 };
@@ -41,6 +41,17 @@ pub(super) struct PlacementInput {
     slots_to_place: Option<Vec<Slot>>,
     /// For an init container of a global service: the nodes that need none.
     pub(super) nodes_with_init_done: BTreeSet<NodeId>,
+    /// Its rules with the bindings of its replicas, if these have separate directories.
+    bound_rules: Option<PlacementRules>,
+}
+
+/// Where a replica without data may be placed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NewReplicas {
+    /// Only where it gets a directory of its own.
+    Separate,
+    /// Also on the directory of another replica. Only a person's request allows that.
+    MayShare,
 }
 
 impl PlacementInput {
@@ -59,7 +70,40 @@ impl PlacementInput {
             runs: None,
             slots_to_place: None,
             nodes_with_init_done,
+            bound_rules: None,
         }
+    }
+
+    /// Adds the directories that the replicas are bound to. `is_colocated`: whether other services share their node.
+    pub(super) fn with_bindings(
+        mut self,
+        store: &Store,
+        parsed: &ParsedProject,
+        is_colocated: bool,
+        new: NewReplicas,
+    ) -> Self {
+        let Some(rules) = parsed.rules.get(&self.key.service) else { return self };
+        let directories = Directories::of(store, parsed, &self.key, &self.record);
+        if !directories.are_separate(store, is_colocated || rules.shares_volume()) {
+            return self;
+        }
+        let mut bindings = directories.bindings;
+        // A container does not keep a replica from data that it would otherwise get. One of several replicas that was
+        // created has data of its own.
+        self.containers.retain(|container| {
+            bindings.unclaimed.is_empty()
+                || bindings.bound.contains_key(&container.slot)
+                || (1 < self.record.replicas && container.keep_priority != 0)
+        });
+        if new == NewReplicas::MayShare {
+            bindings.exclusive.clear();
+        }
+        Self { bound_rules: Some(rules.clone().with_bindings(bindings)), ..self }
+    }
+
+    /// The bindings of its replicas, if these have separate directories.
+    pub(super) fn bindings(&self) -> Option<&ReplicaBindings> {
+        self.bound_rules.as_ref().map(PlacementRules::bindings)
     }
 
     /// A job's finished replicas and their nodes.
@@ -134,49 +178,57 @@ pub(super) fn placement_inputs(
         .iter()
         .map(|service| ServiceKey { project: project.clone(), service: service.clone() });
     let keys: Vec<ServiceKey> = keys.collect();
-    let needs: Vec<DataNeeds<'_>> =
-        keys.iter().filter_map(|key| DataNeeds::of(store, key)).collect();
-    let inputs = keys.iter().cloned().filter_map(|key| {
+    let Some(parsed) = store.projects.get(project) else { return vec![] };
+    let inputs = keys.into_iter().filter_map(|key| {
         let record = store.state.services().get(&key)?.clone();
-        let mut containers = existing_containers(store, &key, &record, now);
-        // A container does not keep its replica on a node without the data.
-        containers.retain(|existing| {
-            volumes.iter().all(|volume| volume.owner == existing.node)
-                && !needs
-                    .iter()
-                    .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
-        });
-        let mut target_nodes = record.target_nodes.clone();
-        // A replica whose container was removed by hand returns to its anonymous volumes.
-        for volume in anonymous_volumes(store, &key).filter(|volume| volume.record.is_needed()) {
-            if !containers.iter().any(|existing| existing.slot == volume.slot) {
-                target_nodes.entry(volume.slot).or_insert(volume.key.node);
-            }
-        }
-        if let Some(frozen) = frozen_replicas(store, &key, &record, now) {
-            // A replica that may not change yet can be recreated only on a node that has its image.
-            target_nodes.retain(|slot, _| !frozen.contains(*slot));
-            for existing in containers.iter_mut().filter(|existing| frozen.contains(existing.slot))
-            {
-                let record = store.state.container(existing.id);
-                existing.is_current |=
-                    record.is_some_and(|container| container.matches_template(frozen.template));
-            }
-        }
-        let runs = job_runs(store, &key, &record, now);
-        let slots_to_place = runs.as_ref().map(|runs| job_slots(store, &key, runs));
-        let nodes_with_init_done = nodes_with_init_done(store, &key, &record);
-        Some(PlacementInput {
-            key,
-            record,
-            containers,
-            target_nodes,
-            runs,
-            slots_to_place,
-            nodes_with_init_done,
-        })
+        let containers = existing_containers(store, &key, &record, now);
+        let input = PlacementInput::planned(key, record, containers);
+        Some(input.with_bindings(store, parsed, 1 < group.len(), NewReplicas::Separate))
     });
-    inputs.collect()
+    let mut inputs: Vec<PlacementInput> = inputs.collect();
+    let needs = inputs.iter().filter_map(|input| {
+        Some(DataNeeds::of(store, &input.key)?.with_bindings(input.bindings()))
+    });
+    let needs: Vec<DataNeeds<'_>> = needs.collect();
+    // A container does not keep its replica on a node without the data.
+    let may_stay = |existing: &&ExistingContainer| {
+        volumes.iter().all(|volume| volume.owner == existing.node)
+            && !needs
+                .iter()
+                .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
+    };
+    let staying =
+        inputs.iter().map(|input| input.containers.iter().filter(may_stay).cloned().collect());
+    let staying: Vec<Vec<ExistingContainer>> = staying.collect();
+    for (input, containers) in inputs.iter_mut().zip(staying) {
+        input.containers = containers;
+        add_progress(store, input, now);
+    }
+    inputs
+}
+
+/// Adds what a deployed service has and a planned one lacks: anonymous volumes, frozen replicas and runs.
+fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
+    let PlacementInput { key, record, containers, target_nodes, bound_rules, .. } = input;
+    // A replica whose container was removed by hand returns to its anonymous volumes. Its directory comes first.
+    let anonymous = anonymous_volumes(store, key).filter(|_| bound_rules.is_none());
+    for volume in anonymous.filter(|volume| volume.record.is_needed()) {
+        if !containers.iter().any(|existing| existing.slot == volume.slot) {
+            target_nodes.entry(volume.slot).or_insert(volume.key.node);
+        }
+    }
+    if let Some(frozen) = frozen_replicas(store, key, record, now) {
+        // A replica that may not change yet can be recreated only on a node that has its image.
+        target_nodes.retain(|slot, _| !frozen.contains(*slot));
+        for existing in containers.iter_mut().filter(|existing| frozen.contains(existing.slot)) {
+            let record = store.state.container(existing.id);
+            existing.is_current |=
+                record.is_some_and(|container| container.matches_template(frozen.template));
+        }
+    }
+    input.runs = job_runs(store, key, record, now);
+    input.slots_to_place = input.runs.as_ref().map(|runs| job_slots(store, key, runs));
+    input.nodes_with_init_done = nodes_with_init_done(store, key, record);
 }
 
 /// The slots of a job that the scheduler places. Finished replicas are included, as they count towards the maximum
@@ -325,7 +377,7 @@ fn placement_request<'a>(
             Count::Slots(0)
         }
     };
-    let rules = parsed.rules.get(&key.service)?;
+    let rules = input.bound_rules.as_ref().or_else(|| parsed.rules.get(&key.service))?;
     let slots_to_place = slots_to_place.as_deref();
     Some(PlacementRequest { service: key, rules, count, slots_to_place, containers, target_nodes })
 }

@@ -16,17 +16,17 @@ use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{Assignment, Unplaced};
 use fizz_scheduler::{
     self as scheduler, NodeTable, Placement, PlacementGroup, PlacementRules, Rejection,
-    RuntimeAvailability,
+    RuntimeAvailability, UnplacedSlot,
 };
 
 use super::{
     data_waits::{nodes_for, take_waiting, used_anonymous_volumes},
-    inputs::{PlacementInput, existing_containers, placement_group, placement_inputs},
+    inputs::{NewReplicas, PlacementInput, existing_containers, placement_group, placement_inputs},
 };
 use crate::{
     Now, PlacementExplanation, Placements, Refusal, Response,
-    host::container_runtime::availability_of, projects::parsed_project::ParsedProject,
-    store::Store,
+    data::replica_volumes::volumes_of_replica, host::container_runtime::availability_of,
+    projects::parsed_project::ParsedProject, store::Store,
 };
 
 /// The reason that `explain` gives for the node of a completed job's replica.
@@ -130,7 +130,7 @@ fn place_group(
     for unplaced_slot in placement.unplaced {
         let is_temporary =
             unplaced_slot.rejections.iter().any(|(_, rejection)| rejection.is_temporary());
-        let reason = store.node_cache.describe_rejections(&unplaced_slot.rejections);
+        let reason = describe_unplaced(store, project, &unplaced_slot);
         if *last_reason != reason {
             last_reason = reason.into();
         }
@@ -144,6 +144,28 @@ fn place_group(
             placements.assign(input.key.service.clone(), *replica);
         }
     }
+}
+
+/// Why no node can take a replica, as text for users.
+pub(crate) fn describe_unplaced(
+    store: &Store,
+    project: &ProjectName,
+    slot: &UnplacedSlot,
+) -> String {
+    let reasons = store.node_cache.describe_rejections(&slot.rejections);
+    let needs_directory = |(_, rejection): &(NodeId, Rejection)| {
+        matches!(rejection, Rejection::OtherReplicasData { .. })
+    };
+    if !slot.rejections.iter().any(needs_directory) {
+        return reasons;
+    }
+    let key = ServiceKey { project: project.clone(), service: slot.service.clone() };
+    let replicas = store.state.services().get(&key).map_or(0, |service| service.replicas);
+    format!(
+        "{reasons}. Add a node, or let it share a directory with `fizz -p {project} scale {}={}`",
+        slot.service,
+        replicas.max(slot.slot.0)
+    )
 }
 
 /// The scheduler's placement of these services. Replicas of a job that have completed or are not needed are neither
@@ -190,6 +212,19 @@ pub(crate) fn simulate_placement(
     node_table: &NodeTable,
     now: Now,
 ) -> Placement {
+    simulate_placement_with(store, next, services, node_table, NewReplicas::Separate, now)
+}
+
+/// The same, with a choice of where the replicas without data may be placed.
+pub(crate) fn simulate_placement_with(
+    store: &Store,
+    next: &ParsedProject,
+    services: Vec<(ServiceKey, Arc<ServiceRecord>)>,
+    node_table: &NodeTable,
+    new: NewReplicas,
+    now: Now,
+) -> Placement {
+    let is_colocated = 1 < services.len();
     let exclusive_resources = |rules: &PlacementRules| {
         (rules.resource_claim().ports.clone(), rules.resource_claim().name.clone())
     };
@@ -201,7 +236,12 @@ pub(crate) fn simulate_placement(
             // An older container has precedence for ports and names, but not for those that are new to it.
             containers.iter_mut().for_each(|existing| existing.created = now.wall);
         }
-        PlacementInput::planned(key, record, containers)
+        PlacementInput::planned(key, record, containers).with_bindings(
+            store,
+            next,
+            is_colocated,
+            new,
+        )
     });
     let inputs: Vec<PlacementInput> = inputs.collect();
     scheduler::place(
@@ -241,9 +281,8 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         finished.iter().map(|assignment| (assignment.slot, assignment.node, COMPLETED.to_owned())),
     );
     let unplaced = placement.unplaced.iter().filter(|slot| slot.service == key.service);
-    response.unplaced = unplaced
-        .map(|slot| (slot.slot, store.node_cache.describe_rejections(&slot.rejections)))
-        .collect();
+    response.unplaced =
+        unplaced.map(|slot| (slot.slot, describe_unplaced(store, &key.project, slot))).collect();
     for (_, replica) in waiting.iter().filter(|(service, _)| *service == key.service) {
         response.unplaced.push((replica.slot, replica.reason.to_string()));
         response.waits_for_data = Some(replica.reason.to_string());
@@ -298,6 +337,16 @@ pub(crate) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) -> Option
         None => Cow::Owned(place(store, &key.project, now)),
     };
     let assignments = || group.iter().flat_map(|service| placements.assignments(service));
+    // It mounts the volumes of the first replica.
+    let own_volumes = volumes_of_replica(store, key, Slot(1));
+    let mut holders =
+        own_volumes.iter().flat_map(|name| store.node_cache.nodes_with_data_or_image(name));
+    let first_replica = placements.assignments(&key.service).iter().find(|it| it.slot == Slot(1));
+    if let Some(node) =
+        holders.next().or(first_replica.map(|it| it.node)).filter(|_| !own_volumes.is_empty())
+    {
+        return Some(node);
+    }
     // A node that has data or an image that these services need and this node lacks.
     let group_rules = group.iter().filter_map(|service| parsed.rules.get(service));
     let mut resources =

@@ -197,6 +197,7 @@ impl Projects {
     pub(super) fn is_needed(&self, resource: &str) -> bool {
         let needs = |rules: &PlacementRules| {
             rules.local_volumes_and_paths().chain(rules.image()).any(|needed| needed == resource)
+                || rules.replica_of(resource).is_some()
         };
         self.rules().any(needs)
     }
@@ -216,6 +217,8 @@ impl Projects {
                 .local_volumes_and_paths()
                 .chain(rules.image())
                 .any(|needed| resources.contains(needed))
+                || (rules.replica_volumes().next().is_some()
+                    && resources.iter().any(|resource| rules.replica_of(resource).is_some()))
                 || (has_devices && !rules.resource_claim().devices.is_empty())
                 || taken_ports_and_names
                     .iter()

@@ -89,6 +89,8 @@ requests! {
     Migrate(request: MigrateToOverlayRequest) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Explain the placement of a service's replicas.
     Explain(service: ServiceKey) => NO_WRITE,
+    /// Plan what scaling a service to this number of replicas would do to data.
+    PlanScale(service: ServiceKey, replicas: u32) => NO_WRITE,
     /// Move replicas to nodes that have fewer than their share, such as new ones.
     Rebalance {
         /// Only return the planned moves.

@@ -92,7 +92,7 @@ impl Store {
             if let Change::Container(id, _) = write.change {
                 self.update_cluster_container(id, now.monotonic);
             }
-            if let Change::Data(key, _) = &write.change {
+            if let Some(ChangedRecord::Data(key)) = write.change.changed_record() {
                 self.data_changed(key);
             }
         }

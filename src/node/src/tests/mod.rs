@@ -21,6 +21,7 @@ mod random_events;
 mod restarts;
 mod secrets;
 mod secrets_lock;
+mod sharing;
 mod superseded;
 mod plans;
 mod updates;

@@ -5,14 +5,14 @@ use std::{collections::BTreeSet, fmt, str::FromStr};
 use fizz_cluster::state::{ClusterState, DataRecord, EncodingVersion, Feature};
 use fizz_compose::lexical;
 use fizz_model::{
-    NodeId, ProjectName, ScheduledTime, ServiceKey, WallTime,
+    NodeId, ProjectName, ScheduledTime, ServiceKey, Slot, WallTime,
     spec::{
-        BackupCredential, BackupSpec, MountKind, ProjectSpec, S3Options, ServiceSpec,
-        is_node_local_volume,
+        BackupCredential, BackupSpec, MountKind, ProjectSpec, S3Options, ServiceSpec, VolumeSpec,
+        is_node_local_volume, replica_volume_name,
     },
 };
 
-use crate::{FieldError, NodeView};
+use crate::{FieldError, NodeView, data::replica_volumes::recorded_replicas};
 
 /// Fizz releases that do not read version 6 of the replicated state's encoding ignore `x-fizz.backup`, and would make
 /// no backups.
@@ -47,7 +47,7 @@ impl BackupSource {
     fn is_mounted_by(&self, service: &ServiceSpec, project: &ProjectSpec) -> bool {
         service.container.mounts.iter().any(|mount| match (&mount.kind, self) {
             (MountKind::Volume { name: Some(key), .. }, Self::Volume(name)) => {
-                project.volumes.get(key).is_some_and(|volume| volume.name == *name)
+                project.volumes.get(key).is_some_and(|volume| volume.has_name(name))
             }
             (MountKind::Bind(bind), Self::Path(path)) => lexical::clean(&bind.source) == *path,
             _ => false,
@@ -61,6 +61,13 @@ impl BackupSource {
             project: project.name.clone(),
             service: service.name.clone(),
         })
+    }
+
+    /// The replica whose own volume it is.
+    #[must_use]
+    pub fn replica(&self, view: &NodeView) -> Option<Slot> {
+        let mut volumes = view.projects.values().flat_map(|project| project.volumes.values());
+        volumes.find_map(|volume| volume.replica_of(self.as_str()))
     }
 
     /// Whether the data is being moved to another node.
@@ -103,9 +110,11 @@ impl BackupSource {
         }
         let services: BTreeSet<ServiceKey> =
             view.projects.values().flat_map(|project| self.services(project)).collect();
+        let replica = self.replica(view);
         let containers = view.state.containers().filter(|container| {
             container.runtime_id.is_some()
                 && services.contains(&container.service)
+                && replica.is_none_or(|slot| slot == container.slot)
                 && !view.state.has_left(container.node)
         });
         let nodes: BTreeSet<NodeId> = containers.map(|container| container.node).collect();
@@ -165,7 +174,19 @@ impl<'a> ConfiguredBackup<'a> {
             view.state.deployments().get(name).is_none_or(|record| record.removal.is_some())
         };
         let projects = view.projects.values().filter(move |project| !is_removed(&project.name));
-        projects.flat_map(|project| Self::of_project(project))
+        let backups = projects.flat_map(|project| Self::of_project(project));
+        backups.flat_map(|backup| backup.for_each_replica(&view.state))
+    }
+
+    /// The backup of each replica's volume, if each has its own. Otherwise this backup.
+    fn for_each_replica(self, state: &ClusterState) -> Vec<Self> {
+        let name = self.source.as_str();
+        if !self.project.volume_named(name).is_some_and(VolumeSpec::is_per_replica) {
+            return vec![self];
+        }
+        let names =
+            recorded_replicas(state, name).into_iter().map(|slot| replica_volume_name(name, slot));
+        names.map(|name| Self { source: BackupSource::Volume(name), ..self.clone() }).collect()
     }
 
     fn of_project(project: &'a ProjectSpec) -> impl Iterator<Item = Self> {

@@ -7,15 +7,22 @@
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use fizz_cluster::state::{Change, ContainerRecord, DesiredState, Term, VolumeRecord};
-use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, is_path};
+use fizz_model::{
+    NodeId, ProjectName, ServiceKey, ServiceName, Slot, is_path, spec::VolumeSharing,
+};
 use fizz_scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_mounts};
 
 use crate::{
     Now,
-    data::records::data_key,
+    data::{
+        directories::Directories,
+        records::data_key,
+        replica_volumes::{replica_with_volume, volumes_of_replica},
+        users::{DataUsers, sharing_of},
+    },
     placement::{
         inputs::job_runs,
-        services::{colocation_groups, simulate_placement},
+        services::{colocation_group_of, colocation_groups, simulate_placement},
     },
     store::Store,
 };
@@ -30,6 +37,8 @@ pub(crate) struct VolumeGroup {
     pub(crate) volumes: Vec<String>,
     /// The colocation groups (services that must share a node) that use the data, of any project.
     colocation_groups: BTreeSet<(ProjectName, Vec<ServiceName>)>,
+    /// The only replica that uses the data, if the volumes have `sharing: per_replica`.
+    replica: Option<Slot>,
 }
 
 impl VolumeGroup {
@@ -81,6 +90,13 @@ pub(super) fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now
 pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeGroup {
     let is_on_node =
         |name: &&String| store.node_cache.nodes_with_data_or_image(name).any(|id| id == node);
+    if let Some((key, slot)) = replica_with_volume(store, volume) {
+        let mut volumes = volumes_of_replica(store, &key, slot);
+        volumes.retain(|name| name == volume || is_on_node(&name));
+        volumes.sort_unstable();
+        let colocation_groups = [(key.project, vec![key.service])].into();
+        return VolumeGroup { volumes, colocation_groups, replica: Some(slot) };
+    }
     let mut candidates = vec![];
     for (project, parsed) in store.projects.iter() {
         for services in colocation_groups(store, project, parsed).iter() {
@@ -101,21 +117,28 @@ pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeG
         volumes.extend(data.into_iter().map(String::as_str));
         colocation_groups.insert((project.clone(), services));
     }
-    VolumeGroup { volumes: volumes.into_iter().map(str::to_owned).collect(), colocation_groups }
+    let volumes = volumes.into_iter().map(str::to_owned).collect();
+    VolumeGroup { volumes, colocation_groups, replica: None }
 }
 
 /// The containers of a group's services on this node.
 pub(crate) fn own_containers_of(store: &Store, group: &VolumeGroup) -> Vec<Arc<ContainerRecord>> {
     let mut containers = vec![];
     for key in group.services() {
-        let own = store.containers.of_service(&key).filter(|container| container.node == store.me);
+        let own = store.containers.of_service(&key).filter(|container| {
+            container.node == store.me
+                && group.replica.is_none_or(|slot| slot == container.slot.max(Slot(1)))
+        });
         containers.extend(own.cloned());
     }
     containers
 }
 
-/// A global service that mounts a volume, if there is one. It has a volume of that name on each node.
+/// A service that has a volume of this name on each node: a global one, or any if the volume has `sharing: per_node`.
 pub(super) fn global_user_of(store: &Store, volume: &str) -> Option<ServiceKey> {
+    if sharing_of(store, volume) == Some(VolumeSharing::PerNode) {
+        return DataUsers::new(store).of(volume).first().map(|(key, _)| key.clone());
+    }
     store.projects.iter().find_map(|(project, parsed)| {
         let mut globals = parsed.spec.services.values().filter(|spec| spec.deploy.mode.is_global());
         let user = globals.find(|spec| {
@@ -165,6 +188,7 @@ pub(super) fn records_for(
     if GROUP_VOLUMES_MAX < group.volumes.len() {
         return Err(format!("more than {GROUP_VOLUMES_MAX} volumes and paths must stay together"));
     }
+    check_replicas_can_follow(store, group)?;
     let record_for = |volume: &String| {
         if let Some(service) = global_user_of(store, volume) {
             return Err(format!("`{volume}` belongs to {service}, which has one on each node"));
@@ -213,6 +237,7 @@ pub(super) fn check_destination(
     (from, to): (NodeId, NodeId),
     now: Now,
 ) -> Result<(), String> {
+    check_replicas_can_follow(store, group)?;
     let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
     let mut destination =
         table.get(to).cloned().ok_or_else(|| format!("{name} is not a member"))?;
@@ -239,11 +264,40 @@ pub(super) fn check_destination(
         let records = keys(project, services)
             .filter_map(|key| Some((key.clone(), store.state.services().get(&key)?.clone())));
         let placement = simulate_placement(store, parsed, records.collect(), &table, now);
-        if let Some(slot) = placement.unplaced.first() {
+        let is_moved = |slot: Slot| group.replica.is_none_or(|replica| replica == slot);
+        if let Some(slot) = placement.unplaced.iter().find(|unplaced| is_moved(unplaced.slot)) {
             let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
             let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
             let (service, reason) = (&slot.service, reason.unwrap_or_default());
             return Err(format!("{project}/{service} can't run on {name}{reason}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that exactly the replicas which use a group's data would follow it.
+fn check_replicas_can_follow(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+    for key in group.services() {
+        let record = store.state.services().get(&key);
+        let Some((parsed, record)) = store.projects.get(&key.project).zip(record) else { continue };
+        let is_colocated = 1 < colocation_group_of(store, &key, parsed).len()
+            || parsed.rules.get(&key.service).is_some_and(PlacementRules::shares_volume);
+        if let Some(slot) = group.replica.filter(|_| is_colocated) {
+            return Err(format!(
+                "{key}-{slot} must share a node with other containers, so it can't move by itself; `fizz -p {} explain \
+                 {}` lists them",
+                key.project, key.service
+            ));
+        }
+        let directories = Directories::of(store, parsed, &key, record);
+        if group.replica.is_none()
+            && directories.are_separate(store, is_colocated)
+            && !directories.is_one_for_all()
+        {
+            return Err(format!(
+                "the replicas of {key} have separate data of the same name, and all would follow this copy; only \
+                 volumes with `x-fizz.sharing: per_replica` move one by one"
+            ));
         }
     }
     Ok(())

@@ -13,13 +13,15 @@ use fizz_cluster::state::{
 };
 use fizz_model::{
     Millis, NodeId, ProjectName, ServiceName, WallTime,
-    spec::{ProjectSpec, ServiceSpec},
+    spec::{ProjectSpec, ServiceSpec, replica_volume_name},
 };
 
 use super::group::{has_files, is_any_reverting, volume_group};
 use crate::{
-    EventSubject, FieldError, Now, VolumeAction, VolumeTask, data::users::data_of,
-    leftover_data_name, store::Store,
+    EventSubject, FieldError, Now, VolumeAction, VolumeTask,
+    data::{replica_volumes::recorded_replicas, users::data_of},
+    leftover_data_name,
+    store::Store,
 };
 
 /// Older releases would update the services without waiting for the copy.
@@ -126,6 +128,13 @@ fn existing_data(store: &Store, wanted: &ProjectSpec) -> BTreeSet<DataKey> {
         names.extend(data_to_copy(service, wanted));
         let before = deployed.and_then(|it| Some((it.services.get(&service.name)?, it)));
         names.extend(before.into_iter().flat_map(|(service, it)| data_to_copy(service, it)));
+    }
+    let volumes = [Some(wanted), deployed].into_iter().flatten().flat_map(|it| it.volumes.values());
+    for volume in volumes.filter(|volume| volume.is_per_replica()) {
+        if names.remove(&volume.name) {
+            let slots = recorded_replicas(&store.state, &volume.name).into_iter();
+            names.extend(slots.map(|slot| replica_volume_name(&volume.name, slot)));
+        }
     }
     let exists = |key: &DataKey| {
         store.state.data(&key.name, key.node).is_some_and(|data| data.ties_to_node())

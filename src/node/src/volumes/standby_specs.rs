@@ -3,7 +3,9 @@
 //! twice.
 
 use fizz_cluster::state::{ClusterState, EncodingVersion, Feature};
-use fizz_model::spec::{DeployMode, MountKind, ProjectSpec, StandbyCopySpec, is_node_local_volume};
+use fizz_model::spec::{
+    DeployMode, MountKind, ProjectSpec, StandbyCopySpec, VolumeSharing, is_node_local_volume,
+};
 
 use crate::{FieldError, store::Store};
 
@@ -22,10 +24,12 @@ pub(crate) fn standby_copy_errors(store: &Store, project: &ProjectSpec) -> Vec<F
             error.to_string()
         } else if !is_node_local_volume(volume.driver.as_deref(), &volume.driver_options) {
             "its data is not stored on a node, so no node can keep a standby copy".to_owned()
+        } else if volume.x_fizz.sharing == Some(VolumeSharing::Shared) {
+            return None;
         } else {
             let service = users.find(|service| !matches!(service.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)))?;
             format!("service `{}` has several replicas, and each may get a separate copy of this volume; use one \
-             replica", service.name)
+             replica, or `sharing: shared`", service.name)
         };
         Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
     });

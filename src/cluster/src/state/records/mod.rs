@@ -6,6 +6,7 @@
 //! [`EncodingVersion`]. Names are not encoded.
 
 mod address;
+mod binding;
 mod certificate;
 mod console;
 mod container;
@@ -24,6 +25,7 @@ mod upgrade;
 mod volume;
 
 pub use address::IpAllocation;
+pub use binding::{BindingKey, BindingRecord};
 pub use certificate::{
     CertificateId, CertificateInfo, CertificateRecord, OrderAttempt, OrderError, OrderFailure,
     OrderProblem,
@@ -55,6 +57,7 @@ pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
 
 pub(super) use {
     address::AllocatedEncoding,
+    binding::BindingEncoding,
     certificate::CertificateEncoding,
     console::{ConsoleEncoding, LoginEncoding},
     container::ContainerEncoding,
@@ -239,6 +242,12 @@ macro_rules! record_kinds {
                 collection: pub reverts as LwwMap, encoding: RevertEncoding,
                 tag: 23, since: EncodingVersion(11), in_backups: false,
                 changed: Some(ChangedRecord::Volume(name)),
+            }
+            /// Binds a replica to a volume or path of a node, or removes the binding.
+            Binding(key: BindingKey) => BindingRecord {
+                collection: pub bindings as LwwMap, encoding: BindingEncoding,
+                tag: 24, since: EncodingVersion(11), in_backups: false,
+                changed: Some(ChangedRecord::Data(&key.data)),
             }
         }
     };

@@ -234,8 +234,19 @@ fn sample_writes() -> Vec<Write> {
     .chain(federation())
     .chain(notices())
     .chain(standby_and_undo())
+    .chain([binding()])
     .map(write)
     .collect()
+}
+
+fn binding() -> Change {
+    use crate::state::{BindingKey, BindingRecord, DataKey};
+    let key = BindingKey {
+        data: DataKey { name: "v".to_owned(), node: NodeId(1) },
+        slot: fizz_model::Slot(2),
+        service: ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() },
+    };
+    Change::Binding(key, Some(Arc::new(BindingRecord { rank: 3 })))
 }
 
 fn federation() -> [Change; 4] {
@@ -449,6 +460,7 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0b051f01760102820203e807010109040101700304010001017301026e6f",
         "0b051f01760102820203e80701010904010170030401010506",
         "0b03200176820203e807010109040101012e0101760201017001730101700301026e6f",
+        "0b09210176010201700173820203e807010109040103",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

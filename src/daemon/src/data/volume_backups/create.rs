@@ -175,9 +175,12 @@ impl Backup<'_> {
     async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
         let (runtime, service) = (&self.context.runtime, &hook.service);
         let containers = runtime.list_containers(self.context.node).await?;
+        let replica =
+            BackupSource::Volume(self.pass.volume.to_owned()).replica(&self.context.view());
         let container = containers.iter().find(|container| {
             (&container.project, &container.service) == (project, service)
                 && !container.one_off
+                && replica.is_none_or(|slot| slot == container.slot)
                 && matches!(container.state, RuntimeState::Running { paused: false, .. })
         });
         let failed = |why: String| BackupError::Other(format!("`before` failed: {why}"));

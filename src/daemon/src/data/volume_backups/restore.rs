@@ -202,8 +202,9 @@ impl Restore<'_> {
         let view = self.context.view();
         let declared = view.projects.values().find_map(|project| {
             let mut volumes = project.volumes.iter();
-            let (key, spec) = volumes.find(|(_, spec)| spec.name == name && !spec.external)?;
-            Some((spec.clone(), Some((project.name.as_str(), key.as_str()))))
+            let (key, spec) = volumes.find(|(_, spec)| spec.has_name(name) && !spec.external)?;
+            let spec = VolumeSpec { name: name.to_owned(), ..spec.clone() };
+            Some((spec, Some((project.name.as_str(), key.as_str()))))
         });
         let (spec, owner) = declared.unwrap_or_else(|| {
             let label = |name| self.snapshot.label(name).filter(|_| is_original);

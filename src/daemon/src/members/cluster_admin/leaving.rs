@@ -136,7 +136,12 @@ fn find_unique_data(
         for service in project.services.values().filter(|service| !service.deploy.mode.is_global())
         {
             let rules = PlacementRules::from_spec(service, project);
-            let unique = rules.local_volumes_and_paths().filter(|resource| {
+            let own = record.local_resources.iter().filter(|name| {
+                let volume =
+                    project.volume_named(name).filter(|_| rules.replica_of(name).is_some());
+                volume.is_some_and(|volume| !rules.is_disposable(&volume.name))
+            });
+            let unique = rules.local_volumes_and_paths().chain(own).filter(|resource| {
                 record.local_resources.contains(*resource)
                     && !is_elsewhere(resource)
                     && !rules.is_disposable(resource)

@@ -1,0 +1,104 @@
+//! Writes the records that bind replicas to their directories. [`super::directories`] reads them.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{
+    BindingKey, BindingRecord, Change, ContainerRecord, DataCondition, DataKey, EncodingVersion,
+    Feature,
+};
+use fizz_model::{NodeId, ServiceKey, Slot};
+
+use super::users::{exclusive_data, sharing_of};
+use crate::{Now, store::Store};
+
+/// Older releases place replicas without regard to their data, and refuse a project with `x-fizz.sharing`.
+pub(crate) const BINDINGS: Feature = Feature {
+    name: "volumes with `x-fizz.sharing`",
+    encoding_version: EncodingVersion(11),
+    first_release: "0.4",
+};
+
+/// Whether all members follow the bindings. Until then no member does, so that all compute the same placement.
+pub(crate) fn can_bind(store: &Store) -> bool {
+    store.state.encoding_version_max() >= BINDINGS.encoding_version
+        && store.state.supports(BINDINGS).is_ok()
+}
+
+/// Whether a node has, or has lost, a directory that replicas can be bound to.
+pub(super) fn has_directory(store: &Store, key: &DataKey) -> bool {
+    let record = store.state.data(&key.name, key.node);
+    record.is_some_and(|record| record.condition != DataCondition::Released)
+        && store.state.is_current_data(key)
+}
+
+fn is_bindable(store: &Store, key: &DataKey) -> bool {
+    has_directory(store, key) && sharing_of(store, &key.name).is_none()
+}
+
+/// The bindings of all services to the directories of a name. `service` only serves to build the first key.
+pub(super) fn bindings_to<'a>(
+    store: &'a Store,
+    name: &'a str,
+    service: &ServiceKey,
+) -> impl Iterator<Item = (&'a BindingKey, &'a Arc<BindingRecord>)> + use<'a> {
+    let first = BindingKey {
+        data: DataKey { name: name.to_owned(), node: NodeId(0) },
+        slot: Slot(0),
+        service: service.clone(),
+    };
+    let named =
+        store.state.bindings().from(first).take_while(move |(key, _)| key.data.name == name);
+    named.filter(|(key, _)| has_directory(store, &key.data))
+}
+
+/// Binds a replica to the directories that its container on this node writes to.
+pub(super) fn bind_container(store: &mut Store, container: &ContainerRecord, now: Now) {
+    let ContainerRecord { service, slot, template_hash, .. } = container;
+    let parsed = store.projects.get(&service.project).filter(|_| can_bind(store));
+    let specs =
+        parsed.and_then(|parsed| parsed.specs_of_template(&service.service, *template_hash));
+    let Some((project, spec)) = specs.filter(|_| container.one_off.is_none()) else { return };
+    let is_elsewhere = |other: &Arc<ContainerRecord>| other.slot == *slot && other.node != store.me;
+    let is_only = !store.containers.of_service(service).any(is_elsewhere);
+    for data in exclusive_data(store, spec, project) {
+        let key = BindingKey {
+            data: DataKey { name: data.name.clone(), node: store.me },
+            slot: *slot,
+            service: service.clone(),
+        };
+        let elsewhere = bindings_to(store, &data.name, service).filter(|(other, _)| {
+            other.slot == *slot && other.service == *service && other.data.node != store.me
+        });
+        // Of its directories, a replica returns to the one on which it has last run alone.
+        let rank_min = elsewhere.map(|(_, other)| other.rank.saturating_add(1)).max();
+        let rank = rank_min.filter(|_| is_only).unwrap_or(0);
+        let is_bound = store.state.bindings().get(&key).is_some_and(|own| rank <= own.rank);
+        if !is_bound && is_bindable(store, &key.data) {
+            store.write(Change::Binding(key, Some(Arc::new(BindingRecord { rank }))), now);
+        }
+    }
+}
+
+/// Removes the bindings to this node's directory of a name, as it now has other data.
+pub(super) fn unbind(store: &mut Store, name: &str, now: Now) {
+    let own = DataKey { name: name.to_owned(), node: store.me };
+    let keys = store.state.bindings().iter().map(|(key, _)| key).filter(|key| key.data == own);
+    let removals = keys.map(|key| Change::Binding(key.clone(), None)).collect();
+    store.write_batch(removals, now);
+}
+
+/// Removes the bindings to data that is gone, or whose replicas no longer stay with it. Each node removes its own, and
+/// one node those of the nodes that have left.
+pub(super) fn remove_obsolete_bindings(store: &mut Store, now: Now) {
+    let keys = store.state.bindings().iter().map(|(key, _)| key);
+    let obsolete = keys.filter(|BindingKey { data, .. }| match data.node == store.me {
+        true => !is_bindable(store, data),
+        false => {
+            !has_directory(store, data)
+                && store.state.joined_node(data.node).is_none()
+                && store.cluster.has_lowest_live_id()
+        }
+    });
+    let removals = obsolete.map(|key| Change::Binding(key.clone(), None)).collect();
+    store.write_batch(removals, now);
+}
