@@ -174,7 +174,7 @@ download_old_rsync() (
 
 # End-to-end tests spend much of their time waiting for engines and containers, so the other tests run at the same time.
 short_run() {
-    begin_beside other_tests other_builds
+    begin_beside other_tests other_builds observer
     end_to_end
     other_engines
     check "console" tests/console.sh
@@ -218,6 +218,18 @@ other_builds() {
     check "benches" measures
 }
 
+# The short seed drains the database's node, cuts the power of its next one, and undoes a failed migration with its data.
+# On a busy machine, it leaves out the steps that it has no time for.
+observer() {
+    local observe=(tests/observer/observe.py target/debug/fizz --replays 2)
+    if [[ -z $all ]]; then
+        tests "observer" "${observe[@]}" --seeds 9865 --steps 3 --seconds 100
+    else
+        tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2
+        tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres
+    fi
+}
+
 # The checks that only --all runs. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 deep_checks() {
     check "bans and sources" cargo_deny
@@ -226,6 +238,7 @@ deep_checks() {
     check "packages" tests/packages.sh
     check "systems" tests/systems.sh
     check "dashboard and alerts" tests/prometheus.sh
+    observer
     if [[ -f $CORPUS/check.py ]]; then
         tests "compose corpus" as_user python3 "$CORPUS/check.py" --messages require \
             "$PWD/target/debug/fizz config --format json {args}"
@@ -356,7 +369,7 @@ begin_beside() {
     (
         # shellcheck disable=SC2030 # The subshell tracks its own steps.
         running=''
-        trap '[[ -z $running ]] || kill -- "-$running"; exit 130' TERM
+        trap '[[ -z $running ]] || { kill -- "-$running"; wait "$running" || true; }; exit 130' TERM
         renice -n 10 "$BASHPID" >/dev/null
         for steps in "$@"; do "$steps"; done
     ) >"$work/beside" 2>&1 &
