@@ -19,10 +19,9 @@ FILES = {
 
 def build_image(lab: Lab, node: str, database: str) -> None:
     """Creates the image on a node, and saves it for `load_image`."""
-    root = lab.dir / "root.tar"
     programs, data = postgres_files() if database == "postgres" else ([find_program("sqlite3")], [])
     libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", execute("ldd", *programs).stdout)}
-    with tarfile.open(root, "w", dereference=True) as archive:
+    with tarfile.open(lab.dir / "root.tar", "w", dereference=True) as archive:
         archive.add(Path(__file__).parent / "app", "app")
         archive.add(find_program("busybox"), "bin/busybox")
         for path in [*programs, *libraries, *data]:
@@ -32,9 +31,15 @@ def build_image(lab: Lab, node: str, database: str) -> None:
         archive.addfile(entry("tmp", type=tarfile.DIRTYPE, mode=0o1777))
         for name, text in FILES.items():
             archive.addfile(entry(name, size=len(text)), io.BytesIO(text.encode()))
-    environment = f"ENV PATH=/bin:{programs[0].parent} DATABASE={database} TZ=UTC"
-    lab.on(node, "docker", "import", "--change", environment, root, IMAGE)
+    import_image(lab, node, database, IMAGE)
     lab.on(node, "docker", "save", "--output", lab.dir / "image.tar", IMAGE)
+
+
+def import_image(lab: Lab, node: str, database: str, name: str) -> None:
+    """Each import has an id of its own, which no other node has."""
+    programs = postgres_files()[0][0].parent if database == "postgres" else find_program("sqlite3").parent
+    environment = f"ENV PATH=/bin:{programs} DATABASE={database} TZ=UTC"
+    lab.on(node, "docker", "import", "--change", environment, lab.dir / "root.tar", name)
 
 
 def load_image(lab: Lab, node: str) -> None:

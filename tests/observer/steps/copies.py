@@ -3,7 +3,7 @@
 import time
 
 from application import VOLUME
-from image import IMAGE
+from image import IMAGE, import_image
 from judge import Violation
 from ledger import Contents
 from shop import Shop
@@ -90,7 +90,8 @@ def image_only_on_owner(shop: Shop) -> None:
         raise Skipped("there is no standby copy")
     owner = shop.nodes["owner"]
     image = f"shop:{next(shop.numbers)}"
-    shop.lab.act_on(owner, "docker", "tag", IMAGE, image)
+    shop.journal.action(f": import the image {image} on {owner}")
+    import_image(shop.lab, owner, shop.engine, image)
 
     def is_listing_true() -> bool:
         has_image = lambda node: shop.lab.on(node, "docker", "image", "inspect", image, check=False).returncode == 0
