@@ -37,6 +37,8 @@ DEEP=(
     cluster::standby:: cluster::lost_data::lost_data_fails_over
     # The simulator moves and resets the volumes of single replicas, too.
     cluster::replica_data::
+    # It waits for a node to be declared dead. Unit tests have the lines of `down`, and the observer removes copies, too.
+    cluster::lost_data::a_removed_standby_copy
     # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
     # The simulator's other scenarios converge in the same way, with fewer nodes and more faults.

@@ -26,7 +26,7 @@ use super::{
     },
     store::Store,
     upgrade::requests::upgrade,
-    volumes::snapshots::forget_snapshot,
+    volumes::{removed_copies::record_of_removed_copy, snapshots::forget_snapshot},
 };
 
 impl Node {
@@ -132,7 +132,8 @@ impl Node {
 /// Forgets a volume that a user has removed from this node.
 fn volume_removed(store: &mut Store, volume: &str, now: Now) -> Response {
     store.host.advertised_inventory.volume_removed(volume, &store.projects);
-    write_own_data(store, volume, None, now);
+    let record = record_of_removed_copy(store, volume);
+    write_own_data(store, volume, record, now);
     forget_snapshot(store, volume, now);
     Response::Done
 }

@@ -6,7 +6,7 @@
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{
     ContainerId, ContainerState, Millis, WallTime,
-    spec::{RestartCondition, RestartSpec},
+    spec::{RestartCondition, RestartSpec, ServiceSpec},
 };
 
 /// A container's record, with what this node knows about the container.
@@ -151,6 +151,24 @@ pub(super) fn has_ended_for_good(
         && container.has_handled_start_and_restart_requests(service)
         && !needs_replacement(container.record, restart)
         && !restarts_by_policy(container.record, restart)
+}
+
+/// Whether a replica's container runs, or will be started or replaced without a further request while its service is
+/// to run. For a job, [`is_finished`](super::is_finished) overrules this.
+#[must_use]
+pub fn runs_or_will_run(
+    container: &ContainerRecord,
+    service: &ServiceRecord,
+    spec: &ServiceSpec,
+) -> bool {
+    let restart = spec.deploy.restart;
+    let is_final = container.state.has_ended()
+        && container.matches_template(&service.template)
+        && container.has_handled_start_requests(service)
+        && service.restart_requests <= container.handled_restart_requests
+        && !needs_replacement(container, restart)
+        && !restarts_by_policy(container, restart);
+    !is_final
 }
 
 /// Whether the container must be replaced by a new one from the same template.

@@ -24,7 +24,7 @@ mod service;
 mod tests;
 
 pub use container_step::{StartReason, Step, TemplateVersion};
-pub use container_view::{ContainerView, SharedNamespaces};
+pub use container_view::{ContainerView, SharedNamespaces, runs_or_will_run};
 pub use job::{is_finished, job_runs};
 pub use job_runs::JobRuns;
 pub use order::{

@@ -35,6 +35,9 @@ pub struct Volume {
     /// Its state and its last backup, if a service stores data in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<super::Data>,
+    /// The deployed services that mount it, as `PROJECT/SERVICE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used_by: Vec<String>,
 }
 
 impl From<super::Data> for Volume {

@@ -279,8 +279,23 @@ fn a_plan_says_what_happens_to_data() {
     lab.expect("a", "up --dry-run", true, &changes);
 
     lab.write("pg", "'data:/d'", "data: {}");
-    lab.expect("a", "up --dry-run", true, &["pg and the orphan db will both write to it"]);
+    lab.expect("a", "up --dry-run", true, &["pg waits until db has stopped"]);
     assert!(!lab.try_run("a", "up --dry-run --remove-orphans").1.contains("Data:"));
+    lab.expect(
+        "a",
+        "up -d --yes",
+        false,
+        &["pg can't start until db has stopped", "--remove-orphans"],
+    );
+    assert_eq!(
+        (lab.nodes.running_containers("a", "pg").len(), lab.content("a").as_str()),
+        (0, "precious")
+    );
+
+    lab.write("db", "'data:/e'", "data: {}");
+    let line = "! volume shop_data   is mounted at /e instead of /d";
+    lab.expect("a", "up --wait --remove-orphans", true, &[line]);
+    lab.wait_for_output("a", "status", "fizz alert ack");
 
     lab.nodes.shell("a", "mkdir /run/old /run/new");
     let bound = |path| format!("bound: {{driver_opts: {{type: none, o: bind, device: {path}}}}}");
@@ -367,8 +382,38 @@ fn lost_data_fails_over_to_its_standby_copy_which_down_removes() {
     assert_eq!((holder != owner, lab.content(holder).as_str()), (true, "precious"));
 
     lab.nodes.wait_until("there is a new copy", || NODES.iter().any(has_copy));
-    lab.expect("a", "down -v", true, &[]);
+    lab.expect("a", "down -v", true, &["it is a standby copy of shop_data"]);
     lab.nodes.wait_until("no node has a volume", || {
         NODES.iter().all(|node| lab.nodes.shell(node, "docker volume ls -q").is_empty())
     });
+}
+
+#[test]
+fn a_removed_standby_copy_is_made_again_and_down_says_that_it_deletes_it() {
+    let lab = Lab::start(2);
+    lab.write("db", "'data:/d'", "data: {x-fizz: {standby: {every: 1h}}}");
+    lab.expect("a", "up --wait", true, &[]);
+    let owner = lab.node_of_db(&["a", "b"]);
+    let holder = if owner == "a" { "b" } else { "a" };
+    let listed_copy = format!("{holder} (");
+    let has_copy =
+        || lab.nodes.shell(holder, "docker volume ls -q").contains("shop_data.fizz-copy");
+    let line = format!("will be deleted from {holder}; it is a standby copy of shop_data");
+    lab.wait_for_output(holder, "volume ls", &listed_copy);
+
+    // The owner can't make a new copy while it is paused.
+    lab.nodes.lab("pause", &[owner]);
+    lab.wait_for_output(holder, "volume ls", "unreachable");
+    lab.expect(holder, "volume rm shop_data.fizz-copy", false, &[&line, "add --yes"]);
+    lab.expect(holder, "volume rm --yes shop_data.fizz-copy", true, &[]);
+    assert!(!has_copy());
+    lab.nodes.lab("resume", &[owner]);
+    lab.nodes.wait_until("there is a new copy", has_copy);
+    lab.wait_for_output(owner, "volume ls", &listed_copy);
+
+    lab.expect(owner, "volume rm shop_data.fizz-copy", true, &[&line]);
+    lab.nodes.wait_until("there is a new copy", has_copy);
+    lab.wait_for_output(owner, "volume ls", &listed_copy);
+    lab.expect(owner, "down", true, &[&line]);
+    lab.nodes.wait_until("the copy is deleted", || !has_copy());
 }

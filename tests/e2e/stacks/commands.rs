@@ -318,6 +318,44 @@ volumes: {data: {}}
 }
 
 #[test]
+fn stop_and_down_leave_other_profiles_and_the_services_of_other_files() {
+    let file = r#"
+x-idle: &idle {image: busybox, command: [sleep, "600"], stop_grace_period: 0s}
+services:
+  api: {<<: *idle, volumes: ["own:/own", "both:/both"]}
+  web: {<<: *idle, volumes: ["pages:/pages"]}
+  debug: {<<: *idle, profiles: [debug]}
+  db: {<<: *idle, profiles: [data], volumes: ["rows:/rows", "both:/both"], depends_on: [api]}
+volumes: {own: {}, both: {}, pages: {}, rows: {x-fizz: {sharing: per_replica}}}
+"#;
+    let stack = Stack::new("partial", file);
+    stack.write(
+        "other.yaml",
+        "services: {web: {image: busybox, volumes: ['pages:/p']}}\nvolumes: {pages: {}}",
+    );
+    let run = |args: &str| stack.fizz(&args.split(' ').collect::<Vec<_>>()).expect_success();
+    let left = || {
+        let volumes = run("volume ls -q -p partial").stdout.replace('\n', " ");
+        let containers = Vec::from_iter(stack.running().into_keys()).join(" ");
+        format!("{containers} | {volumes}").replace("partial-", "").replace("partial_", "")
+    };
+    run("--profile * up --wait");
+    run("--profile debug stop");
+    assert_eq!(left(), "db-1 | both own pages rows-1 ");
+    run("start");
+    assert_eq!(left(), "api-1 db-1 web-1 | both own pages rows-1 ");
+    run("-f other.yaml down -v").stderr_contains(&["service api", "use --remove-orphans"]);
+    assert_eq!(left(), "api-1 db-1 | both own rows-1 ");
+    run("--profile debug down -v")
+        .stderr_contains(&["its profile is not active", "it is used by db"]);
+    assert_eq!(left(), "db-1 | both rows-1 ");
+    run("-f other.yaml down -v --remove-orphans");
+    assert_eq!(left(), " | both rows-1 ");
+    run("down -v db");
+    assert_eq!(stack.remaining_objects(), "");
+}
+
+#[test]
 fn an_interrupted_up_ends_while_a_service_waits_for_its_dependency() {
     let file = r#"
 services:

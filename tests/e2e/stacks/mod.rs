@@ -230,9 +230,9 @@ impl Stack {
         );
     }
 
-    /// Runs `down -v` and asserts that the engine has nothing left of the project.
+    /// Runs `down -v` for the whole project, and asserts that the engine has nothing left of the project.
     fn down(&self) {
-        self.fizz(&["down", "-v", "-t", "1"]).expect_success();
+        self.fizz(&["-p", &self.project, "down", "-v", "-t", "1"]).expect_success();
         assert_eq!(self.remaining_objects(), "");
     }
 
@@ -259,7 +259,7 @@ impl Stack {
 
 impl Drop for Stack {
     fn drop(&mut self) {
-        self.fizz(&["down", "-v", "-t", "0"]);
+        self.fizz(&["-p", &self.project, "down", "-v", "-t", "0"]);
         drop(fs::remove_dir_all(&self.folder));
     }
 }

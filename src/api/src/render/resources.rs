@@ -45,6 +45,7 @@ pub(crate) fn volume(view: &NodeView, info: VolumeInfo) -> wire::Volume {
         project: info.labels.get(labels::PROJECT).or(owner.map(|data| &data.project)).cloned(),
         resource: resource.cloned(),
         data,
+        used_by: vec![],
         node: view.me.to_string(),
         node_name: view.name_of(view.me),
         standby: super::volumes::standby(view, &info.name, view.me),

@@ -9,7 +9,7 @@ use axum::{
 };
 use fizz_compose::confinement::ResourceOwners;
 use fizz_model::{NodeId, ProjectName, ProjectSelector};
-use fizz_node::{Refusal, Request, VolumeRequest};
+use fizz_node::{NodeView, Refusal, Request, VolumeRequest, copied_data_name};
 use fizz_runtime::VolumeInfo;
 use fizz_wire as wire;
 use serde::Deserialize;
@@ -93,6 +93,12 @@ pub(super) async fn list_all(
             volume.project.as_ref().is_some_and(|project| app.is_visible(project))
         });
     }
+    let users = view.volume_users();
+    for volume in &mut volumes {
+        let users = users.get(volume.name.as_str()).into_iter().flatten();
+        let visible = users.filter(|user| app.is_visible(user.project.as_str()));
+        volume.used_by = visible.map(ToString::to_string).collect();
+    }
     volumes.sort_by(|a, b| (&a.name, &a.node_name).cmp(&(&b.name, &b.node_name)));
     Ok((volumes, warnings))
 }
@@ -155,6 +161,7 @@ pub(super) async fn remove(
         return Err(ApiError::Conflict(why));
     }
     let view = app.backend.view();
+    refuse_copy_in_use(&view, &volume)?;
     match volume.node.parse::<NodeId>() {
         Ok(node) if node != view.me => {
             let unreachable = |why| ApiError::Unreachable { node: volume.node_name.clone(), why };
@@ -165,12 +172,32 @@ pub(super) async fn remove(
             removed.map_err(ApiError::Conflict)?;
         }
         Ok(_) | Err(_) => {
-            app.backend.runtime.remove_volume(&volume.name).await?;
-            // Errors are ignored: a node that is stopping reads its volumes again when it starts.
-            drop(app.send_request(Request::VolumeRemoved(volume.name.clone())).await);
+            let result = app.backend.runtime.remove_volume(&volume.name).await;
+            // A removal that fails halfway leaves a copy that must not take over.
+            if result.is_ok() || copied_data_name(&volume.name).is_some() {
+                // Errors are ignored: a node that is stopping reads its volumes again when it starts.
+                drop(app.send_request(Request::VolumeRemoved(volume.name.clone())).await);
+            }
+            result?;
         }
     }
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses to remove a copy that is about to become the data. No container mounts it, so the runtime would not refuse.
+fn refuse_copy_in_use(view: &NodeView, volume: &wire::Volume) -> ApiResult<()> {
+    let Some(name) = copied_data_name(&volume.name) else { return Ok(()) };
+    let receiver = view.state.volume(name).and_then(|record| match record.copy_to_install {
+        Some(_) => Some(record.owner),
+        None => record.outgoing_move().map(|moving| moving.to),
+    });
+    if receiver.is_some_and(|node| node.to_string() == volume.node) {
+        return Err(ApiError::Conflict(format!(
+            "`{name}` is moving to {}, and `{}` has its data; try again when `fizz volume ls` lists `{name}` there",
+            volume.node_name, volume.name
+        )));
+    }
+    Ok(())
 }
 
 /// Removes the record of a volume that no node lists, if it is lost.

@@ -8,7 +8,10 @@ use super::{is_lost, list_of_services};
 use crate::{
     error::{CliError, exit_with},
     invocation::Invocation,
-    projects::down::{DownArgs, down},
+    projects::{
+        down::{DownArgs, remove},
+        selection::Selection,
+    },
 };
 
 /// `fizz wait`.
@@ -43,7 +46,8 @@ pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
         let (first, _, _) = futures_util::future::select_all(waits).await;
         let (container, exit_code) = first?;
         invocation.output.line(&ended_text(container, exit_code))?;
-        down(invocation, DownArgs { yes: true, ..DownArgs::default() }).await?;
+        let args = DownArgs { yes: true, ..DownArgs::default() };
+        remove(invocation, &Selection::whole(project.clone()), &args).await?;
         return exit_with(exit_code);
     }
     let mut last_exit_code = 0;

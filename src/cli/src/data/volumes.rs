@@ -1,13 +1,16 @@
 //! `fizz volumes`, `fizz volume ls`, `rm` and `inspect`.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    io::{self, IsTerminal},
+};
 
 use clap::{Args, Subcommand};
 use fizz_client::Route;
 use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
 use serde_json::{Value, json};
 
-use super::{volume_backups, volume_move, volume_recovery, volume_revert};
+use super::{deletions, volume_backups, volume_move, volume_recovery, volume_revert};
 use crate::{
     containers::container_row::labels_text,
     deployment::data_plan,
@@ -83,6 +86,9 @@ pub(crate) struct RmArgs {
     /// The node to use, if several have a volume with this name
     #[arg(long)]
     pub(crate) node: Option<String>,
+    /// Don't ask to confirm changes to data
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// `fizz volume inspect`.
@@ -271,23 +277,52 @@ fn standby_text(standby: &Standby) -> String {
     parts.join("; ")
 }
 
-/// Removes all volumes that can be removed, and fails if one cannot.
+/// Shows which data is deleted and asks once. Then removes all volumes that can be removed, and fails if one cannot.
 async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
+    let client = &invocation.client;
     let mut failure = None;
+    let mut note_refusal = |error: CliError| {
+        if !matches!(error, CliError::Refused(_)) {
+            return Err(error);
+        }
+        failure.replace(error).iter().for_each(|earlier| invocation.output.error(earlier));
+        Ok(())
+    };
+    let mut volumes: Vec<Volume> = vec![];
     for name in &args.names {
         let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
-        let result = invocation.client.delete::<Value>(&route).await;
-        match result {
-            Ok(_) => invocation.output.line(name)?,
-            Err(error @ CliError::Refused(_)) => {
-                if let Some(previous_error) = failure.replace(error) {
-                    invocation.output.error(&previous_error);
-                }
-            }
-            Err(error) => return Err(error),
+        client.get(&route).await.map(|volume| volumes.push(volume)).or_else(&mut note_refusal)?;
+    }
+    confirm_removal(invocation, &volumes, args.yes).await?;
+    for volume in &volumes {
+        let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
+        match client.delete::<Value>(&route).await {
+            Ok(_) => invocation.output.line(&volume.name)?,
+            Err(error) => note_refusal(error)?,
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+/// Shows what `volume rm` does to data, and asks. A script may have meant to remove a mere copy, so without a terminal
+/// it needs `--yes` for a copy that may be all that is left.
+async fn confirm_removal(
+    invocation: &Invocation,
+    volumes: &[Volume],
+    yes: bool,
+) -> Result<(), CliError> {
+    let recorded = data_plan::list_data(invocation, None).await?;
+    let changes = volumes.iter().flat_map(|volume| deletions::of_removal(volume, &recorded));
+    data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
+    let last_copy = volumes.iter().find(|volume| deletions::is_last_copy(volume, &recorded));
+    match last_copy.filter(|_| !yes && !io::stdin().is_terminal()) {
+        Some(copy) => Err(CliError::Failed(format!(
+            "nothing was changed: {} may be all that is left of {}\n  hint: add --yes to delete it anyway",
+            copy.name,
+            deletions::origin(copy)
+        ))),
+        None => Ok(()),
+    }
 }
 
 async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {

@@ -8,11 +8,15 @@ use std::{
 use clap::Args;
 use fizz_client::Route;
 use fizz_wire::{
-    Accepted, Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent,
-    ServiceVerb,
+    Accepted, Container, ContainerState, DataChange, Deployment, Service, ServiceAction,
+    ServiceIntent, ServiceVerb,
 };
 
-use super::{deployments, edited_files, replica_counts::parse_scale};
+use super::{
+    deployments, edited_files,
+    replica_counts::parse_scale,
+    selection::{OnInvalidFile, Selection, Standing, main_services},
+};
 use crate::{
     containers::{self, operation},
     data::standby_waits::wait_for_last_copies,
@@ -28,7 +32,7 @@ use crate::{
 /// `fizz start`.
 #[derive(Args, Debug)]
 pub(crate) struct StartArgs {
-    /// Services to start [default: all]
+    /// Services to start [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
     /// Wait for services to be running or healthy
     #[arg(long)]
@@ -41,7 +45,7 @@ pub(crate) struct StartArgs {
 /// `fizz stop`.
 #[derive(Args, Debug)]
 pub(crate) struct StopArgs {
-    /// Services to stop [default: all]
+    /// Services to stop [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
@@ -51,7 +55,7 @@ pub(crate) struct StopArgs {
 /// `fizz restart`.
 #[derive(Args, Debug)]
 pub(crate) struct RestartArgs {
-    /// Services to restart [default: all]
+    /// Services to restart [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
@@ -64,7 +68,7 @@ pub(crate) struct RestartArgs {
 /// `fizz kill`.
 #[derive(Args, Debug)]
 pub(crate) struct KillArgs {
-    /// Services to kill [default: all]
+    /// Services to kill [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
     /// Signal to send to the containers
     #[arg(short, long, default_value = "SIGKILL")]
@@ -74,7 +78,7 @@ pub(crate) struct KillArgs {
 /// `fizz rm`.
 #[derive(Args, Debug)]
 pub(crate) struct RmArgs {
-    /// Services to remove [default: all]
+    /// Services to remove [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
     /// Don't ask to confirm removal
     #[arg(short, long)]
@@ -112,9 +116,42 @@ pub(crate) async fn request_action(
     invocation.client.post::<Accepted>(&route, action).await.map(|accepted| accepted.event)
 }
 
-/// An action on services, without further options.
-fn service_action(action: ServiceVerb, services: &[String]) -> ServiceAction {
-    ServiceAction { action, services: services.to_vec(), ..ServiceAction::default() }
+/// The deployed services to which a command applies.
+struct Selected {
+    deployment: Deployment,
+    /// Their names. Empty if they are all services of the project.
+    services: Vec<String>,
+}
+
+impl Selected {
+    /// The named services, or else those that the Compose files select. `None` if none of these is deployed.
+    async fn find(invocation: &Invocation, named: &[String]) -> Result<Option<Self>, CliError> {
+        let selection = match named.is_empty() {
+            true => Selection::read(invocation, named, OnInvalidFile::UseName)?,
+            false => Selection::whole(invocation.project_name()?),
+        };
+        let project = &selection.project;
+        let deployment = deployments::get_with_services(&invocation.client, project, named).await?;
+        let (active, others): (Vec<&str>, Vec<&str>) = main_services(&deployment)
+            .into_iter()
+            .partition(|service| selection.standing(service) == Standing::Active);
+        if active.is_empty() && !others.is_empty() {
+            invocation.output.warn(&format!(
+                "no active service of the Compose file is deployed; `-p {project}` without -f selects all services"
+            ));
+            return Ok(None);
+        }
+        let services = match others.is_empty() {
+            true => named.to_vec(),
+            false => active.into_iter().map(str::to_owned).collect(),
+        };
+        Ok(Some(Self { deployment, services }))
+    }
+
+    /// An action on these services, without further options.
+    fn action(&self, action: ServiceVerb) -> ServiceAction {
+        ServiceAction { action, services: self.services.clone(), ..ServiceAction::default() }
+    }
 }
 
 fn to_millis(seconds: Option<u64>) -> Option<u64> {
@@ -124,15 +161,13 @@ fn to_millis(seconds: Option<u64>) -> Option<u64> {
 /// Requests an action, and waits until `condition` is met.
 async fn request_and_wait(
     invocation: &Invocation,
+    Selected { deployment, .. }: &Selected,
     action: &ServiceAction,
     timeout: Option<Duration>,
     condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
 ) -> Result<(), CliError> {
-    let project = invocation.project_name()?;
-    let deployment =
-        deployments::get_with_services(&invocation.client, &project, &action.services).await?;
-    let mut watch = ProjectWatcher::begin(invocation, &project).await?;
-    let event = request_action(invocation, &project, action).await?;
+    let mut watch = ProjectWatcher::begin(invocation, &deployment.name).await?;
+    let event = request_action(invocation, &deployment.name, action).await?;
     let filter: ServiceFilter = action.services.iter().cloned().collect();
     watch.filter.clone_from(&filter);
     let snapshot =
@@ -143,7 +178,7 @@ async fn request_and_wait(
         }
     }
     if rereads_files(action) {
-        edited_files::warn(invocation, &deployment, &action.services).await;
+        edited_files::warn(invocation, deployment, &action.services).await;
     }
     Ok(())
 }
@@ -157,32 +192,33 @@ fn rereads_files(action: &ServiceAction) -> bool {
 
 /// `fizz start`.
 pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<(), CliError> {
-    let action = service_action(ServiceVerb::Start, &args.services);
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let action = selected.action(ServiceVerb::Start);
     if !args.wait {
-        return request_and_wait(invocation, &action, None, started).await;
+        return request_and_wait(invocation, &selected, &action, None, started).await;
     }
     let timeout = args.wait_timeout.map(Duration::from_secs);
-    request_and_wait(invocation, &action, timeout, ready).await
+    request_and_wait(invocation, &selected, &action, timeout, ready).await
 }
 
 /// `fizz stop`.
 pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
-    let action = ServiceAction {
-        timeout_ms: to_millis(args.timeout),
-        ..service_action(ServiceVerb::Stop, &args.services)
-    };
-    request_and_wait(invocation, &action, None, stopped).await?;
-    wait_for_last_copies(invocation, &invocation.project_name()?, &action.services).await
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let action =
+        ServiceAction { timeout_ms: to_millis(args.timeout), ..selected.action(ServiceVerb::Stop) };
+    request_and_wait(invocation, &selected, &action, None, stopped).await?;
+    wait_for_last_copies(invocation, &selected.deployment.name, &action.services).await
 }
 
 /// `fizz restart`. It waits until each container that ran has restarted or was replaced.
 pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Result<(), CliError> {
-    let project = invocation.project_name()?;
-    let previous = containers::list(&invocation.client, &project, false).await?;
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let previous = containers::list(&invocation.client, &selected.deployment.name, false).await?;
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
-        no_deps: args.no_deps,
-        ..service_action(ServiceVerb::Restart, &args.services)
+        // Without names, every dependent that the Compose files select restarts anyway, and no other one may.
+        no_deps: args.no_deps || args.services.is_empty(),
+        ..selected.action(ServiceVerb::Restart)
     };
     let is_restarting = |snapshot: &Snapshot, filter: &ServiceFilter| {
         let old_containers = previous
@@ -200,7 +236,7 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
                 .any(|container| container.id == old.id && !has_restarted(old, container))
         })
     };
-    request_and_wait(invocation, &action, None, |snapshot, filter| {
+    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
         if is_restarting(snapshot, filter) {
             ConditionStatus::Waiting
         } else {
@@ -225,12 +261,10 @@ fn has_restarted(old: &Container, new: &Container) -> bool {
 
 /// `fizz kill`. It waits for the containers to stop only if the signal is SIGKILL, as others need not end a process.
 pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), CliError> {
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
     let is_sigkill = matches!(args.signal.to_ascii_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
-    let action = ServiceAction {
-        signal: Some(args.signal),
-        ..service_action(ServiceVerb::Kill, &args.services)
-    };
-    request_and_wait(invocation, &action, None, |snapshot, filter| match is_sigkill {
+    let action = ServiceAction { signal: Some(args.signal), ..selected.action(ServiceVerb::Kill) };
+    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| match is_sigkill {
         true => stopped(snapshot, filter),
         false => ConditionStatus::Done,
     })
@@ -239,10 +273,11 @@ pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), 
 
 /// `fizz rm`.
 pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliError> {
-    let project = invocation.project_name()?;
-    let client = &invocation.client;
-    let deployment = deployments::get_with_services(client, &project, &args.services).await?;
-    let containers = containers::list_of_deployment(client, &deployment, &[], true).await?;
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let args = RmArgs { services: selected.services.clone(), ..args };
+    let deployment = &selected.deployment;
+    let containers =
+        containers::list_of_deployment(&invocation.client, deployment, &[], true).await?;
     let removed_containers = removable(&deployment.services, &containers, &args);
     let output = &invocation.output;
     if removed_containers.is_empty() {
@@ -258,9 +293,9 @@ pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
     let action = ServiceAction {
         force: args.stop,
         volumes: args.volumes,
-        ..service_action(ServiceVerb::Remove, &args.services)
+        ..selected.action(ServiceVerb::Remove)
     };
-    request_and_wait(invocation, &action, None, |snapshot, _| {
+    request_and_wait(invocation, &selected, &action, None, |snapshot, _| {
         let is_left = removed_containers
             .iter()
             .any(|removed| snapshot.containers.iter().any(|container| container.id == removed.id));
@@ -303,9 +338,9 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
     let scale = parse_scale(&args.scale)?;
     data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, args.yes)?;
     let services: Vec<String> = scale.keys().cloned().collect();
-    let action =
-        ServiceAction { scale: scale.clone(), ..service_action(ServiceVerb::Scale, &services) };
-    request_and_wait(invocation, &action, None, |snapshot, filter| {
+    let Some(selected) = Selected::find(invocation, &services).await? else { return Ok(()) };
+    let action = ServiceAction { scale: scale.clone(), ..selected.action(ServiceVerb::Scale) };
+    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
         match is_scaled(snapshot, &scale) {
             true => started(snapshot, filter),
             false => ConditionStatus::Waiting,

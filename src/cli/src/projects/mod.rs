@@ -9,5 +9,6 @@ pub(crate) mod explain;
 pub(crate) mod history;
 pub(crate) mod edited_files;
 pub(crate) mod replica_counts;
+pub(crate) mod selection;
 pub(crate) mod target;
 pub(crate) mod rollout;

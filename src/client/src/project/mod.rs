@@ -1,6 +1,7 @@
 //! A project that is loaded from its Compose files, or only its name.
 
 mod local_files;
+mod outline;
 mod project_files;
 
 use std::{
@@ -24,6 +25,7 @@ use serde_json::Value;
 
 use crate::error::Error;
 pub use local_files::LocalFiles;
+pub use outline::Outline;
 use project_files::ProjectFiles;
 
 /// The default names of a Compose file, which is searched for in the folder and its parents.

@@ -1,10 +1,10 @@
 //! Judges the standby copies of a volume: which of them may take over. Failovers, listings and alerts all ask here.
 
-use fizz_model::{NodeId, WallTime};
+use fizz_model::{NodeId, WallTime, copies_name};
 
 use super::{
     cluster::ClusterState,
-    records::{DataCondition, DataKey, StandbyRecord, VolumeRecord},
+    records::{DataCondition, DataKey, DataKind, StandbyRecord, VolumeRecord},
 };
 
 /// A complete standby copy.
@@ -60,6 +60,7 @@ impl ClusterState {
             let time = (*copy)?;
             let has_copy = |name: &String| {
                 self.volume(name).is_some_and(|other| other.standby.get(holder) == Some(copy))
+                    && !self.is_copy_removed(name, *holder, time)
             };
             volume.group.iter().all(has_copy).then(|| StandbyCopy {
                 holder: *holder,
@@ -68,6 +69,13 @@ impl ClusterState {
                 obstacle: self.standby_obstacle(volume, *holder),
             })
         })
+    }
+
+    /// Whether a person has removed a holder's copy of this time. The holder records that, as the owner may be dead.
+    #[must_use]
+    pub fn is_copy_removed(&self, volume: &str, holder: NodeId, copy: WallTime) -> bool {
+        let record = self.data(&copies_name(volume), holder);
+        record.is_some_and(|record| record.kind == DataKind::StandbyCopies && record.since == copy)
     }
 
     /// The time of the copy with which a volume has failed over, unless that copy is known to have had every write.

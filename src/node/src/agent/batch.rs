@@ -137,7 +137,7 @@ impl ContainerAgent {
         hold_back_for_snapshots(store, name, services, &mut plan);
         self.hold_back_for_reverts(store, name, services, &mut plan, now);
         self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
-        self.wait_for_removed_writers(store, name, &mut plan.steps);
+        self.hold_back_second_writers(store, name, services, &mut plan);
         plan
     }
 

@@ -26,6 +26,7 @@ mod singleton;
 mod teardown;
 mod undo_gate;
 mod volume_gate;
+mod writer_gate;
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -12,6 +12,7 @@ use crate::{
     deployments::{
         lookup::{refuse_during_removal, service_keys},
         ports::refuse_to_start,
+        writer_refusals::refuse_one_off_writer,
     },
     placement::services::place_one_off,
     projects::definition,
@@ -42,6 +43,7 @@ impl ContainerAgent {
         {
             return Err(Refusal::Conflict(wait.reason.to_string()));
         }
+        refuse_one_off_writer(store, &key)?;
         let definition: Arc<str> = request.definition.to_string().into();
         if let Some(deployment) = store.state.deployments().get(&key.project) {
             let services = [(key.service.clone(), &*definition)];

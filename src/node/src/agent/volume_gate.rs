@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{ContainerRecord, DesiredState, MovePhase, VolumeRecord};
+use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeRecord};
 use fizz_model::{
     ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime, spec::NetworkPartitionMode,
 };
@@ -14,7 +14,7 @@ use fizz_reconcile::Step;
 use super::{ContainerAgent, job::save_completed_job_slots};
 use crate::{
     Now,
-    data::{replica_volumes::volumes_of_replica, users::data_of_container},
+    data::replica_volumes::volumes_of_replica,
     placement::{
         inputs::{is_owner_alive, node_bound_volumes},
         services::{colocation_group_of, colocation_groups},
@@ -121,41 +121,6 @@ impl ContainerAgent {
                 Some(_) | None => continue,
             };
             steps.push((container.service.service.clone(), step));
-        }
-    }
-
-    /// Holds back the start of containers while a container of a removed service still writes to their data, as after
-    /// a service was renamed.
-    pub(super) fn wait_for_removed_writers(
-        &self,
-        store: &Store,
-        project: &ProjectName,
-        steps: &mut [(ServiceName, Step)],
-    ) {
-        for (_, step) in steps {
-            let (Step::Launch { container: id, start: true, .. } | Step::Start(id, _)) = *step
-            else {
-                continue;
-            };
-            let mounted =
-                store.state.container(id).map(|container| data_of_container(store, container));
-            let Some(mounted) = mounted.filter(|mounted| !mounted.is_empty()) else { continue };
-            let writer = store.containers.of_project(project).find(|other| {
-                let service = store.state.services().get(&other.service);
-                service.is_some_and(|service| {
-                    matches!(service.desired_state, DesiredState::DeleteService { .. })
-                }) && other.node == store.me
-                    && self.containers.get(&other.id).is_some_and(|local| local.alive)
-                    && data_of_container(store, other).iter().any(|data| {
-                        data.is_written && mounted.iter().any(|own| own.name == data.name)
-                    })
-            });
-            if let Some(writer) = writer {
-                *step = Step::Wait(
-                    id,
-                    format!("{} to stop, because it writes to the same data", writer.name).into(),
-                );
-            }
         }
     }
 

@@ -1,48 +1,31 @@
-//! The part of a deployment's plan that is about data: what starts empty, is left behind, is lost, gets a second
-//! writer, or is protected differently.
+//! The part of a deployment's plan that is about data: what starts empty, is left behind or mounted elsewhere, is lost,
+//! gets a second writer, or is protected differently.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fizz_cluster::state::{DataKey, DataKind, DataRecord, DesiredState};
 use fizz_model::{
-    ServiceKey, ServiceName, Slot,
-    spec::{MountKind, ProjectSpec, ServiceSpec},
+    ServiceName,
+    spec::{MountKind, ProjectSpec},
 };
-use fizz_scheduler::MountedData;
 
 use super::{
     anonymous::anonymous_volumes,
     loss::{describe_data, explain_loss},
+    planner::{PlannedServices, Planner},
     protection::protection_changes,
-    replica_volumes::{for_replicas, recorded_replicas},
+    remounts::describe_place,
     sharing::sharing_changes,
-    users::{DataUsers, data_of},
 };
 use crate::{DataChange, DataEffect, store::Store};
 
-/// The services that a deployment changes.
-pub(crate) struct PlannedServices<'a> {
-    /// The project as the user has written it.
-    pub(crate) project: &'a ProjectSpec,
-    /// The services that get their definition from it.
-    pub(crate) applied: &'a BTreeSet<ServiceName>,
-    /// The deployed services that are removed.
-    pub(crate) removed: &'a [ServiceKey],
-    /// Whether the applied services get new anonymous volumes.
-    pub(crate) renews_volumes: bool,
-    /// Whether the plan may name projects that share nothing with this one.
-    pub(crate) sees_other_projects: bool,
-    /// The volumes that nodes have, although they may have no records yet.
-    pub(crate) existing: &'a BTreeSet<&'a str>,
-}
-
 /// What a deployment does to data.
 pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<DataChange> {
-    let planner =
-        Planner { store, planned, users: DataUsers::new(store), mounts: planned.mounts(store) };
+    let planner = Planner::new(store, planned);
     let left_behind = planner.left_behind();
     let mut changes = planner.starting_empty(!left_behind.is_empty());
     changes.extend(left_behind);
+    changes.extend(planner.remounted());
     changes.extend(planner.second_writers());
     changes.extend(planner.lost());
     changes.extend(planner.anonymous());
@@ -51,55 +34,7 @@ pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<
     changes
 }
 
-impl PlannedServices<'_> {
-    fn specs(&self) -> impl Iterator<Item = &ServiceSpec> {
-        self.applied.iter().filter_map(|name| self.project.services.get(name).map(AsRef::as_ref))
-    }
-
-    fn is_removed(&self, service: &ServiceName) -> bool {
-        self.removed.iter().any(|key| key.service == *service)
-    }
-
-    fn key(&self, service: &ServiceName) -> ServiceKey {
-        ServiceKey { project: self.project.name.clone(), service: service.clone() }
-    }
-
-    /// The applied services by the data that they mount.
-    fn mounts(&self, store: &Store) -> BTreeMap<String, Vec<(ServiceName, MountedData)>> {
-        let mut mounts: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        let slots = |volume: &str| {
-            let mut slots = recorded_replicas(&store.state, volume);
-            slots.insert(Slot(1));
-            slots
-        };
-        for spec in self.specs() {
-            let mounted = data_of(spec, self.project);
-            for data in mounted.flat_map(|data| for_replicas(data, self.project, slots)) {
-                mounts.entry(data.name.clone()).or_default().push((spec.name.clone(), data));
-            }
-        }
-        mounts
-    }
-}
-
-struct Planner<'a> {
-    store: &'a Store,
-    planned: &'a PlannedServices<'a>,
-    /// The users of data before the deployment.
-    users: DataUsers,
-    mounts: BTreeMap<String, Vec<(ServiceName, MountedData)>>,
-}
-
 impl Planner<'_> {
-    /// The used named volumes and paths of all projects.
-    fn used_data(&self) -> impl Iterator<Item = (&DataKey, &DataRecord)> {
-        let state = &self.store.state;
-        let used = state.all_data().filter(|(key, record)| {
-            record.ties_to_node() && record.service().is_none() && state.is_current_data(key)
-        });
-        used.map(|(key, record)| (key, &**record))
-    }
-
     fn change(
         &self,
         effect: DataEffect,
@@ -144,6 +79,24 @@ impl Planner<'_> {
         changes
     }
 
+    fn remounted(&self) -> Vec<DataChange> {
+        let changes = self.remounts().into_iter().map(|remount| DataChange {
+            effect: DataEffect::LeftBehind,
+            subject: describe_data(&remount.key.name, &remount.record.kind),
+            message: format!(
+                "is mounted at {} instead of {}; {} starts empty unless it looks for its data there",
+                describe_place(remount.to),
+                describe_place(remount.from),
+                remount.service.name
+            ),
+            last_backup: remount.record.backup.last_success,
+        });
+        let mut changes: Vec<DataChange> = changes.collect();
+        // Several nodes may have data of the name.
+        changes.dedup_by(|a, b| a.subject == b.subject && a.message == b.message);
+        changes
+    }
+
     fn anonymous_left_behind(&self) -> impl Iterator<Item = DataChange> {
         let PlannedServices { project, applied, removed, renews_volumes, .. } = *self.planned;
         applied.iter().chain(removed.iter().map(|key| &key.service)).flat_map(move |service| {
@@ -184,14 +137,6 @@ impl Planner<'_> {
         })
     }
 
-    /// Whether no node is known to have data of a name, and no deployed service mounts it.
-    fn is_new(&self, name: &str) -> bool {
-        self.users.of(name).is_empty()
-            && !self.planned.existing.contains(name)
-            && !self.store.state.data_named(name).any(|(_, record)| record.is_needed())
-            && self.store.node_cache.nodes_with_data_or_image(name).next().is_none()
-    }
-
     /// The new data of services that have used data, or all new data if other data is left behind.
     fn starting_empty(&self, is_any_left_behind: bool) -> Vec<DataChange> {
         let own =
@@ -219,31 +164,31 @@ impl Planner<'_> {
         changes.collect()
     }
 
-    /// The data that a service begins to write to, while a service that is not in the same file does so, too.
+    /// The data that a service begins to write to, while a service of another project does so, too.
     fn second_writers(&self) -> impl Iterator<Item = DataChange> {
-        let PlannedServices { project, removed, .. } = *self.planned;
+        let project = self.planned.project;
         self.mounts.iter().filter_map(move |(name, mounts)| {
             let users = self.users.of(name);
             let (service, data) = mounts.iter().find(|(service, data)| {
                 let key = self.planned.key(service);
-                data.is_written && !data.is_disposable && !users.iter().any(|(user, _)| *user == key)
+                data.is_written
+                    && !data.is_disposable
+                    && !users.iter().any(|(user, _)| *user == key)
             })?;
             let (other, _) = users.iter().find(|(user, data)| {
-                let is_own = user.project == project.name;
                 let record = self.store.state.services().get(user);
                 data.is_written
                     && record.is_some_and(|record| record.desired_state == DesiredState::Run)
-                    && !(is_own && (project.services.contains_key(&user.service) || removed.contains(user)))
+                    && user.project != project.name
             })?;
-            let message = match other.project == project.name {
-                true => format!(
-                    "{service} and the orphan {0} will both write to it; if {0} was renamed, use --remove-orphans",
-                    other.service
-                ),
-                false => format!("{service} and {other} will both write to it"),
-            };
+            let message = format!("{service} and {other} will both write to it");
             let subject = describe_data(name, &data.kind);
-            Some(DataChange { effect: DataEffect::SecondWriter, subject, message, last_backup: None })
+            Some(DataChange {
+                effect: DataEffect::SecondWriter,
+                subject,
+                message,
+                last_backup: None,
+            })
         })
     }
 

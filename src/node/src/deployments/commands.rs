@@ -17,6 +17,7 @@ use super::{
     lookup::{refuse_during_removal, service_keys},
     new_replicas::{ReplicaPlan, plan_new_replicas},
     ports::{refuse_conflicts, refuse_to_start},
+    writer_refusals::refuse_old_writers,
 };
 use crate::{
     DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
@@ -193,7 +194,7 @@ fn is_running(store: &Store, key: &ServiceKey) -> bool {
     })
 }
 
-/// The services that a verb applies to. Refuses a start if others use a port or name that the services need.
+/// The services that a verb applies to. Refuses a start if others use a port, a name or data that the services need.
 fn checked_keys(
     store: &Store,
     verb: &ServiceVerb,
@@ -203,6 +204,7 @@ fn checked_keys(
     let keys = keys_with_init_containers(store, project, services)?;
     if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. }) {
         refuse_to_start(store, project, &keys)?;
+        refuse_old_writers(store, project, &keys)?;
     }
     Ok(keys)
 }
@@ -226,6 +228,8 @@ fn scale_services(
         }
     }
     refuse_conflicts(store, project, &keys, scale)?;
+    let started = keys.iter().filter(|key| scale.get(&key.service) != Some(&0));
+    refuse_old_writers(store, project, &started.cloned().collect::<Vec<_>>())?;
     let time = store.cluster.skew_corrected_time(now);
     for key in keys {
         let replicas = scale.get(&key.service).copied().unwrap_or(1);

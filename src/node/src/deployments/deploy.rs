@@ -15,6 +15,7 @@ use fizz_model::{
     ImageId, ServiceKey, ServiceName, TemplateHash,
     spec::{ProjectSpec, ServiceSpec},
 };
+use serde_json::Value;
 
 use super::{
     completed_init::skip_completed_init_containers,
@@ -35,18 +36,23 @@ use super::{
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
+    second_writers::NextVersion,
 };
 use crate::{
     DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, PlannedService,
     Refusal, Response,
     cluster_images::cluster_image_errors,
     data::{
+        empty_starts::{EmptyStart, empty_starts, report_empty_starts},
         existing::{data_errors, record_existing_volumes},
-        plan::{PlannedServices, data_changes},
+        plan::data_changes,
+        planner::PlannedServices,
         sharing::sharing_errors,
     },
     preflight,
-    projects::{definition, parsed_compose::Definition, parsed_project::ParsedProject},
+    projects::{
+        definition, parsed_compose::Definition, parsed_project::ParsedProject, renames::set_renames,
+    },
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
     store::Store,
     volumes::{
@@ -101,6 +107,10 @@ pub(crate) fn deploy(
         orphans(store, project, &request.disabled_by_profile, request.remove_orphans);
     removed.extend(obsolete_init_containers(store, project, &selected));
     let (networks, volumes) = new_networks_and_volumes(store, project);
+    let inactive = &request.disabled_by_profile;
+    let next = NextVersion { store, project, inactive, decisions: &decisions, removed: &removed };
+    let mut model = parsed_compose.model_without_services.clone();
+    let (data, empty_starts) = plan_data(&next, &selected, &orphans, request, &mut model);
     let mut planned = DeploymentPlan {
         version_before: version,
         version: version + 1,
@@ -110,7 +120,7 @@ pub(crate) fn deploy(
         orphans,
         overlay,
         node_bound_services,
-        data: planned_data(store, project, &selected, &removed, request),
+        data,
         errors,
         unplaced: vec![],
         imports: import_changes(store, Some(project)),
@@ -120,7 +130,7 @@ pub(crate) fn deploy(
         check_placement(store, &parsed, &decisions, &mut planned, now);
     } else {
         let deployment = NewDeployment {
-            model: &parsed_compose.model_without_services,
+            model: &model,
             spec: Some(project),
             parsed: Some(parsed).filter(|_| applies_all),
             working_dir: &request.working_dir,
@@ -132,6 +142,7 @@ pub(crate) fn deploy(
             secrets: secret_changes(store, &name, request)?,
         };
         apply(store, &name, deployment, decisions, &removed, now);
+        report_empty_starts(store, &name, empty_starts, now);
     }
     Ok(Response::Planned(Box::new(planned)))
 }
@@ -185,28 +196,28 @@ fn refresh_nodes(store: &mut Store, request: &DeployRequest) {
     store.refresh_node_cache();
 }
 
-/// What a deployment does to data.
-fn planned_data(
-    store: &Store,
-    project: &ProjectSpec,
+/// What a deployment does to data, and which services start empty. Adds the renamed services to the model.
+fn plan_data(
+    next: &NextVersion<'_>,
     applied: &BTreeSet<ServiceName>,
-    removed: &[ServiceKey],
+    orphans: &[ServiceName],
     request: &DeployRequest,
-) -> Vec<DataChange> {
+    model: &mut Value,
+) -> (Vec<DataChange>, BTreeSet<EmptyStart>) {
     let existing = request.existing_volumes.keys().chain(&request.external_volumes);
-    let (existing, renews_volumes) =
-        (&existing.map(String::as_str).collect(), request.renew_volumes);
-    data_changes(
-        store,
-        &PlannedServices {
-            project,
-            applied,
-            removed,
-            renews_volumes,
-            sees_other_projects: request.sees_other_projects,
-            existing,
-        },
-    )
+    let planned = PlannedServices {
+        project: next.project,
+        applied,
+        removed: next.removed,
+        orphans,
+        renews_volumes: request.renew_volumes,
+        sees_other_projects: request.sees_other_projects,
+        existing: &existing.map(String::as_str).collect(),
+    };
+    let renames = next.renames(&[model]);
+    set_renames(model, &renames);
+    let changes = [data_changes(next.store, &planned), next.data_changes(&renames)].concat();
+    (changes, empty_starts(next.store, &planned))
 }
 
 /// The paths of the Compose files of a new deployment. While it has orphans (deployed services that the model lacks), it

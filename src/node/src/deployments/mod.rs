@@ -22,3 +22,5 @@ pub(super) mod ports;
 mod replace_reasons;
 pub(super) mod rollback_data;
 pub(super) mod rollout;
+mod second_writers;
+pub(super) mod writer_refusals;

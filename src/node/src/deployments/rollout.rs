@@ -33,15 +33,13 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     rollback_data::{KeptSnapshot, plan_reverts, snapshots_of_version},
+    second_writers::NextVersion,
 };
 use crate::{
-    DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
-    data::{
-        plan::{PlannedServices, data_changes},
-        sharing::sharing_errors,
-    },
+    DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
+    data::{plan::data_changes, planner::PlannedServices, sharing::sharing_errors},
     preflight,
-    projects::definition,
+    projects::{definition, renames::set_renames},
     secrets::mounts::lost_secret_errors,
     store::Store,
     volumes::revert::write_revert,
@@ -146,23 +144,16 @@ pub(crate) fn roll_back(
     let applied = decisions.iter().map(|decision| decision.plan.service.clone()).collect();
     removed.extend(obsolete_init_containers(store, &target_spec, &applied));
     check_rollback(store, &target_spec, &decisions, deployment.overlay)?;
+    let project = &target_spec;
+    let next =
+        NextVersion { store, project, inactive: &[], decisions: &decisions, removed: &removed };
     let mut plan = DeploymentPlan {
         version_before: deployment.version,
         version: deployment.version + 1,
         services: planned_services(store, &decisions, &removed),
         overlay: deployment.overlay,
         imports: import_changes(store, request.service.is_none().then_some(&target_spec)),
-        data: data_changes(
-            store,
-            &PlannedServices {
-                project: &target_spec,
-                applied: &applied,
-                removed: &removed,
-                renews_volumes: false,
-                sees_other_projects: false,
-                existing: &BTreeSet::new(),
-            },
-        ),
+        data: plan_mounts(&next, &applied, &target_model, &mut model),
         ..DeploymentPlan::default()
     };
     let mut reverts = vec![];
@@ -236,6 +227,27 @@ fn plan_data(
     let (reverts, changes) = plan_reverts(store, snapshots, &changed, (name, plan.version), now)?;
     plan.data.extend(changes);
     Ok(reverts)
+}
+
+/// What the mounts of the target version do to data. Adds the renamed services to the model.
+fn plan_mounts(
+    next: &NextVersion<'_>,
+    applied: &BTreeSet<ServiceName>,
+    target_model: &Value,
+    model: &mut Value,
+) -> Vec<DataChange> {
+    let planned = PlannedServices {
+        project: next.project,
+        applied,
+        removed: next.removed,
+        orphans: &[],
+        renews_volumes: false,
+        sees_other_projects: false,
+        existing: &BTreeSet::new(),
+    };
+    let renames = next.renames(&[model, target_model]);
+    set_renames(model, &renames);
+    [data_changes(next.store, &planned), next.data_changes(&renames)].concat()
 }
 
 /// A deployment. It is an error if it is no longer at the version that the request was planned for.

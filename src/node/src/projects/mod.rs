@@ -9,6 +9,7 @@ mod definition_cache;
 pub(super) mod parsed_compose;
 pub(super) mod parsed_project;
 pub(super) mod placements;
+pub(super) mod renames;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -19,7 +19,11 @@ use fizz_model::{
 use fizz_reconcile as reconcile;
 use fizz_scheduler::{self as scheduler, PlacementRules, ServiceRelations};
 
-use super::{definition, definition_cache::DefinitionCache};
+use super::{
+    definition,
+    definition_cache::DefinitionCache,
+    renames::{Rename, stored_renames},
+};
 
 /// A parsed deployment with its placement rules. A deploy request computes it to plan its changes, and the node keeps
 /// the same one once the plan is applied.
@@ -43,6 +47,8 @@ pub(crate) struct ParsedProject {
     standby_services: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
+    /// The pairs of services that never run at once. A planned project has none.
+    pub(crate) renames: Arc<BTreeSet<Rename>>,
     /// The inputs from which everything but `other_templates` is computed.
     inputs: ParseInputs,
 }
@@ -93,8 +99,9 @@ impl ParsedProject {
         let reusable = reusable.map(|parsed| &parsed.other_templates);
         let other_templates = other_templates(state, name, definitions, reusable);
         let inputs = ParseInputs::of(state, name, deployment);
+        let renames = Arc::new(stored_renames(&deployment.model));
         if let Some(previous) = previous.filter(|parsed| parsed.inputs == inputs) {
-            return Some(Self { other_templates, ..previous });
+            return Some(Self { other_templates, renames, ..previous });
         }
         let templates = &inputs.templates;
         let specs = templates.iter().filter_map(|(name, template)| {
@@ -127,7 +134,7 @@ impl ParsedProject {
         };
         let rules = templates.iter().filter_map(rules_of).collect();
         let parsed = Self::new(Arc::new(spec), rules, local_image_services, deployment.overlay);
-        Some(Self { other_templates, inputs, ..parsed })
+        Some(Self { other_templates, renames, inputs, ..parsed })
     }
 
     /// Parses the specs of a planned deployment. `images` are the images that its services are pinned to.
@@ -159,6 +166,7 @@ impl ParsedProject {
     ) -> Self {
         let parsed = Self {
             standby_services: Arc::default(),
+            renames: Arc::default(),
             other_templates: BTreeMap::new(),
             colocation_groups: Arc::new(colocation_groups(&spec, &rules, overlay)),
             services_by_path: Arc::new(services_by_path(&rules)),

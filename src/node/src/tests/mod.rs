@@ -18,6 +18,8 @@ mod overlay;
 mod partitions;
 mod preflight;
 mod random_events;
+mod remounts;
+mod renames;
 mod restarts;
 mod secrets;
 mod secrets_lock;

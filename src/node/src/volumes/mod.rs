@@ -6,6 +6,7 @@ mod drain;
 mod failover;
 pub(super) mod group;
 mod moves;
+pub(super) mod removed_copies;
 mod restore;
 pub(super) mod revert;
 pub(super) mod snapshots;

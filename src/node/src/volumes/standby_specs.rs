@@ -57,7 +57,9 @@ pub(crate) fn standby_specs(store: &Store) -> impl Iterator<Item = (&String, Sta
     let projects =
         store.projects.with_singletons().iter().filter_map(|name| store.projects.get(name));
     let volumes = projects.flat_map(|parsed| parsed.spec.volumes.values());
-    volumes.filter_map(|volume| Some((&volume.name, volume.x_fizz.standby?)))
+    let specs = volumes.filter_map(|volume| Some((&volume.name, volume.x_fizz.standby?)));
+    // The model keeps a volume whose services were removed, for as long as other services stay.
+    specs.filter(|(name, _)| store.projects.is_needed(name))
 }
 
 /// The settings for volumes that must be on one node: the most copies and the shortest interval that any of its volumes

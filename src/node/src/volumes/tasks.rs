@@ -18,6 +18,7 @@ use super::{
         fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
         update_moves,
     },
+    removed_copies::forget_removed_copies,
     restore::{adopt, volume_restored},
     revert::{
         EarlierCopy, plan_revert, remove_obsolete_reverts, revert_finished, revert_tasks,
@@ -104,6 +105,7 @@ impl VolumeController {
         }
         store.refresh_node_cache();
         self.fail_impossible_moves(store, now);
+        forget_removed_copies(store, now);
         // A node that gets data back installs nothing, and its record may have been taken over already.
         let unrecorded = store.state.volumes().filter(|(name, record)| {
             record.is_usable_on(store.me) && store.state.data(name, store.me).is_none()

@@ -56,7 +56,8 @@ pub enum DataKind {
         /// Where the container mounts it.
         target: String,
     },
-    /// The standby copies of a deleted volume. The record tells their node to remove them.
+    /// The standby copies of a deleted volume. The record tells their node to remove them. A node also writes it
+    /// for a copy that a person has removed, with the time of that copy.
     StandbyCopies,
 }
 

@@ -1,0 +1,149 @@
+//! Keeps a container from starting beside another writer of its data that is not in the same Compose file: a service that
+//! is being removed, or the same service under another name.
+
+use std::collections::BTreeSet;
+
+use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName};
+use fizz_reconcile::{Plan, Step};
+
+use super::{ContainerAgent, local_container::Operation};
+use crate::{
+    data::writers::{
+        Access, accesses_of_container, accesses_of_service, second_writer_reason, should_run,
+        written_by_both,
+    },
+    projects::renames::Rename,
+    store::Store,
+};
+
+impl ContainerAgent {
+    /// Replaces the starts that would add such a writer by waits, and reports the `services` that will wait until a
+    /// person acts as stuck.
+    pub(super) fn hold_back_second_writers(
+        &self,
+        store: &Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        plan: &mut Plan,
+    ) {
+        let Some(parsed) = store.projects.get(project) else { return };
+        let mut gate = Gate { agent: self, store, renames: &parsed.renames, starting: vec![] };
+        for (_, step) in &mut plan.steps {
+            let (Step::Launch { container: id, start: true, .. } | Step::Start(id, _)) = *step
+            else {
+                continue;
+            };
+            match store.state.container(id).and_then(|container| gate.wait_of(container)) {
+                Some(reason) => *step = Step::Wait(id, reason.into()),
+                None => gate.starting.push(id),
+            }
+        }
+        for service in services.iter().filter(|_| !parsed.renames.is_empty()) {
+            let key = ServiceKey { project: project.clone(), service: service.clone() };
+            if let Some(reason) = gate.stuck_reason(&key) {
+                plan.ready.retain(|ready| ready != service);
+                plan.stuck.insert(service.clone(), reason.into());
+            }
+        }
+    }
+}
+
+struct Gate<'a> {
+    agent: &'a ContainerAgent,
+    store: &'a Store,
+    renames: &'a BTreeSet<Rename>,
+    /// The containers that the same plan starts.
+    starting: Vec<ContainerId>,
+}
+
+impl Gate<'_> {
+    /// What a container must wait for before it starts.
+    fn wait_of(&self, container: &ContainerRecord) -> Option<String> {
+        let own = accesses_of_container(self.store, container);
+        if own.is_empty() {
+            return None;
+        }
+        let mut containers = self.store.containers.of_project(&container.service.project);
+        let removed = containers.find(|other| self.is_removed_writer(other, &own));
+        let name = removed.map(|other| other.name.to_string()).or_else(|| {
+            let mut rivals = self.rivals(&container.service, &own);
+            rivals.next().map(|(rival, _)| rival.service.to_string())
+        })?;
+        Some(format!("{name} to stop, because it writes to the same data"))
+    }
+
+    /// Whether a container of a removed service may still write to any of this data.
+    fn is_removed_writer(&self, other: &ContainerRecord, own: &[Access]) -> bool {
+        match self.store.state.services().get(&other.service).map(|record| record.desired_state) {
+            // The service was removed while this node was away, so nothing tells what the container mounts.
+            None => other.node == self.store.me && self.is_running(other),
+            Some(DesiredState::DeleteService { .. }) => {
+                accesses_of_container(self.store, other).iter().any(|data| {
+                    data.is_written
+                        && own.iter().any(|own| own.name == data.name)
+                        && self.reaches(other, data)
+                })
+            }
+            Some(
+                DesiredState::Run | DesiredState::Stop | DesiredState::RemoveContainers { .. },
+            ) => false,
+        }
+    }
+
+    /// The services that keep one with these mounts from starting, each with the data that both write to.
+    fn rivals<'s>(
+        &'s self,
+        key: &'s ServiceKey,
+        own: &'s [Access],
+    ) -> impl Iterator<Item = (ServiceKey, Access)> {
+        self.renames.iter().filter_map(move |rename| {
+            let service = rename.other_than(&key.service)?.clone();
+            let rival = ServiceKey { project: key.project.clone(), service };
+            // Otherwise the new service would take over while the old one restarts or fails over.
+            let has_precedence = rename.old == rival.service && should_run(self.store, &rival);
+            let claimed = has_precedence.then(|| accesses_of_service(self.store, &rival));
+            let claimed = claimed.and_then(|others| written_by_both(own, &others).next().cloned());
+            let data = claimed.or_else(|| {
+                self.store.containers.of_service(&rival).find_map(|other| {
+                    let others = accesses_of_container(self.store, other);
+                    written_by_both(own, &others).find(|data| self.reaches(other, data)).cloned()
+                })
+            })?;
+            Some((rival, data))
+        })
+    }
+
+    /// Why a service cannot start for as long as another one should run, unless it is the one that has the data.
+    fn stuck_reason(&self, key: &ServiceKey) -> Option<String> {
+        let store = self.store;
+        let is_paired = self.renames.iter().any(|rename| rename.other_than(&key.service).is_some());
+        if !is_paired || !should_run(store, key) {
+            return None;
+        }
+        let own = accesses_of_service(store, key);
+        let (rival, data) = self.rivals(key, &own).find(|(rival, _)| should_run(store, rival))?;
+        let has_data = store.containers.of_service(key).any(|container| {
+            self.is_running(container)
+                && accesses_of_container(store, container).iter().any(|own| own.name == data.name)
+        });
+        (!has_data)
+            .then(|| second_writer_reason(key.service.as_str(), rival.service.as_str(), &data))
+    }
+
+    /// Whether a container runs with the same files that this node has under a name.
+    fn reaches(&self, container: &ContainerRecord, data: &Access) -> bool {
+        (container.node == self.store.me || data.is_on_network) && self.is_running(container)
+    }
+
+    /// Whether a container runs, or is being started.
+    fn is_running(&self, container: &ContainerRecord) -> bool {
+        if container.node != self.store.me {
+            return container.state.is_up() && self.store.cluster.is_alive(container.node);
+        }
+        self.starting.contains(&container.id)
+            || self.agent.containers.get(&container.id).is_some_and(|local| {
+                local.alive || matches!(local.operation, Some(Operation::Launch | Operation::Start))
+            })
+    }
+}

@@ -1,0 +1,47 @@
+//! Tells readers of a node's view which services mount a volume, so that they do not delete it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fizz_model::{
+    ServiceKey, Slot,
+    spec::{MountKind, VolumeSpec, replica_volume_name},
+};
+
+use super::replica_volumes::recorded_replicas;
+use crate::NodeView;
+
+impl NodeView {
+    /// The deployed services that mount each named volume, by its name. An init container counts as its service.
+    #[must_use]
+    pub fn volume_users(&self) -> BTreeMap<String, BTreeSet<ServiceKey>> {
+        let mut users: BTreeMap<String, BTreeSet<ServiceKey>> = BTreeMap::new();
+        for project in self.projects.values() {
+            for spec in project.services.values() {
+                let service = spec.init_container_of().and_then(|name| name.parse().ok());
+                let service = service.unwrap_or_else(|| spec.name.clone());
+                let user = ServiceKey { project: project.name.clone(), service };
+                for mount in &spec.container.mounts {
+                    if let MountKind::Volume { name: Some(key), .. } = &mount.kind
+                        && let Some(volume) = project.volumes.get(key)
+                    {
+                        for name in self.runtime_names(volume, &user) {
+                            users.entry(name).or_default().insert(user.clone());
+                        }
+                    }
+                }
+            }
+        }
+        users
+    }
+
+    /// The names that a service's volume has in the runtimes. A replica that was scaled away keeps its own volume.
+    fn runtime_names(&self, volume: &VolumeSpec, service: &ServiceKey) -> Vec<String> {
+        if !volume.is_per_replica() {
+            return vec![volume.name.clone()];
+        }
+        let replicas = self.state.services().get(service).map_or(1, |record| record.replicas);
+        let mut slots = recorded_replicas(&self.state, &volume.name);
+        slots.extend((1..=replicas).map(Slot));
+        slots.into_iter().map(|slot| replica_volume_name(&volume.name, slot)).collect()
+    }
+}
