@@ -82,7 +82,7 @@ fn a_failed_migration_is_undone_with_its_data_and_the_undo_can_be_undone() {
     nodes.wait_until("only the replaced data is left", || project.earlier_copies().len() == 1);
     let replaced = project.earlier_copies().remove(0);
     let error = nodes.expect_error("a", &["volume", "adopt", &replaced, "--node", "a"]);
-    assert!(error.contains("fizz volume revert shop_data"), "{error}");
+    assert!(error.contains("adopting it would change nothing"), "{error}");
     nodes.run("a", &["volume", "revert", "/run/shop/files"]);
     project.expect_content("v1 v3");
     nodes.run("a", &["volume", "revert", "shop_data"]);
