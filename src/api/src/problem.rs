@@ -406,6 +406,8 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
             "channel" => "list channels with `fizz notify ls`".to_owned(),
             "neighbour" => "list neighbours with `fizz federation ls`".to_owned(),
             "silence" => "list silences with `fizz alert ls`".to_owned(),
+            "notice" => "list notices with `fizz status`".to_owned(),
+            "earlier copy" | "revert" => "list the copies with `fizz volume ls`".to_owned(),
             "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME or `*`".to_owned(),
             "certificate" => "list certificates with `fizz cert ls`".to_owned(),
             "node" => "list nodes with `fizz nodes`".to_owned(),

@@ -241,6 +241,8 @@ pub enum DataEffect {
     ProtectionReduced,
     /// It is replaced with an earlier copy.
     Reverted,
+    /// It gets a snapshot before the update.
+    Snapshot,
     /// The replicas of a service get their directories.
     Sharing,
 }

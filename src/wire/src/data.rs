@@ -129,6 +129,8 @@ text_enum! {
         ProtectionReduced = "protection_reduced",
         /// It is replaced with an earlier copy, without the writes since then.
         Reverted = "reverted",
+        /// It is copied before the update begins.
+        Snapshot = "snapshot",
         /// The replicas of a service get their directories.
         Sharing = "sharing",
     }

@@ -73,6 +73,8 @@ fn a_failed_migration_is_undone_with_its_data_and_the_undo_can_be_undone() {
     nodes.shell("a", "umount /usr/bin/rsync");
     nodes.run("a", &["rollback", "shop"]);
 
+    let plan = nodes.run("a", &[&project.version(3, 1)[..3], &["--dry-run"]].concat());
+    assert!(plan.contains(" before the update begins"), "{plan}");
     nodes.expect_error("a", &project.version(3, 1));
     project.expect_content("v1 v3");
     let plan = nodes.run_for_stderr("a", &["rollback", "shop", "--with-data"]);
@@ -83,6 +85,16 @@ fn a_failed_migration_is_undone_with_its_data_and_the_undo_can_be_undone() {
     let replaced = project.earlier_copies().remove(0);
     let error = nodes.expect_error("a", &["volume", "adopt", &replaced, "--node", "a"]);
     assert!(error.contains("adopting it would change nothing"), "{error}");
+
+    // A copy that another project reads rows from would get two writers.
+    let rescue = format!(
+        "{{name: rescue, volumes: {{old: {{external: true, name: {replaced}}}}}, services: {{reader: \
+         {{image: busybox, command: [sleep, '1000'], stop_signal: SIGKILL, volumes: ['old:/data']}}}}}}"
+    );
+    nodes.run_with_input("a", &["-f", "-", "up", "-d"], &rescue);
+    let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
+    assert!(error.contains("rescue/reader mounts shop_data.before-"), "{error}");
+    nodes.run("a", &["-p", "rescue", "down"]);
     nodes.run("a", &["volume", "revert", "/run/shop/files"]);
     project.expect_content("v1 v3");
     nodes.run("a", &["volume", "revert", "shop_data"]);

@@ -74,6 +74,7 @@ pub(crate) fn data_change(change: DataChange) -> wire::DataChange {
         DataEffect::ProtectionChanged => wire::DataEffect::ProtectionChanged,
         DataEffect::ProtectionReduced => wire::DataEffect::ProtectionReduced,
         DataEffect::Reverted => wire::DataEffect::Reverted,
+        DataEffect::Snapshot => wire::DataEffect::Snapshot,
         DataEffect::Sharing => wire::DataEffect::Sharing,
     };
     let last_backup_ms = change.last_backup.map(|time| time.0);

@@ -4,7 +4,7 @@
 //! earlier, the session ends. Input and output are forwarded concurrently, so there is no deadlock if client and
 //! process both write before they read.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -13,9 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_cluster::state::ContainerRecord;
-use fizz_model::{ContainerState, RuntimeId};
+use fizz_model::{ContainerState, RuntimeId, RuntimeState};
 use fizz_node::Request;
-use fizz_runtime::{AttachRequest, ExecRequest, Session, SessionInput, StreamKind};
+use fizz_runtime::{
+    AttachRequest, ExecRequest, ExecSession, RuntimeError, Session, SessionInput, StreamKind,
+};
 use fizz_wire::{self as wire, frame};
 use futures_util::{StreamExt, future::BoxFuture};
 use hyper::upgrade::OnUpgrade;
@@ -24,6 +26,7 @@ use serde::Deserialize;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     sync::{mpsc, oneshot},
+    time::{Instant, sleep},
 };
 use tokio_util::{codec::FramedRead, sync::CancellationToken};
 use tracing::debug;
@@ -39,6 +42,10 @@ use crate::{
     problem::{ApiError, ApiResult},
     render,
 };
+
+/// How long a command waits for the end of a pause. A standby copy pauses containers for at most this long.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Resolves with the process's exit code once it has ended.
 type ExitCode = BoxFuture<'static, ApiResult<i64>>;
@@ -101,7 +108,7 @@ pub(super) async fn exec(
     }
     let (detach, stdin) = (exec.detach, exec.stdin);
     let upgrade = if detach { None } else { Some(upgrade.require()?) };
-    let process = app.backend.runtime.exec(&id, exec_request(exec)).await?;
+    let process = exec_after_pause(&app, &id, exec_request(exec)).await?;
     let Some((upgrade, after_response)) = upgrade else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
@@ -113,6 +120,30 @@ pub(super) async fn exec(
     let session =
         PendingSession { streams: process.session, stdin, exit_code: Box::pin(exit_code), permit };
     Ok(session.start(upgrade, &after_response, app.shutdown.clone()))
+}
+
+/// Starts a command. Fizz pauses containers for a moment to copy their data, which must not make it fail.
+async fn exec_after_pause(
+    app: &App,
+    id: &RuntimeId,
+    request: ExecRequest,
+) -> Result<ExecSession, RuntimeError> {
+    let runtime = &app.backend.runtime;
+    let deadline = Instant::now() + PAUSE_TIMEOUT;
+    let mut was_paused = true;
+    loop {
+        let result = runtime.exec(id, request.clone()).await;
+        let may_be_paused = matches!(result, Err(RuntimeError::Conflict(_)));
+        if !may_be_paused || !was_paused || deadline <= Instant::now() {
+            return result;
+        }
+        // If it is not paused now, the pause may just have ended, so there is one more attempt.
+        let state = runtime.observe(id).await?.map(|container| container.state);
+        was_paused = matches!(state, Some(RuntimeState::Running { paused: true, .. }));
+        if was_paused {
+            sleep(PAUSE_POLL_INTERVAL).await;
+        }
+    }
 }
 
 fn exec_request(exec: wire::Exec) -> ExecRequest {

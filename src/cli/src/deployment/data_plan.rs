@@ -122,7 +122,9 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
         let (style, mark) = match change.effect {
             DataEffect::StartsEmpty => (GREEN, "+"),
             DataEffect::Deleted => (RED, "-"),
-            DataEffect::ProtectionChanged | DataEffect::Sharing => (YELLOW, "~"),
+            DataEffect::ProtectionChanged | DataEffect::Sharing | DataEffect::Snapshot => {
+                (YELLOW, "~")
+            }
             DataEffect::LeftBehind
             | DataEffect::Reverted
             | DataEffect::ProtectionReduced
@@ -176,6 +178,7 @@ fn needs_confirmation(change: &DataChange) -> bool {
         | DataEffect::OptionsDiffer
         | DataEffect::Anonymous
         | DataEffect::Sharing
+        | DataEffect::Snapshot
         | DataEffect::ProtectionChanged => false,
         DataEffect::StartsEmpty
         | DataEffect::LeftBehind

@@ -25,7 +25,7 @@ use super::{
         advertise_local_resources, choose_nodes_for_new_volumes, node_bound_services,
         set_target_nodes,
     },
-    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
+    decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
     init::{self, obsolete_init_containers},
@@ -56,7 +56,9 @@ use crate::{
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
     store::Store,
     volumes::{
-        backups::backup_errors, snapshots::snapshot_errors, standby_specs::standby_copy_errors,
+        backups::backup_errors,
+        snapshots::{planned_snapshots, snapshot_errors},
+        standby_specs::standby_copy_errors,
     },
 };
 
@@ -125,6 +127,9 @@ pub(crate) fn deploy(
         unplaced: vec![],
         imports: import_changes(store, Some(project)),
     };
+    if !changed_services(store, &name, &decisions).is_empty() {
+        planned.data.extend(planned_snapshots(store, project));
+    }
     choose_nodes(store, &parsed, &mut decisions, &mut planned, request, now);
     if request.dry_run {
         check_placement(store, &parsed, &decisions, &mut planned, now);

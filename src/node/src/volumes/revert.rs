@@ -6,15 +6,18 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{Change, RevertRecord, RevertStage, VolumeRecord};
-use fizz_model::{Millis, NodeId, ProjectName, WallTime, earlier_copy_of};
+use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime, earlier_copy_of};
 
 use super::{
     group::{VolumeGroup, check_destination, has_files, next_term, volume_group, write_volumes},
     snapshots::{SNAPSHOTS, forget_snapshot, notify},
 };
 use crate::{
-    Now, VolumeAction, VolumeTask, agent::ContainerAgent, data::requests::take_over_restored_data,
-    leftover_data_name, store::Store,
+    Now, VolumeAction, VolumeTask,
+    agent::ContainerAgent,
+    data::{records::write_own_data, requests::take_over_restored_data, users::DataUsers},
+    leftover_data_name,
+    store::Store,
 };
 
 /// An earlier copy that is to replace a volume or path.
@@ -61,7 +64,7 @@ pub(crate) fn plan_revert(
     // The names of copies have whole seconds.
     let last = store.state.reverts().get(&volume.to_owned()).map(|revert| revert.time);
     let time = now.wall.max(copy_time.max(last.unwrap_or_default()) + Millis::from_secs(1));
-    Ok(RevertRecord {
+    let revert = RevertRecord {
         node,
         suffix: suffix.to_owned(),
         group: group.volumes.iter().filter(|name| available.contains(*name)).cloned().collect(),
@@ -69,6 +72,21 @@ pub(crate) fn plan_revert(
         services: group.services().collect(),
         rollback: None,
         stage: RevertStage::Pending,
+    };
+    copy_in_use(store, &revert).map_or(Ok(revert), Err)
+}
+
+/// Tells of a service that mounts one of a revert's copies, as one does that recovers rows from it. It would write to the
+/// same files as the services of the data.
+fn copy_in_use(store: &Store, revert: &RevertRecord) -> Option<String> {
+    let users = DataUsers::new(store);
+    revert.group.iter().find_map(|name| {
+        let copy = format!("{name}{}", revert.suffix);
+        let (user, _) = users.of(&copy).first()?;
+        let ServiceKey { project, service } = user;
+        Some(format!(
+            "{user} mounts {copy}: remove it first with `fizz -p {project} down {service}`"
+        ))
     })
 }
 
@@ -133,7 +151,8 @@ pub(crate) fn revert_obstacle(store: &Store, revert: &RevertRecord) -> Option<St
         RevertStage::Pending if !store.is_alive(revert.node) => {
             Some(format!("the copy is on {}, which is dead", store.state.node_name(revert.node)))
         }
-        RevertStage::Pending | RevertStage::Done | RevertStage::Abandoned => None,
+        RevertStage::Pending => copy_in_use(store, revert),
+        RevertStage::Done | RevertStage::Abandoned => None,
     }
 }
 
@@ -159,6 +178,7 @@ pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeT
             revert.services.iter().flat_map(|key| store.containers.of_service(key));
         revert.node == store.me
             && knows_rollback
+            && copy_in_use(store, revert).is_none()
             && !containers.any(|it| it.state.is_up() && store.is_alive(it.node))
             && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
     };
@@ -189,6 +209,7 @@ pub(super) fn revert_finished(
             take_over_restored_data(store, name, now);
             let copy = format!("{name}{}", revert.suffix);
             forget_snapshot(store, &copy, now);
+            write_own_data(store, &copy, None, now);
             let kept = leftover_data_name(name, revert.time);
             notify(
                 store,

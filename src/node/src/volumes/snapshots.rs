@@ -18,9 +18,12 @@ use fizz_model::{
 
 use super::group::{has_files, is_any_reverting, volume_group};
 use crate::{
-    EventSubject, FieldError, Now, VolumeAction, VolumeTask,
-    data::{replica_volumes::recorded_replicas, users::data_of},
-    leftover_data_name,
+    DataChange, DataEffect, EventSubject, FieldError, Now, VolumeAction, VolumeTask,
+    data::{
+        replica_volumes::recorded_replicas,
+        users::{containers_using, data_of},
+    },
+    describe_data, leftover_data_name,
     store::Store,
 };
 
@@ -119,6 +122,25 @@ pub(crate) fn request_snapshots(
     store.write_batch(changes.collect(), now);
 }
 
+/// The lines of a plan about the snapshots that an update of a project waits for.
+pub(crate) fn planned_snapshots(store: &Store, wanted: &ProjectSpec) -> Vec<DataChange> {
+    let is_update = store.state.revisions_of(&wanted.name).next().is_some();
+    let keys = existing_data(store, wanted).into_iter().filter(|_| is_update);
+    let changes = keys.filter_map(|key| {
+        let data = store.state.data(&key.name, key.node)?;
+        Some(DataChange {
+            effect: DataEffect::Snapshot,
+            subject: describe_data(&key.name, &data.kind),
+            message: format!(
+                "gets a snapshot on {} before the update begins",
+                store.state.node_name(key.node)
+            ),
+            last_backup: data.backup.last_success,
+        })
+    });
+    changes.collect()
+}
+
 /// The data to copy before an update, with all that must stay consistent with it. An update may change a service's
 /// mounts, so those of the deployed version count, too.
 fn existing_data(store: &Store, wanted: &ProjectSpec) -> BTreeSet<DataKey> {
@@ -195,7 +217,10 @@ pub(super) fn snapshot_tasks(store: &Store) -> Vec<VolumeTask> {
     }
     for (name, snapshots) in kept {
         let group = vec![name.clone()];
-        let old = expired(snapshots).filter(|_| !is_any_reverting(store, &group));
+        let old = expired(snapshots).filter(|time| {
+            let copy = leftover_data_name(name, *time);
+            !is_any_reverting(store, &group) && containers_using(store, &copy).next().is_none()
+        });
         tasks.extend(old.map(|time| task(group.clone(), VolumeAction::RemoveSnapshot { time })));
     }
     tasks

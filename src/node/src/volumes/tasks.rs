@@ -34,6 +34,7 @@ use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
     agent::ContainerAgent,
     data::requests::{check_adoption, reset_data, set_backup_status},
+    leftover_data_name,
     placement::inputs::is_owner_alive,
     store::Store,
 };
@@ -171,9 +172,14 @@ impl VolumeController {
             (VolumeAction::Install { .. }, result) => {
                 install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
             }
-            (VolumeAction::SetAside { .. }, Ok(_)) => {
+            (VolumeAction::SetAside { since }, Ok(_)) => {
                 for volume in volumes {
-                    store.host.advertised_inventory.volume_removed(volume, &store.projects);
+                    let inventory = &mut store.host.advertised_inventory;
+                    inventory.volume_removed(volume, &store.projects);
+                    // A person may mount it at once, to recover the writes that a failover has lost.
+                    if !is_path(volume) {
+                        inventory.add_moved_data(&leftover_data_name(volume, since));
+                    }
                 }
             }
             (VolumeAction::Snapshot { time, .. }, result) => {
