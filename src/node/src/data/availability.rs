@@ -11,6 +11,7 @@ use fizz_scheduler::ReplicaBindings;
 
 use super::{
     anonymous::anonymous_volumes,
+    bindings::has_directory,
     loss::{describe_data, describe_loss, explain_loss},
     records::data_key,
     users::{data_of, has_data_on_each_node},
@@ -110,7 +111,26 @@ impl<'a> DataNeeds<'a> {
         };
         let mut keys =
             self.per_node.iter().flat_map(|name| nodes.iter().map(|node| data_key(name, *node)));
-        keys.find_map(|key| self.wait_for_lost(&key))
+        keys.find_map(|key| self.wait_for_lost(&key)).or_else(|| self.wait_for_rest(node?))
+    }
+
+    /// The wait on a node that has got only some of a replica's data from another node, as between two restores.
+    fn wait_for_rest(&self, node: NodeId) -> Option<DataWait> {
+        let names = &self.bindings.filter(|_| !self.may_start_empty)?.exclusive;
+        let has = |name: &str, node| has_directory(self.store, &data_key(name, node));
+        let missing = names.iter().filter(|name| !has(name, node));
+        let (key, record) = missing.flat_map(|name| self.needed_copies(name)).find(|(key, record)| {
+            record.project == self.service.project
+                && record.services.contains(&self.service.service)
+                && names.iter().any(|name| has(name, node) && !has(name, key.node))
+        })?;
+        self.wait_for_lost(key).or_else(|| Some(self.wait_for_misplaced(key, record)))
+    }
+
+    fn wait_for_misplaced(&self, key: &DataKey, record: &DataRecord) -> DataWait {
+        let data = describe_data(&key.name, &record.kind);
+        let reason = format!("{data} is on {}", self.store.state.node_name(key.node));
+        DataWait { reason: reason.into(), is_temporary: false }
     }
 
     fn wait_for(&self, name: &str, node: Option<NodeId>) -> Option<DataWait> {
@@ -135,10 +155,7 @@ impl<'a> DataNeeds<'a> {
         let is_misplaced = node.is_some()
             && !has_data_on_each_node(self.store, self.service, name)
             && state.volume(name).is_none();
-        is_misplaced.then(|| {
-            let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
-            DataWait { reason: format!("{data} is on {owner}").into(), is_temporary: false }
-        })
+        is_misplaced.then(|| self.wait_for_misplaced(key, record))
     }
 
     fn wait_for_lost(&self, key: &DataKey) -> Option<DataWait> {

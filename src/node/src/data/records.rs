@@ -32,8 +32,8 @@ pub(crate) fn write_own_data(store: &mut Store, name: &str, record: Option<DataR
     }
 }
 
-/// Records the data that a container of this node mounts, and binds its replica to that. `is_starting`: the container is about to be created or
-/// started, so data that was given up counts again, as new data.
+/// Records the data that a container of this node mounts, and binds its replica to that. `is_starting`: the container
+/// is about to be created or started, so data that was given up counts again, as new data.
 pub(crate) fn record_mounted_data(
     store: &mut Store,
     container: &ContainerRecord,
