@@ -299,7 +299,7 @@ fn data_goes_only_to_a_node_that_could_start_its_service() {
     deploy("{x-fizz: {standby: {every: 5s}}}");
     let volumes = || nodes.run("a", &["volume", "ls"]);
     nodes.wait_until("the list has the reason", || {
-        volumes().contains("no copy; on b: shop/db could not start: ")
+        volumes().contains("no copy is ready; b can't take over: on b: shop/db could not start: ")
     });
     import("b", command);
     nodes.wait_until("b has a copy", || {

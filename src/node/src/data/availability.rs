@@ -119,11 +119,12 @@ impl<'a> DataNeeds<'a> {
         let names = &self.bindings.filter(|_| !self.may_start_empty)?.exclusive;
         let has = |name: &str, node| has_directory(self.store, &data_key(name, node));
         let missing = names.iter().filter(|name| !has(name, node));
-        let (key, record) = missing.flat_map(|name| self.needed_copies(name)).find(|(key, record)| {
-            record.project == self.service.project
-                && record.services.contains(&self.service.service)
-                && names.iter().any(|name| has(name, node) && !has(name, key.node))
-        })?;
+        let (key, record) =
+            missing.flat_map(|name| self.needed_copies(name)).find(|(key, record)| {
+                record.project == self.service.project
+                    && record.services.contains(&self.service.service)
+                    && names.iter().any(|name| has(name, node) && !has(name, key.node))
+            })?;
         self.wait_for_lost(key).or_else(|| Some(self.wait_for_misplaced(key, record)))
     }
 
