@@ -1,7 +1,7 @@
 //! Upgrades of a whole cluster: no request fails and no container restarts. A broken program stops the upgrade at the first
 //! node.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt};
+use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, process::Command};
 
 use serde_json::Value;
 
@@ -15,10 +15,14 @@ use crate::{
     harness::EngineKind,
 };
 
-/// A copy of this build with another digest.
+/// A copy of this build with another digest. It has no symbols, as in a release: with them, a debug build can exceed the size
+/// limit of an upgrade.
 pub(super) fn modified_program() -> TempFile {
     let program = TempFile::new("another");
-    let mut bytes = fs::read(env!("CARGO_BIN_EXE_fizz")).unwrap();
+    let strip =
+        Command::new("strip").arg("-o").arg(&program.0).arg(env!("CARGO_BIN_EXE_fizz")).status();
+    assert!(strip.unwrap().success());
+    let mut bytes = fs::read(&program.0).unwrap();
     bytes.extend(b"another");
     write_program(&program, &bytes);
     program
