@@ -125,7 +125,9 @@ fn containers_wait_for_their_file_servers_and_start_when_these_answer() {
     assert!(restart.wait().unwrap().success());
 
     let file = compose_file(&[("wrong", "nfs", "addr=127.0.0.1,port=111")]);
-    let mut up = nodes.fizz("a", &["-f", &file.0, "up", "-d", "--wait", "--wait-timeout", "1"]);
+    // The new service mounts the same path as the old ones, so it only starts after they are removed.
+    let up = ["-f", &file.0, "up", "-d", "--remove-orphans", "--wait", "--wait-timeout", "1"];
+    let mut up = nodes.fizz("a", &up);
     assert!(!up.output().unwrap().status.success());
     let wrong = "waiting for NFS server 127.0.0.1:111 of volume shop_wrong";
     wait_for_reason(&nodes, "wrong", &format!("{wrong}: another service is using its port"));
