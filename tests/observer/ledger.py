@@ -42,9 +42,9 @@ class Ledger:
     def returning_to(self, contents: Contents) -> Iterator[None]:
         """Surrounds a command that replaces the data. If it fails, the database may have either data."""
         began = time.time()
-        self.kept = self.expected(began) & contents.rows
-        self.discarded = set()
         self.suspend()
+        self.kept &= contents.rows
+        self.discarded = set()
         yield
         self.kept = set(contents.rows)
         self.since = time.time()
