@@ -52,8 +52,9 @@ class Cluster:
         return dict(zip(("owner", "standby", "third"), nodes * 3))
 
     def containers_on(self, node: str, status: str = "running") -> list[str]:
+        """Leaves out pause containers, which hold the network namespace of a stopped container, too."""
         words = ("docker", "ps", "--filter", f"status={status}", "--format", "{{.Names}}")
-        return self.lab.on(node, *words, check=False).stdout.split()
+        return [name for name in self.lab.on(node, *words, check=False).stdout.split() if not name.startswith("fizz-net-")]
 
     def has_volume(self, node: str, volume: str) -> bool:
         return volume in self.lab.on(node, "docker", "volume", "ls", "--quiet", check=False).stdout.split()
