@@ -127,6 +127,7 @@ pub(super) async fn assemble(
     start_background_tasks(config, &executor_context, certificates, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
+    let prober = Prober::new(&executor_context, config.runtime.direct_checks, tasks);
     let executor = Executor::new(executor_context, tasks);
     tasks.spawn("start checks", executor.clone().serve_start_checks(start_checks));
     let event_loop = EventLoop {
@@ -135,7 +136,7 @@ pub(super) async fn assemble(
         commits: Commits::new(Arc::clone(&data.store), Arc::clone(&backend.metrics)),
         members,
         executor,
-        prober: Prober::new(runtime.clone(), events.clone(), config.runtime.direct_checks, tasks),
+        prober,
         view: view_sender,
         log,
         metrics: Arc::clone(&backend.metrics),

@@ -1,8 +1,11 @@
 //! Removes the values of secrets from text that containers have written, before it is stored or sent.
 
+use std::{ops::Range, sync::Arc};
+
 use fizz_cluster::state::{MountedSecret, SecretPath};
-use fizz_model::ProjectName;
+use fizz_model::{ContainerId, ProjectName};
 use fizz_node::NodeView;
+use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 use crate::shared_vault::SharedVault;
@@ -16,7 +19,27 @@ const VALUE_BYTES_MIN: usize = 4;
 /// The same for the lines of a value that has several.
 const LINE_BYTES_MIN: usize = 8;
 
-/// The texts to remove, longest first. `None` if they are unknown, so that all text is withheld.
+/// Makes the redactor of any container.
+#[derive(Clone)]
+pub(crate) struct Redactors {
+    views: watch::Receiver<Arc<NodeView>>,
+    vault: Arc<SharedVault>,
+}
+
+impl Redactors {
+    pub(crate) fn new(views: &watch::Receiver<Arc<NodeView>>, vault: &Arc<SharedVault>) -> Self {
+        Self { views: views.clone(), vault: Arc::clone(vault) }
+    }
+
+    pub(crate) fn for_container(&self, container: ContainerId) -> Redactor {
+        let view = Arc::clone(&self.views.borrow());
+        view.state.container(container).map_or(Redactor(None), |record| {
+            Redactor::for_project(&view, &self.vault, &record.service.project)
+        })
+    }
+}
+
+/// The texts to remove. `None` if they are unknown, so that all text is withheld.
 pub(crate) struct Redactor(Option<Vec<Zeroizing<String>>>);
 
 impl Redactor {
@@ -54,7 +77,6 @@ impl Redactor {
                     .map(|line| Zeroizing::new(line.to_owned())),
             );
         }
-        texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
         Self(Some(texts))
     }
 
@@ -64,12 +86,42 @@ impl Redactor {
     }
 
     pub(crate) fn redact(&self, text: &mut String) {
+        self.replace(text, vec![]);
+    }
+
+    /// Redacts the beginning of a longer text, which may end in the middle of a secret.
+    pub(crate) fn redact_beginning(&self, text: &mut String) {
+        text.truncate(text.trim_end_matches(char::REPLACEMENT_CHARACTER).len());
+        let cut_secrets = self.0.iter().flatten().filter_map(|secret| {
+            let mut parts =
+                (1..secret.len().min(text.len() + 1)).rev().filter_map(|end| secret.get(..end));
+            parts.find(|part| text.ends_with(part)).map(|part| text.len() - part.len()..text.len())
+        });
+        let ranges = cut_secrets.collect();
+        self.replace(text, ranges);
+    }
+
+    /// Replaces these ranges and all secrets. They are all found first, as they may overlap.
+    fn replace(&self, text: &mut String, mut ranges: Vec<Range<usize>>) {
         let Some(secrets) = &self.0 else { return WITHHELD.clone_into(text) };
         for secret in secrets {
-            if text.contains(secret.as_str()) {
-                *text = text.replace(secret.as_str(), REPLACEMENT);
-            }
+            let found = text.match_indices(secret.as_str());
+            ranges.extend(found.map(|(start, _)| start..start + secret.len()));
         }
+        if ranges.is_empty() {
+            return;
+        }
+        ranges.sort_by_key(|range| range.start);
+        let mut redacted = String::new();
+        let mut end = 0;
+        for range in ranges {
+            if let Some(kept) = text.get(end..range.start) {
+                redacted.extend([kept, REPLACEMENT]);
+            }
+            end = end.max(range.end);
+        }
+        redacted.push_str(text.get(end..).unwrap_or_default());
+        *text = redacted;
     }
 }
 
@@ -86,5 +138,17 @@ mod tests {
         assert_eq!(text, "1: {[secret]} [secret] [secret]");
         Redactor(None).redact(&mut text);
         assert_eq!(text, WITHHELD);
+    }
+
+    #[test]
+    fn no_part_of_a_secret_remains_wherever_a_text_is_cut() {
+        let values = ["1234é5678", "78900", "34é5"];
+        let redactor = Redactor::of_values(values.into_iter().map(str::as_bytes));
+        let output = "a 1234é5678900 b 1234é5678".as_bytes();
+        for end in 0..=output.len() {
+            let mut text = String::from_utf8_lossy(&output[..end]).into_owned();
+            redactor.redact_beginning(&mut text);
+            assert!("a [secret] b [secret]".starts_with(&text), "{end}: {text}");
+        }
     }
 }

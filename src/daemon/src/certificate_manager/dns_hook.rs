@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::context::CertificateContext;
-use crate::mesh::RESOLV_CONF;
+use crate::{mesh::RESOLV_CONF, redaction::Redactor};
 
 /// How long one run may take. The wait until the record is on all name servers ends at the same time.
 const RUN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -131,5 +131,13 @@ async fn last_lines(context: &CertificateContext, container: &ContainerRecord) -
     let lines =
         timeout(LOGS_TIMEOUT, context.runtime.logs(runtime_id, request).collect::<Vec<_>>()).await;
     let lines = lines.unwrap_or_default().into_iter().flatten();
-    lines.map(|line| String::from_utf8_lossy(&line.line).into_owned()).collect::<Vec<_>>().join(" ")
+    let mut text = String::new();
+    for line in lines {
+        text.push_str(&String::from_utf8_lossy(&line.line));
+        // A secret may span the parts of a long line.
+        text.extend((!line.partial).then_some(' '));
+    }
+    Redactor::for_project(&context.view(), &context.vault, &container.service.project)
+        .redact(&mut text);
+    text.trim_end().to_owned()
 }

@@ -1,8 +1,12 @@
-//! Runs commands in containers, and returns their status and output: for hooks and health checks.
+//! Collects the status and output of commands in containers: for hooks and health checks.
+//!
+//! This is where their output enters the node, which stores it, replicates it and logs it. So secrets are removed here.
 
-use fizz_model::RuntimeId;
-use fizz_runtime::{ExecRequest, ExecSession, Reply, Runtime, RuntimeError, Session};
+use fizz_model::ContainerId;
+use fizz_runtime::{Reply, RuntimeError, Session};
 use futures_util::StreamExt;
+
+use crate::redaction::Redactors;
 
 /// Only the first bytes of an output are kept.
 const OUTPUT_BYTES_MAX: usize = 4096;
@@ -12,24 +16,16 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 pub(crate) struct CommandOutput {
     /// The exit status; `None` if the runtime does not know it.
     pub(crate) status: Option<i64>,
-    /// The first [`OUTPUT_BYTES_MAX`] of its standard output and standard error.
+    /// The first [`OUTPUT_BYTES_MAX`] of its standard output and standard error, without secrets.
     pub(crate) output: String,
-}
-
-/// Runs a command, and waits for its end.
-pub(crate) async fn run(
-    runtime: &dyn Runtime,
-    container: &RuntimeId,
-    request: ExecRequest,
-) -> Result<CommandOutput, RuntimeError> {
-    let ExecSession { session, exit_code, kill: _ } = runtime.exec(container, request).await?;
-    collect_output(session, exit_code).await
 }
 
 /// Waits for the end of a running command, and collects its output.
 pub(crate) async fn collect_output(
     session: Session,
     exit_code: Reply<'static, Option<i64>>,
+    container: ContainerId,
+    redactors: &Redactors,
 ) -> Result<CommandOutput, RuntimeError> {
     // `_input` is held until the end: some engines end the output when the standard input is closed.
     let Session { output: mut stream, input: _input } = session;
@@ -40,7 +36,13 @@ pub(crate) async fn collect_output(
         collected.extend_from_slice(chunk.get(..free_bytes).unwrap_or(&chunk));
     }
     let status = exit_code.await?;
-    Ok(CommandOutput { status, output: String::from_utf8_lossy(&collected).into_owned() })
+    let mut output = String::from_utf8_lossy(&collected).into_owned();
+    if collected.len() == OUTPUT_BYTES_MAX {
+        redactors.for_container(container).redact_beginning(&mut output);
+    } else if !output.trim().is_empty() {
+        redactors.for_container(container).redact(&mut output);
+    }
+    Ok(CommandOutput { status, output })
 }
 
 /// Truncates a text to [`OUTPUT_BYTES_MAX`], between two characters.

@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fizz_cluster::state::DesiredState;
 use fizz_model::{
-    ContainerName, Millis, ObservedContainer, RuntimeId,
-    spec::{ContainerSpec, HookSpec, MountKind, NetworkMode},
+    ContainerId, ContainerName, Millis, ObservedContainer, RuntimeId,
+    spec::{HookSpec, MountKind, NetworkMode},
 };
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
 use fizz_runtime::{ExecRequest, RuntimeError, RuntimeState, labels};
@@ -21,7 +21,7 @@ use super::{
     failure::{permanent_failure, runtime_failure},
     request,
 };
-use crate::{containers::commands, host::port_holders, tasks};
+use crate::{containers::commands, host::port_holders, redaction::Redactors, tasks};
 
 /// The part of a failed hook's output that is reported, in characters.
 const HOOK_OUTPUT_CHARS_MAX: usize = 200;
@@ -99,7 +99,7 @@ impl ExecutorState {
             return Ok(());
         }
         tokio::select! {
-            result = self.run_post_start_hooks(id, &launch.spec) => result,
+            result = self.run_post_start_hooks(launch, id) => result,
             () = self.until_stopped_or_updated(launch) => Ok(()),
         }
     }
@@ -114,6 +114,7 @@ impl ExecutorState {
     /// Runs the container's pre-stop hooks. The container is stopped even if one fails.
     pub(super) async fn run_pre_stop_hooks(
         &self,
+        container: ContainerId,
         id: &RuntimeId,
         hooks: &[HookSpec],
         grace: Option<Millis>,
@@ -121,7 +122,7 @@ impl ExecutorState {
         let time_limit = grace.map_or(PRE_STOP_MAX, |millis| Duration::from_millis(millis.0));
         let run_hooks = async {
             for hook in hooks {
-                if let Err(failure) = self.run_hook(id, "pre_stop", hook).await {
+                if let Err(failure) = self.run_hook(container, id, "pre_stop", hook).await {
                     warn!(container = %id, reason = %failure.reason, "a pre_stop hook failed; stopping the container \
                          anyway");
                 }
@@ -245,18 +246,20 @@ impl ExecutorState {
         self.files.write(launch, &view, &self.context.vault).await
     }
 
-    async fn run_post_start_hooks(
-        &self,
-        id: &RuntimeId,
-        spec: &ContainerSpec,
-    ) -> Result<(), Failure> {
-        for hook in &spec.post_start {
-            self.run_hook(id, "post_start", hook).await?;
+    async fn run_post_start_hooks(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+        for hook in &launch.spec.post_start {
+            self.run_hook(launch.container, id, "post_start", hook).await?;
         }
         Ok(())
     }
 
-    async fn run_hook(&self, id: &RuntimeId, kind: &str, hook: &HookSpec) -> Result<(), Failure> {
+    async fn run_hook(
+        &self,
+        container: ContainerId,
+        id: &RuntimeId,
+        kind: &str,
+        hook: &HookSpec,
+    ) -> Result<(), Failure> {
         let environment = hook.environment.iter().map(|(name, value)| match value {
             Some(value) => format!("{name}={value}"),
             None => name.clone(),
@@ -269,8 +272,10 @@ impl ExecutorState {
             privileged: hook.privileged,
             ..ExecRequest::default()
         };
-        let runtime = self.context.runtime.as_ref();
-        let result = commands::run(runtime, id, request).await.map_err(runtime_failure)?;
+        let exec = self.context.runtime.exec(id, request).await.map_err(runtime_failure)?;
+        let redactors = Redactors::new(&self.context.view, &self.context.vault);
+        let result = commands::collect_output(exec.session, exec.exit_code, container, &redactors);
+        let result = result.await.map_err(runtime_failure)?;
         if result.status == Some(0) {
             return Ok(());
         }

@@ -243,7 +243,7 @@ impl ExecutorState {
                 if let Some(drain) = drain {
                     self.drain(container, drain).await;
                 }
-                self.run_pre_stop_hooks(&id, &hooks, grace).await;
+                self.run_pre_stop_hooks(container, &id, &hooks, grace).await;
                 let result = runtime
                     .stop(&id, grace)
                     .await

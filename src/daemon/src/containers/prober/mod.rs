@@ -29,8 +29,8 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::commands;
-use crate::tasks::Tasks;
+use super::{commands, executor::ExecutorContext};
+use crate::{redaction::Redactors, tasks::Tasks};
 use direct::{DirectChecks, HEALTH_USER_AGENT};
 use local_request::LocalRequest;
 
@@ -51,6 +51,7 @@ pub(crate) struct Prober {
     events: mpsc::Sender<Event>,
     /// `None` if every command must run.
     direct: Option<Arc<DirectChecks>>,
+    redactors: Redactors,
     tasks: Tasks,
 }
 
@@ -71,14 +72,14 @@ enum CheckResult {
 }
 
 impl Prober {
-    pub(crate) fn new(
-        runtime: Arc<dyn Runtime>,
-        events: mpsc::Sender<Event>,
-        allows_direct_checks: bool,
-        tasks: &Tasks,
-    ) -> Self {
-        let direct = allows_direct_checks.then(Arc::default);
-        Self { runtime, events, direct, tasks: tasks.group(PROBES_MAX) }
+    pub(crate) fn new(shared: &ExecutorContext, allows_direct_checks: bool, tasks: &Tasks) -> Self {
+        Self {
+            runtime: Arc::clone(&shared.runtime),
+            events: shared.events.clone(),
+            direct: allows_direct_checks.then(Arc::default),
+            redactors: Redactors::new(&shared.view, &shared.vault),
+            tasks: tasks.group(PROBES_MAX),
+        }
     }
 
     /// Starts a check. This node's state machine gets the result as [`Event::HealthChecked`].
@@ -158,13 +159,12 @@ impl Prober {
         test: HealthTest,
         time_limit: Duration,
     ) -> Result<Result<CheckResult, RuntimeError>, Elapsed> {
-        let runtime_id = &target.runtime_id;
         match test {
             HealthTest::Disabled => Ok(Ok(CheckResult::Passed(String::new()))),
-            HealthTest::Command(command) => self.run_command(runtime_id, command, time_limit).await,
+            HealthTest::Command(command) => self.run_command(target, command, time_limit).await,
             HealthTest::Shell(line) => {
                 let command = vec!["/bin/sh".to_owned(), "-c".to_owned(), line];
-                self.run_command(runtime_id, command, time_limit).await
+                self.run_command(target, command, time_limit).await
             }
             HealthTest::Http(check) => {
                 let request =
@@ -181,16 +181,22 @@ impl Prober {
     /// killed.
     async fn run_command(
         &self,
-        runtime_id: &RuntimeId,
+        target: &ProbeTarget,
         command: Vec<String>,
         time_limit: Duration,
     ) -> Result<Result<CheckResult, RuntimeError>, Elapsed> {
         let request = ExecRequest { command, ..ExecRequest::default() };
-        let exec = match timeout(EXEC_TIMEOUT, self.runtime.exec(runtime_id, request)).await? {
-            Ok(exec) => exec,
-            Err(error) => return Ok(Err(error)),
-        };
-        let output = commands::collect_output(exec.session, exec.exit_code);
+        let exec =
+            match timeout(EXEC_TIMEOUT, self.runtime.exec(&target.runtime_id, request)).await? {
+                Ok(exec) => exec,
+                Err(error) => return Ok(Err(error)),
+            };
+        let output = commands::collect_output(
+            exec.session,
+            exec.exit_code,
+            target.container,
+            &self.redactors,
+        );
         let ended = timeout(time_limit, output).await;
         if ended.is_err() {
             kill_command(exec.kill).await;

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     containers::{commands, paused_pass::PausedPass},
+    redaction::Redactors,
     tasks,
 };
 
@@ -189,8 +190,10 @@ impl Backup<'_> {
         let (command, user) = (hook.command.clone(), hook.user.clone());
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;
-        let ended = timeout(HOOK_TIMEOUT, commands::collect_output(exec.session, exec.exit_code));
-        let Ok(ended) = ended.await else {
+        let redactors = Redactors::new(&self.context.views, &self.context.vault);
+        let ended =
+            commands::collect_output(exec.session, exec.exit_code, container.container, &redactors);
+        let Ok(ended) = timeout(HOOK_TIMEOUT, ended).await else {
             exec.kill.await?;
             return Err(failed(format!("timed out after {} s", HOOK_TIMEOUT.as_secs())));
         };
