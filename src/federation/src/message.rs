@@ -99,8 +99,8 @@ pub enum Refusal {
     /// The invitation has expired.
     #[error("the invitation has expired")]
     Expired,
-    /// Another cluster has accepted the invitation.
-    #[error("another cluster has already used the invitation")]
+    /// The invitation has been accepted.
+    #[error("this or another cluster has already used the invitation")]
     Used,
     /// A limit is reached, or the gateway's daemon does not answer.
     #[error("the other cluster's gateway is too busy")]

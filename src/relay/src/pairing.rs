@@ -18,7 +18,7 @@ use crate::{
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Accepts an invitation at the first of these addresses that answers, and returns the host's roster. It may be repeated
-/// with the same nodes. The error has the failure of each address that was tried.
+/// with the same nodes until they open a session. The error has the failure of each address that was tried.
 pub async fn accept_invitation(
     invitation: &Invitation,
     addresses: &[SocketAddr],
@@ -55,6 +55,9 @@ pub async fn accept_invitation(
 /// Serves the holder of a link's invitation. It succeeds once the daemon trusts exactly the nodes that it has named.
 pub(crate) async fn serve(relay: &Relay, link: LinkId, stream: &mut Stream) -> io::Result<()> {
     let offered: Roster = timeout(HANDSHAKE_TIMEOUT, link::receive(stream)).await??;
+    if relay.settings().config.links.get(&link).is_some_and(|link| link.trusted.is_empty()) {
+        relay.state().unconfirmed.insert(link);
+    }
     relay.record(link, |activity| {
         activity.acceptance = activity.acceptance.take().or(Some(offered.clone()))
     });
@@ -62,10 +65,11 @@ pub(crate) async fn serve(relay: &Relay, link: LinkId, stream: &mut Stream) -> i
         relay.until(|config| config.links.get(&link).is_none_or(|it| !it.trusted.is_empty()));
     let _ = timeout(RECORD_TIMEOUT, recorded).await;
     relay.record(link, |activity| drop(activity.acceptance.take_if(|waiting| *waiting == offered)));
+    let is_open = relay.state().unconfirmed.contains(&link);
     let config = &relay.settings().config;
     let answer = match config.links.get(&link) {
         None => Err(Refusal::Unknown),
-        Some(link) if link.trusted == offered.nodes => Ok(config.roster_for(link)),
+        Some(link) if is_open && link.trusted == offered.nodes => Ok(config.roster_for(link)),
         Some(link) if link.trusted.is_empty() => Err(Refusal::Busy),
         Some(_) => Err(Refusal::Used),
     };

@@ -1,7 +1,7 @@
 //! The state that the tasks of a relay share, around its [`Gateway`].
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::Future,
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -54,6 +54,9 @@ pub(crate) struct Relay {
 pub(crate) struct State {
     pub(crate) gateway: Gateway,
     pub(crate) sessions: BTreeMap<SessionId, Arc<Session>>,
+    /// The links whose invitation was accepted at this relay, by a guest that has not opened a session since. That guest
+    /// may have missed the answer.
+    pub(crate) unconfirmed: BTreeSet<LinkId>,
     sessions_begun: u64,
     activity: BTreeMap<LinkId, LinkActivity>,
 }
@@ -67,7 +70,13 @@ impl Relay {
             (Gateway::new(MonotonicTime(0)), BTreeMap::new(), BTreeMap::new());
         Ok(Arc::new(Self {
             settings: watch::Sender::new(Arc::new(settings)),
-            state: Mutex::new(State { gateway, sessions, sessions_begun: 0, activity }),
+            state: Mutex::new(State {
+                gateway,
+                sessions,
+                unconfirmed: BTreeSet::new(),
+                sessions_begun: 0,
+                activity,
+            }),
             pairings: Permits::default(),
             sessions: Permits::default(),
             spares: Permits::default(),
@@ -95,6 +104,7 @@ impl Relay {
         let mut state = self.state();
         let known = |link: &LinkId| (*link, state.activity.remove(link).unwrap_or_default());
         state.activity = config.links.keys().map(known).collect();
+        state.unconfirmed.retain(|link| config.links.contains_key(link));
         drop(state);
         self.handle(Event::Configured(Arc::clone(&config)));
         self.settings.send_replace(Arc::new(Settings { config, tls }));
@@ -126,6 +136,7 @@ impl Relay {
     /// Begins a session with an authenticated node. It has ended already if the gateway refuses it.
     pub(crate) fn open_session(&self, link: LinkId, peer: NodeId) -> (Arc<Session>, Outbox) {
         let mut state = self.state();
+        state.unconfirmed.remove(&link);
         state.sessions_begun += 1;
         let id = SessionId(state.sessions_begun);
         let (session, outbox) = Session::new(id, link, peer, self.retired.child_token());

@@ -251,4 +251,7 @@ async fn an_invitation_pins_the_host_and_admits_one_cluster() {
     assert_eq!(tokio::join!(accept(&invitation, GUEST), daemon).0, Ok(roster(HOST)));
     assert_eq!(accept(&invitation, GUEST).await, Ok(roster(HOST)));
     assert_eq!(accept(&invitation, 3).await, Err(Refusal::Used.to_string()));
+    // A session proves that the guest has got the answer.
+    drop(host.relay.open_session(LINK, key(GUEST).id()));
+    assert_eq!(accept(&invitation, GUEST).await, Err(Refusal::Used.to_string()));
 }

@@ -210,6 +210,9 @@ fn an_invitation_admits_one_cluster_whose_nodes_may_change() {
         federation(rome, "b")["neighbours"][0]["gateways"] == serde_json::json!(["b"])
     });
     assert_eq!(federation(paris, "a")["neighbours"][0]["state"], "up");
+
+    paris.run("a", &["federation", "rm", "rome"]);
+    assert!(join_error(paris, "rome", &token).contains("has already used the invitation"));
 }
 
 #[test]
