@@ -1,6 +1,5 @@
 //! This node's published ports, which forward to replicas anywhere in the WireGuard mesh. eBPF programs forward them if
-//! the kernel accepts the programs, else the firewall does. A *pool* is the set of backends of one port. `member_ports`
-//! are the ports of Fizz's own traffic between nodes.
+//! the kernel accepts the programs, else the firewall does. A *pool* is the set of backends of one port.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +25,7 @@ use tracing::{error, info, warn};
 
 use super::{
     attachments::Attachments,
-    port_conflicts::{self, PortConflicts},
+    port_conflicts::{self, DaemonPorts, PortConflicts},
 };
 use crate::{
     config::IngressDriver,
@@ -101,12 +100,12 @@ impl IngressPrograms {
     /// The published ports with their driver and statistics.
     pub(super) async fn snapshot(
         &mut self,
-        member_ports: &BTreeSet<(Protocol, u16)>,
+        daemon_ports: &DaemonPorts,
         view: &NodeView,
         topology: &TopologyView<'_>,
     ) -> IngressSnapshot {
         let pools = topology.ingress();
-        self.update_port_conflicts(member_ports, view, topology, &pools).await;
+        self.update_port_conflicts(daemon_ports, view, topology, &pools).await;
         let port_holders = self.port_conflicts.programs();
         let Some(programs) = &self.programs else {
             let degraded = self.degraded();
@@ -197,7 +196,7 @@ impl IngressPrograms {
     /// Updates which other programs of this host listen on published ports.
     pub(super) async fn update_port_conflicts(
         &mut self,
-        member_ports: &BTreeSet<(Protocol, u16)>,
+        daemon_ports: &DaemonPorts,
         view: &NodeView,
         topology: &TopologyView<'_>,
         pools: &BTreeMap<PublishedPort, Pool>,
@@ -208,7 +207,7 @@ impl IngressPrograms {
         let runtime_published_ports =
             port_conflicts::runtime_published_ports(view, topology, view.me);
         self.port_conflicts
-            .update(pools, member_ports, &runtime_published_ports, ignores_loopback)
+            .update(pools, daemon_ports, &runtime_published_ports, ignores_loopback)
             .await;
     }
 

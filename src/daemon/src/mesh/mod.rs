@@ -33,7 +33,7 @@ use fizz_cluster::{
     topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
 };
 use fizz_io::tick;
-use fizz_model::{ClusterId, ContainerId, NodeId, spec::Protocol};
+use fizz_model::{ClusterId, ContainerId, NodeId};
 use fizz_network::{
     Namespace, NetworkError,
     firewall::Forwarding,
@@ -63,6 +63,7 @@ use firewall::FirewallTables;
 pub(super) use firewall::ImportPorts;
 use ingress::IngressPrograms;
 pub(super) use ingress::IngressSnapshot;
+use port_conflicts::DaemonPorts;
 pub(super) use teardown::{remove_mesh, remove_stale_mesh};
 use underlay::UnderlayWatch;
 
@@ -90,8 +91,7 @@ struct Inner {
     device: MeshDevice,
     forwarding: Forwarding,
     attachments: Attachments,
-    /// The ports for Fizz's own traffic between members (the cluster's nodes).
-    member_ports: BTreeSet<(Protocol, u16)>,
+    daemon_ports: DaemonPorts,
     /// The configured ingress driver.
     ingress_driver: IngressDriver,
     /// The loaded eBPF programs, if any.
@@ -129,12 +129,6 @@ impl MeshController {
         let device = MeshDevice::open(driver, config, key_epoch, &host).await?;
         let forwarding = Forwarding::new(&config.run_dir);
         forwarding.enable().await?;
-        let (cluster_port, mesh_port) = (config.cluster.listen.port(), config.network.port);
-        let member_ports = [
-            (Protocol::Tcp, cluster_port),
-            (Protocol::Udp, cluster_port),
-            (Protocol::Udp, mesh_port),
-        ];
         let inner = Inner {
             me,
             plan,
@@ -144,7 +138,7 @@ impl MeshController {
             host,
             device,
             forwarding,
-            member_ports: member_ports.into(),
+            daemon_ports: DaemonPorts::of(config),
             ingress_driver: config.network.ingress,
             programs: tokio::sync::Mutex::default(),
             applied: watch::Sender::new(None),
@@ -174,7 +168,7 @@ impl MeshController {
         let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         let topology =
             TopologyView::new(self.0.plan, self.0.me, &view.state, &view.projects, &unreachable);
-        self.0.programs.lock().await.snapshot(&self.0.member_ports, view, &topology).await
+        self.0.programs.lock().await.snapshot(&self.0.daemon_ports, view, &topology).await
     }
 
     /// Why the firewall forwards the published ports although the eBPF programs should. `None` if the programs forward
@@ -343,11 +337,11 @@ impl MeshController {
         let pools = topology.ingress();
         inner.has_published_ports.send_replace(!pools.is_empty());
         let mut programs = inner.programs.lock().await;
-        programs.update_port_conflicts(&inner.member_ports, view, &topology, &pools).await;
+        programs.update_port_conflicts(&inner.daemon_ports, view, &topology, &pools).await;
         let links = host::all_links(&inner.host).await?;
         let published = programs.firewall_ports(&pools);
         let rules = firewall::desired_rules(
-            &inner.member_ports,
+            &inner.daemon_ports.members,
             view,
             &topology,
             &pools,

@@ -1,6 +1,9 @@
 //! Detects published ports on which another program of this host listens. Connections to them reach no replica.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use fizz_cluster::topology::{Pool, PublishedPort, TopologyView};
 use fizz_model::{NodeId, spec::Protocol};
@@ -8,7 +11,46 @@ use fizz_node::NodeView;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
-use crate::{host::port_holders, tasks};
+use crate::{config::Config, host::port_holders, tasks};
+
+/// The ports of the daemon itself. No published port takes them, even while the daemon restarts.
+#[derive(Default)]
+pub(super) struct DaemonPorts {
+    /// Those for the traffic between members.
+    pub(super) members: BTreeSet<(Protocol, u16)>,
+    /// The TCP addresses for clients, with their settings.
+    listeners: Vec<(&'static str, SocketAddr)>,
+}
+
+impl DaemonPorts {
+    pub(super) fn of(config: &Config) -> Self {
+        let cluster_port = config.cluster.listen.port();
+        let members = [
+            (Protocol::Tcp, cluster_port),
+            (Protocol::Udp, cluster_port),
+            (Protocol::Udp, config.network.port),
+        ];
+        let settings =
+            [("api.listen", config.api.listen), ("metrics.listen", config.metrics.listen)];
+        let listeners = settings.into_iter().filter_map(|(key, address)| Some((key, address?)));
+        Self { members: members.into(), listeners: listeners.collect() }
+    }
+
+    /// What the daemon uses a published port for, if it does.
+    fn purpose(&self, port: &PublishedPort) -> Option<String> {
+        if self.members.contains(&(port.protocol, port.port)) {
+            return Some("traffic between nodes".to_owned());
+        }
+        let overlaps = |own: &SocketAddr| match port.host_ip.filter(|ip| !ip.is_unspecified()) {
+            Some(ip) => own.ip().is_unspecified() || own.ip() == ip,
+            None => !own.ip().is_loopback(),
+        };
+        let (setting, _) = self.listeners.iter().find(|(_, own)| {
+            (Protocol::Tcp, own.port()) == (port.protocol, port.port) && overlaps(own)
+        })?;
+        Some(format!("`{setting}`"))
+    }
+}
 
 /// The published ports of this host on which other programs listen.
 #[derive(Default)]
@@ -46,13 +88,13 @@ impl PortConflicts {
     }
 
     /// Finds the programs that listen on newly published ports, which is logged once, and checks whether known ones
-    /// still do. `pools`: the published ports with their backends. `member_ports`: the ports of Fizz's own traffic
-    /// between nodes. `runtime_published_ports`: see [`runtime_published_ports`]. `ignores_loopback`: whether to ignore
+    /// still do. `pools`: the published ports with their backends.
+    /// `runtime_published_ports`: see [`runtime_published_ports`]. `ignores_loopback`: whether to ignore
     /// programs that listen at a loopback address only.
     pub(super) async fn update(
         &mut self,
         pools: &BTreeMap<PublishedPort, Pool>,
-        member_ports: &BTreeSet<(Protocol, u16)>,
+        daemon_ports: &DaemonPorts,
         runtime_published_ports: &BTreeSet<(Protocol, u16)>,
         ignores_loopback: bool,
     ) {
@@ -63,7 +105,7 @@ impl PortConflicts {
         self.checked_ports = pools.keys().cloned().collect();
         self.holders.retain(|port, _| pools.contains_key(port));
         let known_ports = self.holders.keys().cloned().collect();
-        let mut current = find_holders(known_ports, member_ports, ignores_loopback).await;
+        let mut current = find_holders(known_ports, daemon_ports, ignores_loopback).await;
         self.holders.retain(|port, holder| {
             if let Some(program) = current.remove(port) {
                 // The record of a container that is being stopped has no ports any more.
@@ -77,7 +119,7 @@ impl PortConflicts {
                 && holder.stopped_at.get_or_insert_with(Instant::now).elapsed()
                     < port_holders::PORT_RESTART_GRACE
         });
-        for (port, program) in find_holders(new_ports, member_ports, ignores_loopback).await {
+        for (port, program) in find_holders(new_ports, daemon_ports, ignores_loopback).await {
             let (number, protocol) = (port.port, port.protocol.name());
             let is_runtime = is_runtime(&port);
             if is_runtime {
@@ -116,14 +158,15 @@ pub(super) fn runtime_published_ports(
 /// The programs that listen on any of these ports.
 async fn find_holders(
     ports: Vec<PublishedPort>,
-    member_ports: &BTreeSet<(Protocol, u16)>,
+    daemon_ports: &DaemonPorts,
     ignores_loopback: bool,
 ) -> BTreeMap<PublishedPort, String> {
     let (used_by_fizz, others): (Vec<_>, Vec<_>) =
-        ports.into_iter().partition(|port| member_ports.contains(&(port.protocol, port.port)));
-    let held_by_fizz = used_by_fizz
-        .into_iter()
-        .map(|port| (port, "Fizz itself, for traffic between nodes".to_owned()));
+        ports.into_iter().partition(|port| daemon_ports.purpose(port).is_some());
+    let held_by_fizz = used_by_fizz.into_iter().filter_map(|port| {
+        let purpose = daemon_ports.purpose(&port)?;
+        Some((port, format!("Fizz itself, for {purpose}")))
+    });
     if others.is_empty() {
         return held_by_fizz.collect();
     }
@@ -156,13 +199,13 @@ mod tests {
             let runtime_published_ports: BTreeSet<_> =
                 is_runtime.then_some((Protocol::Tcp, port)).into_iter().collect();
             let mut conflicts = PortConflicts::default();
-            conflicts.update(&pools, &BTreeSet::new(), &runtime_published_ports, true).await;
+            conflicts.update(&pools, &DaemonPorts::default(), &runtime_published_ports, true).await;
             assert!(conflicts.contains(&published), "the program listens until it ends");
             assert_eq!(conflicts.programs().is_empty(), is_runtime);
             // The record of a container loses its ports before the runtime closes them.
-            conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
+            conflicts.update(&pools, &DaemonPorts::default(), &BTreeSet::new(), true).await;
             drop(listener);
-            conflicts.update(&pools, &BTreeSet::new(), &BTreeSet::new(), true).await;
+            conflicts.update(&pools, &DaemonPorts::default(), &BTreeSet::new(), true).await;
             assert_eq!(conflicts.contains(&published), !is_runtime);
         }
     }
