@@ -326,7 +326,7 @@ async fn only_trusted_tokens_can_reach_beyond_a_project() {
             deploy(json!({"image": "web", "privileged": true})),
             "web.privileged",
         ),
-        ("post", deployments.clone(), foreign_network, "belongs to project `shop_a`"),
+        ("post", deployments.clone(), foreign_network, "network `shop_a_default` belongs to"),
         (
             "post",
             deployments.clone(),

@@ -27,6 +27,14 @@ async fn invalid_requests_are_answered_with_problems() {
     harness.get("/v1/containers?all=perhaps").await.expect_problem(400, "query");
     harness.get("/v1/containers?project=No").await.expect_problem(400, "query");
     harness.get("/v1/containers/%ff%fe").await.expect_problem(400, "query");
+    for (method, path) in [
+        (Method::GET, "/v1/images/inspect?reference="),
+        (Method::DELETE, "/v1/images?reference="),
+        (Method::DELETE, "/v1/nodes/here/images?reference="),
+        (Method::GET, "/v1/containers/any/archive?path="),
+    ] {
+        harness.send(request(method, path, None)).await.expect_problem(400, "query");
+    }
     harness.get("/v1/images/build?request={}").await.expect_problem(405, "method");
     harness.post("/v1/deployments", json!({"modle": {}})).await.expect_problem(400, "body");
     harness.post("/v1/deployments", json!([])).await.expect_problem(400, "body");
@@ -86,16 +94,20 @@ async fn bytes_that_are_not_http_are_refused() {
 #[tokio::test]
 async fn too_large_heads_are_refused() {
     let harness = Harness::new();
-    let head = format!("GET /healthz HTTP/1.1\r\nHost: x\r\nA: {}\r\n\r\n", "a".repeat(1 << 20));
-    let response = harness.send_raw(head.as_bytes()).await;
-    assert!(response.starts_with("HTTP/1.1 431"), "{response}");
     let many: String = (0..200).map(|number| format!("H{number}: x\r\n")).collect();
-    let response =
-        harness.send_raw(format!("GET /healthz HTTP/1.1\r\n{many}\r\n").as_bytes()).await;
-    assert!(response.starts_with("HTTP/1.1 431"), "{response}");
-    let head = format!("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(200_000));
-    let response = harness.send_raw(head.as_bytes()).await;
-    assert!(response.starts_with("HTTP/1.1 4"), "{response}");
+    for head in [
+        format!("GET /healthz HTTP/1.1\r\nHost: x\r\nA: {}\r\n\r\n", "a".repeat(1 << 20)),
+        format!("GET /healthz HTTP/1.1\r\n{many}\r\n"),
+        format!("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(66_000)),
+        format!("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", "a".repeat(200_000)),
+    ] {
+        let response = harness.send_raw(head.as_bytes()).await;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        let problem: fizz::api::wire::Problem = serde_json::from_str(body).unwrap();
+        assert!([414, 431].contains(&problem.status), "{response}");
+        assert!(head.starts_with(&format!("HTTP/1.1 {}", problem.status)), "{response}");
+        assert!(problem.detail.contains("64 headers, and 65536 bytes"), "{response}");
+    }
     harness.expect_healthy().await;
 }
 
@@ -108,6 +120,8 @@ async fn too_large_bodies_are_refused_with_and_without_a_content_length() {
         Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
     let chunks = format!("{head}3e9\r\n{}\r\n0\r\n\r\n", "x".repeat(1001));
     assert!(harness.send_raw(chunks.as_bytes()).await.starts_with("HTTP/1.1 413"));
+    let without_body = head.replace("Transfer-Encoding: chunked", "Content-Length: 1001");
+    assert!(harness.send_raw(without_body.as_bytes()).await.starts_with("HTTP/1.1 413"));
 }
 
 #[tokio::test]

@@ -68,6 +68,8 @@ fn every_reference_in_the_document_resolves() {
         }
     }
     let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let before = &document["components"]["schemas"]["FieldChange"]["properties"]["before"];
+    assert!(before.is_object() && before.get("type").is_none(), "it is any JSON value: {before}");
     let mut references = BTreeSet::new();
     collect_references(&document, &mut references);
     assert!(references.len() > 20, "{references:?}");

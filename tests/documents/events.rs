@@ -50,7 +50,7 @@ fn the_code_sends_every_documented_event_and_no_other() {
     for kind in &kinds {
         let words = kind.split(['.', '_']);
         let variant: String = words.map(|word| word[..1].to_uppercase() + &word[1..]).collect();
-        let is_sent = node.contains(&format!("\"{kind}\""))
+        let is_sent = [&node, &others].iter().any(|code| code.contains(&format!("\"{kind}\"")))
             || others.contains(&format!("EventKind::{variant}"));
         assert!(is_sent, "the code does not send `{kind}`");
     }

@@ -272,6 +272,11 @@ pub trait Alerts: Send + Sync {
 pub trait Host: Send + Sync {
     /// Takes the measurements.
     fn measure(&self) -> BoxFuture<'_, HostStatus>;
+
+    /// The ports that the daemon is configured to listen on, without those of the HTTP proxy.
+    fn configured_ports(&self) -> Vec<u16> {
+        vec![]
+    }
 }
 
 /// Everything that the routes use. Cheap to clone.

@@ -27,7 +27,10 @@ use fizz_model::{ProjectName, ServiceName, spec::ProjectSpec};
 use fizz_node::{DeployRequest, FieldError, ParsedCompose, RollbackRequest, RunRequest};
 use serde_json::{Map, Value, json};
 
-use super::problem::{ApiError, ApiResult};
+use super::{
+    own_ports::OwnPorts,
+    problem::{ApiError, ApiResult},
+};
 
 /// Whether a client may reach beyond a project, for example by starting privileged containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +92,8 @@ pub(super) fn field_error(problem: &Problem) -> FieldError {
 pub(super) struct ExistingNames {
     /// The other projects that own resources, by the resources' names.
     pub(super) owners: ResourceOwners,
+    /// The ports of Fizz itself.
+    pub(super) own_ports: OwnPorts,
     /// Volumes with a driver or options of their own, by name, in the form that a model has.
     pub(super) custom_volumes: BTreeMap<String, Value>,
     /// The services whose requested image is the one that has the name in their definition.
@@ -96,9 +101,10 @@ pub(super) struct ExistingNames {
 }
 
 impl ExistingNames {
-    /// Finds the places where a project uses resources of other projects.
+    /// Finds the places where a project uses resources of other projects, or of Fizz.
     fn check(&self, project: &ProjectSpec) -> Problems {
         let mut problems = check_shared(project, &self.owners);
+        problems.add_unless_reported(self.own_ports.check(project));
         // An existing volume keeps the options that it was created with, whatever the model says.
         let custom_volumes = project.volumes.iter().filter_map(|(key, volume)| {
             Some((key.clone(), self.custom_volumes.get(&volume.name)?.clone()))
@@ -188,6 +194,7 @@ pub(super) fn check_run(
     state: &ClusterState,
     run: &RunRequest,
     overrides: &Value,
+    own_ports: &OwnPorts,
 ) -> ApiResult<()> {
     require_confined_project(state, &run.project)?;
     let service = run.service.as_str();
@@ -195,6 +202,12 @@ pub(super) fn check_run(
         |definition: &Value| json::to_tree(&json!({"services": {service: definition}}));
     let mut problems = check_confinement(&service_tree(overrides), &run.project);
     problems.add_unless_reported(check_processes(&service_tree(&run.definition), &run.project));
+    if let Some(ports) = overrides.get("ports").filter(|it| !it.is_null() && !problems.has_errors())
+    {
+        let services = json!({service: {"image": "any", "ports": ports}});
+        let model = json!({"name": run.project.as_str(), "services": services});
+        problems = own_ports.check(&ParsedCompose::parse(&model)?.project);
+    }
     refuse_violations("the container", &problems)
 }
 

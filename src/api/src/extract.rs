@@ -3,7 +3,7 @@
 use std::io;
 
 use axum::{
-    body::Body,
+    body::{Body, HttpBody},
     extract::{FromRequest, FromRequestParts, Path, Query, Request},
     http::{HeaderMap, header, request::Parts},
 };
@@ -11,7 +11,10 @@ use bytes::Bytes;
 use fizz_wire as wire;
 use futures_util::{StreamExt, stream::BoxStream};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use serde::de::DeserializeOwned;
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error},
+};
 use tokio::time::timeout;
 
 use super::{app::App, problem::ApiError};
@@ -52,6 +55,12 @@ impl<T: DeserializeOwned> FromRequestParts<App> for QueryParams<T> {
     }
 }
 
+/// Deserializes a parameter that is passed on to the runtime, which would report an empty one as its own failure.
+pub(super) fn non_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    if text.is_empty() { Err(D::Error::custom("must not be empty")) } else { Ok(text) }
+}
+
 /// A JSON body, limited in size and time.
 pub(super) struct Json<T>(pub(super) T);
 
@@ -84,6 +93,10 @@ async fn read_json(request: Request, app: &App, bytes_max: usize) -> Result<Byte
 
 /// Reads a body, limited in size and time.
 pub(super) async fn read_body(body: Body, app: &App, bytes_max: usize) -> Result<Bytes, ApiError> {
+    // This is the `Content-Length`, if the request has one.
+    if (bytes_max as u64) < body.size_hint().lower() {
+        return Err(ApiError::TooLarge(bytes_max));
+    }
     let limits = &app.limits;
     let collected = Limited::new(body, bytes_max).collect();
     match timeout(limits.body_timeout, collected).await {

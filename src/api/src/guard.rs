@@ -29,7 +29,7 @@ use super::{
     connection::{Peer, TokenInUse, VerifiedToken},
     extract, lookup,
     problem::{ApiError, ApiResult},
-    rights::{Right, RouteScope},
+    rights::{DEFAULT_PS_OPTIONS, Right, RouteScope},
 };
 
 const NO_TOKEN: &str = "the request has no access token";
@@ -177,6 +177,13 @@ async fn check_right(
             container_project(view, grant, &mut parts).await?;
             body
         }
+        RouteScope::ProcessList => {
+            container_project(view, grant, &mut parts).await?;
+            if has_ps_options(&parts)? {
+                Trust::from_grant(grant).require_trusted("choosing the options of `ps`")?;
+            }
+            body
+        }
         RouteScope::Processes | RouteScope::Command => {
             let project = container_project(view, grant, &mut parts).await?;
             let is_confined = Trust::from_grant(grant) == Trust::Confined;
@@ -247,6 +254,13 @@ fn queried_project(parts: &Parts) -> ApiResult<Option<ProjectName>> {
     let Query(query) = Query::<ProjectQuery>::try_from_uri(&parts.uri)
         .map_err(|why| ApiError::Query(why.body_text()))?;
     query.project.as_deref().map(lookup::parse_project).transpose()
+}
+
+/// Whether a query has other options for `ps` than the default ones.
+fn has_ps_options(parts: &Parts) -> ApiResult<bool> {
+    let Query(query) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
+        .map_err(|why| ApiError::Query(why.body_text()))?;
+    Ok(query.iter().any(|(name, value)| name == "ps" && value != DEFAULT_PS_OPTIONS))
 }
 
 /// The project that a deploy request names in its Compose model. A body with two models or two names is refused.

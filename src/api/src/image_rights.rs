@@ -6,7 +6,11 @@
 //! could become root on the nodes anyway, and is only kept from replacing an image of a deployed project by mistake.
 
 use fizz_cluster::state::ClusterState;
-use fizz_model::registry::{self, PROJECT_IMAGE_PREFIX, project_of_image};
+use fizz_model::{
+    AccessRole,
+    registry::{self, PROJECT_IMAGE_PREFIX, project_of_image},
+};
+use fizz_registry::CLUSTER_IMAGE_PREFIX;
 use fizz_wire as wire;
 
 use crate::{
@@ -63,4 +67,64 @@ pub(crate) fn retain_visible(app: &App, trust: Trust, images: &mut Vec<wire::Clu
         image.names.retain(|name| is_shared || obstacle(app, trust, &name.name).is_none());
         !image.names.is_empty() || !image.services.is_empty()
     });
+}
+
+/// Whether the client may inspect the image that a node's engine has under a reference: if its projects use the image, or
+/// if it could deploy the image by that name.
+pub(crate) fn may_inspect(
+    app: &App,
+    role: AccessRole,
+    reference: &str,
+    image: &wire::Image,
+) -> bool {
+    if app.projects.is_all() || !image.containers.is_empty() {
+        return true;
+    }
+    if let Some(project) = project_of_image(reference) {
+        return app.projects.includes(&project);
+    }
+    let view = app.backend.view();
+    let mut is_built_by_others = false;
+    for (project, spec) in &view.projects {
+        for service in spec.services.values() {
+            if is_same_name(&service.container.image, reference) {
+                if app.projects.includes(project) {
+                    return true;
+                }
+                is_built_by_others |= service.has_build;
+            }
+        }
+    }
+    // Otherwise the engine has taken it for an id.
+    let is_name = image
+        .references
+        .iter()
+        .chain(&image.digests)
+        .any(|name| registry::local_name(name) == registry::local_name(reference));
+    AccessRole::Deploy <= role
+        && is_name
+        && !is_built_by_others
+        && !registry::is_reserved_name(reference)
+}
+
+/// Removes the names that other projects have given an image. `requested` is the name that the client has asked for.
+pub(crate) fn retain_own_names(app: &App, requested: Option<&str>, image: &mut wire::Image) {
+    if app.projects.is_all() {
+        return;
+    }
+    let view = app.backend.view();
+    let own = view.projects.iter().filter(|(project, _)| app.projects.includes(project));
+    let services = own.flat_map(|(_, project)| project.services.values());
+    let known: Vec<&str> =
+        services.map(|service| service.container.image.as_str()).chain(requested).collect();
+    // An engine has its own names for the cluster's images, and reports repositories without their ports.
+    let repository = |name: &str| {
+        let name = registry::local_name(name);
+        let in_cluster = [PROJECT_IMAGE_PREFIX, CLUSTER_IMAGE_PREFIX].into_iter();
+        let path = in_cluster.filter_map(|prefix| name.strip_prefix(prefix)).next();
+        registry::split_domain(path.unwrap_or(name)).1.to_owned()
+    };
+    for names in [&mut image.references, &mut image.digests, &mut image.repositories] {
+        names.retain(|name| known.iter().any(|known| repository(known) == repository(name)));
+    }
 }

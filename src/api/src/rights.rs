@@ -6,6 +6,9 @@ use serde_json::json;
 
 use super::route_map::RouteMap;
 
+/// The options of `ps` that any token may use. They show neither variables nor the processes outside the container.
+pub(super) const DEFAULT_PS_OPTIONS: &str = "-ef";
+
 /// What a route requires of a client's access token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Right {
@@ -22,6 +25,8 @@ pub(super) enum RouteScope {
     Project,
     /// The project of the container that the path names as `{id}`.
     Container,
+    /// As `Container`. The query may have options for a `ps` that runs on the node, which need a trusted token.
+    ProcessList,
     /// As `Container`. The client also gets access to whatever processes in the project's containers can reach.
     Processes,
     /// As `Processes`. The body is a command to run, which is checked, too.
@@ -64,7 +69,7 @@ impl RouteScope {
     const fn as_str(self) -> &'static str {
         match self {
             Self::Project => "project",
-            Self::Container | Self::Processes | Self::Command => "container",
+            Self::Container | Self::ProcessList | Self::Processes | Self::Command => "container",
             Self::Model => "model",
             Self::Filtered => "filtered",
             Self::Common => "common",

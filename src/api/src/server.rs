@@ -10,7 +10,10 @@
 
 use std::{
     convert::Infallible,
-    sync::{Arc, LazyLock},
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use axum::{
@@ -43,7 +46,9 @@ use super::{
     audit::{Auditor, audit},
     backend::{DaemonHandle, MemberStream},
     connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
+    disclosure,
     guard::guard,
+    head_refusal::ExplainingStream,
     problem::ApiError,
     proxy::proxy,
     routes, table,
@@ -134,6 +139,8 @@ fn add_middleware(router: Router<App>, app: &App, auditor: Auditor) -> Router {
         .method_not_allowed_fallback(wrong_method)
         // Forwards requests that another node must answer.
         .layer(from_fn_with_state(app.clone(), proxy))
+        // Hides what the client must not learn.
+        .layer(from_fn_with_state(app.clone(), disclosure::filter))
         // Checks the client's permissions.
         .layer(from_fn_with_state(app.clone(), guard))
         .layer(from_fn_with_state(app.clone(), observe_request))
@@ -216,6 +223,8 @@ async fn serve_requests(
         request.map(Body::new)
     });
     let service = TowerToHyperService::new(service.map_err(|never: Infallible| match never {}));
+    let is_upgraded = Arc::new(AtomicBool::new(false));
+    let stream = ExplainingStream::new(stream, Arc::clone(&app.limits), Arc::clone(&is_upgraded));
     let mut http_connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(app.limits.head_timeout)
@@ -233,10 +242,12 @@ async fn serve_requests(
     if let Err(why) = &result {
         debug!(%why, "a connection ended early");
     }
+    let has_responded = result.err().is_none_or(|why| why.is_parse_too_large());
     if let Some(task) = after_response.take() {
+        is_upgraded.store(true, Ordering::Relaxed);
         drop(http_connection);
         task.await;
-    } else if let (Ok(()), Some(parts)) = (result, http_connection.into_parts()) {
+    } else if let Some(parts) = http_connection.into_parts().filter(|_| has_responded) {
         let closed = timeout(app.limits.linger_timeout, linger(parts.io.into_inner()));
         app.shutdown.run_until_cancelled(closed).await;
     }

@@ -24,6 +24,7 @@ mod documents;
 pub mod dotenv;
 mod extends;
 pub mod files;
+pub mod hide;
 pub mod host_paths;
 mod include;
 pub mod init;

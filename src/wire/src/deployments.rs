@@ -263,16 +263,14 @@ pub struct RolledBack {
     pub failure: Option<String>,
 }
 
-/// One field that changes.
+/// One field that changes. Values whose names say that they are credentials are `(hidden)`.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
     /// Its path in the service: `environment.LOG_LEVEL`.
     pub path: String,
     /// The value before; absent when it was not set.
-    #[schema(value_type = Option<Object>)]
     pub before: Option<Value>,
     /// The value after; absent when it is removed.
-    #[schema(value_type = Option<Object>)]
     pub after: Option<Value>,
 }
 

@@ -34,7 +34,7 @@ text_enum! {
         Invalid = "urn:fizz:invalid",
         /// The body has the wrong content type.
         ContentType = "urn:fizz:content-type",
-        /// The body is too long.
+        /// The body, the URL or the headers are too long.
         TooLarge = "urn:fizz:too-large",
         /// The client did not send the body in time.
         TooSlow = "urn:fizz:too-slow",

@@ -129,7 +129,7 @@ pub struct Service {
     /// The nodes that have its containers.
     #[serde(default)]
     pub nodes: Vec<ServiceNode>,
-    /// Its canonical definition.
+    /// Its canonical definition. For a `read` token, the values of variables and headers are `(hidden)`.
     #[schema(value_type = Object)]
     pub definition: Value,
 }

@@ -176,7 +176,7 @@ fn a_pipeline_deploys_its_own_images_and_none_of_other_projects() {
     assert!(blog_images.contains("blog-web") && !blog_images.contains("shop"), "{blog_images}");
 
     write("shop.yaml", &SHOP.replace("busybox", "blog-web"));
-    assert_contains_all(&fail("shop", "-f shop.yaml up -d"), &["belongs to project `blog`"]);
+    assert_contains_all(&fail("shop", "-f shop.yaml up -d"), &["belongs to another project"]);
     write("other.yaml", &SHOP.replace("shop", "other").replace("busybox", own));
     assert_contains_all(&fail("all", "-f other.yaml up -d"), &["another project's image"]);
 }

@@ -1,6 +1,7 @@
 //! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a
 //! [`NodeView`].
 
+use fizz_compose::{diff::Change, hide::Hide};
 use fizz_model::{
     NodeId,
     spec::{FileMount, ImportSpec},
@@ -18,15 +19,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         action: action(plan.action),
         replicas_before: plan.replicas_before,
         replicas_after: plan.replicas_after,
-        changes: plan
-            .changes()
-            .into_iter()
-            .map(|change| wire::FieldChange {
-                path: change.path,
-                before: change.old,
-                after: change.new,
-            })
-            .collect(),
+        changes: plan.changes().into_iter().map(field_change).collect(),
         reasons: plan.reasons().into_iter().map(replace_reason).collect(),
         rolled_back: plan.rolled_back.map(|rolled_back| wire::RolledBack {
             version: rolled_back.version,
@@ -53,6 +46,12 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         imports: planned.imports.into_iter().map(import_plan).collect(),
         data: planned.data.into_iter().map(super::data::data_change).collect(),
     }
+}
+
+/// Plans end up on shared screens and in the logs of pipelines, so no client gets credentials in them.
+fn field_change(Change { path, mut old, mut new }: Change) -> wire::FieldChange {
+    old.iter_mut().chain(&mut new).for_each(|value| Hide::Credentials.apply(&path, value));
+    wire::FieldChange { path, before: old, after: new }
 }
 
 fn import_plan((planned, import): (PlannedAction, ImportSpec)) -> wire::ImportPlan {

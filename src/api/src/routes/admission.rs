@@ -135,11 +135,7 @@ async fn find_violations(
     if let Some(spec) = spec {
         existing.verified_images = verified_images(app, spec, request).await;
     }
-    let mut problems =
-        confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
-    if let Some(spec) = spec.filter(|_| !problems.has_errors()) {
-        problems = http_checks::port_violations(app, spec);
-    }
+    let problems = confinement::check_deploy(project, request, spec.map(AsRef::as_ref), &existing);
     if !problems.has_errors() {
         confinement::require_confined_project(&app.backend.view().state, project)?;
     } else if !request.dry_run {

@@ -17,6 +17,7 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub(super) struct ArchiveQuery {
     /// The path to copy, or the directory to extract to.
+    #[serde(deserialize_with = "crate::extract::non_empty")]
     path: String,
 }
 

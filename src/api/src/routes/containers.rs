@@ -24,6 +24,7 @@ use crate::{
     lookup::{self, Filter},
     problem::{ApiError, ApiResult},
     render,
+    rights::DEFAULT_PS_OPTIONS,
 };
 
 /// How long to wait for the event with a container's exit code after its record was removed.
@@ -101,13 +102,13 @@ pub(super) async fn inspect(
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TopQuery {
-    /// Arguments of ps(1).
+    /// Arguments of ps(1), which runs on the node. An access token must be trusted to choose them.
     #[serde(default = "default_ps_arguments")]
     ps: String,
 }
 
 fn default_ps_arguments() -> String {
-    "-ef".to_owned()
+    DEFAULT_PS_OPTIONS.to_owned()
 }
 
 pub(super) async fn top(

@@ -62,18 +62,23 @@ pub(super) async fn get(
 
 /// Whether the client may see an event.
 pub(super) fn is_visible(app: &App, event: &wire::Event) -> bool {
-    // These name hosts, volumes and services, which may be of any project.
-    let may_name_projects = [
-        wire::EventKind::AlertState,
-        wire::EventKind::CertificateState,
-        wire::EventKind::HttpListener,
-        wire::EventKind::VolumeState,
-        wire::EventKind::VolumeBackup,
-        wire::EventKind::VolumeRestore,
-    ];
+    // Other events without a project name hosts, volumes, images and services, which may be of any project.
+    let is_about_nodes = [
+        wire::EventKind::ClusterKey,
+        wire::EventKind::FederationLink,
+        wire::EventKind::Gap,
+        wire::EventKind::NodeChanged,
+        wire::EventKind::NodeDuplicate,
+        wire::EventKind::NodeQuorum,
+        wire::EventKind::NodeSetBack,
+        wire::EventKind::NodeStarted,
+        wire::EventKind::NodeState,
+        wire::EventKind::RuntimeState,
+    ]
+    .contains(&event.kind);
     match event.project.as_deref() {
         Some(project) => app.is_visible(project),
-        None => app.projects.is_all() || !may_name_projects.contains(&event.kind),
+        None => app.projects.is_all() || is_about_nodes,
     }
 }
 

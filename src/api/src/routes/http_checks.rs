@@ -1,5 +1,5 @@
-//! Checks a deployment against Fizz's HTTP proxy: which ports it may publish, and why its routes would get no requests
-//! or no certificates. A service has its routes in its `x-fizz` settings, under `http`.
+//! Checks a deployment against Fizz's HTTP proxy: why its routes would get no requests or no certificates.
+//! A service has its routes in its `x-fizz` settings, under `http`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,11 +7,7 @@ use fizz_cluster::{
     state::{CertificateId, ClusterState},
     topology::{deployed_routes, port_publisher},
 };
-use fizz_compose::{
-    problem::Problems,
-    remove_derived_filters, remove_derived_routes,
-    tree::{Path, Position},
-};
+use fizz_compose::{remove_derived_filters, remove_derived_routes};
 use fizz_model::{
     ServiceKey, WallTime,
     spec::{ProjectSpec, ServiceSpec},
@@ -44,26 +40,6 @@ pub(super) fn leave_out_derived_routes(
     };
     let message = format!("{consequence}, because {error}; deploy again after the upgrade");
     has_changed.then(|| FieldError::new(&["services"], message))
-}
-
-/// The services of a project that would take a port of the proxy, and with it the requests of all projects.
-pub(super) fn port_violations(app: &App, project: &Arc<ProjectSpec>) -> Problems {
-    let (projects, mut problems) =
-        ([(project.name.clone(), Arc::clone(project))].into(), Problems::default());
-    for address in app.backend.http.addresses() {
-        if let Some(ServiceKey { service, .. }) = port_publisher(&projects, address) {
-            let (path, port) = (
-                Path::default().key("services").key(service.as_str()).key("ports"),
-                address.port(),
-            );
-            let why = format!(
-                "reaches outside the project: port {port} belongs to the HTTP proxy; use a route in `x-fizz.http`, or an access \
-                 token created with `--trusted`"
-            );
-            problems.error(Position::default(), path, why);
-        }
-    }
-    problems
 }
 
 /// The warnings for a planned project.

@@ -6,13 +6,13 @@ use std::{
 };
 
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{HeaderMap, StatusCode},
     response::Response,
 };
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use fizz_model::{ImageId, ProjectName, registry};
+use fizz_model::{AccessRole, ImageId, ProjectName, registry};
 use fizz_node::NodeView;
 use fizz_runtime::{BuildRequest, Credentials, Progress, RuntimeError};
 use fizz_wire as wire;
@@ -27,7 +27,8 @@ use crate::{
     confinement::Trust,
     extract::{self, PathParams, QueryParams, Tar},
     fan_out::{self, Scope},
-    image_rights::require_own_name,
+    guard::Authenticated,
+    image_rights::{may_inspect, require_own_name, retain_own_names},
     lookup::{self, Filter},
     problem::{ApiError, ApiResult},
     render,
@@ -73,6 +74,7 @@ pub(super) async fn list(
             entry.or_insert_with(|| wire::Image { containers: Vec::new(), ..image.clone() });
         merged.containers.extend(image.containers);
     }
+    images.values_mut().for_each(|image| retain_own_names(&app, None, image));
     Ok((fan_out::warning_headers(&warnings), Json(images.into_values().collect())))
 }
 
@@ -119,23 +121,31 @@ async fn list_local(
 #[serde(deny_unknown_fields)]
 pub(super) struct ImageQuery {
     /// The image's id, or any of its names.
+    #[serde(deserialize_with = "extract::non_empty")]
     reference: String,
 }
 
 pub(super) async fn get_one(
     State(app): State<App>,
+    caller: Option<Extension<Authenticated>>,
     QueryParams(ImageQuery { reference }): QueryParams<ImageQuery>,
 ) -> ApiResult<Json<wire::Image>> {
     let view = app.backend.view();
     let info = app.backend.runtime.image(&reference).await?;
-    let info = info.ok_or_else(|| ApiError::NotFound { kind: "image", name: reference.clone() })?;
+    let not_found = || ApiError::NotFound { kind: "image", name: reference.clone() };
+    let info = info.ok_or_else(not_found)?;
     let containers = view.state.containers().filter(|container| {
         container.image.as_ref() == Some(&info.id)
             && app.projects.includes(&container.service.project)
     });
     let containers = containers.map(|container| container.name.to_string()).collect();
     let last_pull = app.backend.pull_times.last_pull(&reference).await.map(|time| time.0);
-    let image = render::image(info, containers);
+    let mut image = render::image(info, containers);
+    let role = caller.map_or(AccessRole::Admin, |caller| caller.grant.role);
+    if !may_inspect(&app, role, &reference, &image) {
+        return Err(not_found());
+    }
+    retain_own_names(&app, Some(&reference), &mut image);
     Ok(Json(wire::Image { pulled_ms: image.pulled_ms.max(last_pull), ..image }))
 }
 

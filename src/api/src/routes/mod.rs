@@ -57,7 +57,8 @@ use super::{
     rights::{
         ADMIN,
         RouteScope::{
-            Cluster, Command, Common, Container, Engine, Filtered, Model, Processes, Project,
+            Cluster, Command, Common, Container, Engine, Filtered, Model, ProcessList, Processes,
+            Project,
         },
         deploy, read,
     },
@@ -323,7 +324,7 @@ fn containers() -> Vec<Route> {
             .on_containers_node()
             .summary("Waits for a container to exit")
             .response::<wire::Ended>("200", "The exit code"),
-        Route::get("/v1/containers/{id}/top", read(Container), containers::top)
+        Route::get("/v1/containers/{id}/top", read(ProcessList), containers::top)
             .on_containers_node()
             .summary("Lists a container's processes")
             .query::<containers::TopQuery>()

@@ -22,6 +22,7 @@ use crate::{
     extract::{self, PathParams},
     fan_out::{self, Scope},
     lookup,
+    own_ports::OwnPorts,
     problem::{ApiError, ApiResult},
 };
 
@@ -44,7 +45,7 @@ pub(super) async fn run(
     let (request, overrides) = run_request(key, &definition, run.clone())?;
     // An access token without `--trusted` must not gain access to the node or to other projects.
     if trust == Trust::Confined {
-        confinement::check_run(&view.state, &request, &overrides)?;
+        confinement::check_run(&view.state, &request, &overrides, &OwnPorts::of(&app.backend))?;
     }
     let response = match app.send_request(Request::Run(Box::new(request))).await {
         // Another node has the project's networks and volumes.

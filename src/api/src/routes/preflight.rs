@@ -141,9 +141,13 @@ async fn check_subnets(
         let (other, other_subnet) = existing
             .iter()
             .find(|(other, other_subnet)| other != name && overlaps(other_subnet, &subnet))?;
-        let message = format!(
-            "subnet {subnet} overlaps with {other_subnet} of network `{other}`; choose another"
-        );
+        // The name of a network begins with that of its project.
+        let other = match app.projects.is_all() {
+            true => format!("network `{other}`"),
+            false => "another network".to_owned(),
+        };
+        let message =
+            format!("subnet {subnet} overlaps with {other_subnet} of {other}; choose another");
         Some(FieldError::new(&["networks", key, "ipam"], message))
     });
     errors.collect()

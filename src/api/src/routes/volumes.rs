@@ -23,6 +23,7 @@ use crate::{
     extract::{PathParams, QueryParams},
     fan_out::{self, Scope},
     lookup, member,
+    own_ports::OwnPorts,
     problem::{ApiError, ApiResult},
     render,
 };
@@ -113,6 +114,7 @@ pub(super) async fn existing_names(app: &App, project: &ProjectName) -> Existing
     let others = view.projects.iter().filter(|(name, _)| *name != project);
     let mut existing = ExistingNames {
         owners: ResourceOwners::of(others.map(|(_, spec)| spec.as_ref())),
+        own_ports: OwnPorts::of(&app.backend),
         ..ExistingNames::default()
     };
     let app = app.clone().limited_to(ProjectSelector::all());

@@ -1,5 +1,6 @@
 //! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
 
+use fizz_compose::hide::{HIDDEN, Hide};
 use fizz_wire::{FieldChange, HttpRoute, ImportPlan, Plan, PlannedAction, ServicePlan};
 use serde_json::Value;
 
@@ -8,24 +9,6 @@ use crate::{
     networking::http::url,
     output::{BOLD, FAINT, GREEN, Output, ProgressMode, RED, Style, YELLOW, styled},
 };
-
-/// Variables whose names contain one of these words are hidden.
-const SECRET_WORDS: [&str; 11] = [
-    "PASSWORD",
-    "PASSWD",
-    "PASSPHRASE",
-    "SECRET",
-    "TOKEN",
-    "CREDENTIAL",
-    "PRIVATE",
-    "APIKEY",
-    "_KEY",
-    "AUTH",
-    "_PASS",
-];
-
-/// The placeholder for a hidden value.
-const HIDDEN: &str = "(hidden)";
 
 /// Whether a plan changes anything.
 #[must_use]
@@ -177,55 +160,12 @@ fn marked_line(colour: bool, style: Style, mark: char, text: &str) -> String {
 /// A value as JSON on one line, without values that look like secrets.
 fn value_text(path: &str, value: &Value) -> String {
     let mut value = value.clone();
-    let mut keys = path.rsplit('.');
-    let name = keys.next().unwrap_or_default();
-    let is_variable = keys.next().is_some_and(|key| matches!(key, "environment" | "args"));
-    hide_secrets(name, is_variable, &mut value);
+    // Daemons before 0.4 send them.
+    Hide::Credentials.apply(path, &mut value);
     if value == HIDDEN {
         return HIDDEN.to_owned();
     }
     crate::output::format::truncate(&value.to_string(), 120)
-}
-
-/// Replaces the values of variables whose names look like secrets, and passwords within URLs.
-fn hide_secrets(name: &str, is_variable: bool, value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            let are_variables = matches!(name, "environment" | "args");
-            for (name, field) in fields {
-                hide_secrets(name, are_variables, field);
-            }
-        }
-        Value::Array(items) => {
-            items.iter_mut().for_each(|item| hide_secrets(name, is_variable, item))
-        }
-        Value::Null => {}
-        _ if is_variable && looks_secret(name) => *value = HIDDEN.into(),
-        Value::String(text) => {
-            if let Some(redacted) = without_password(text) {
-                *text = redacted;
-            }
-        }
-        Value::Bool(_) | Value::Number(_) => {}
-    }
-}
-
-/// Whether a variable's name says that its value is a secret.
-#[must_use]
-pub(crate) fn looks_secret(name: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    SECRET_WORDS.iter().any(|word| name.contains(word))
-        || matches!(name.as_str(), "PASS" | "KEY" | "PIN")
-}
-
-/// A URL like `scheme://user:password@host` with its password hidden. `None` if the text is no such URL.
-fn without_password(text: &str) -> Option<String> {
-    let (scheme, rest) = text.split_once("://")?;
-    let (authority, _) = rest.split_at_checked(rest.find('/').unwrap_or(rest.len()))?;
-    let (login, _) = authority.rsplit_once('@')?;
-    let (user, password) = login.split_once(':').filter(|(_, password)| !password.is_empty())?;
-    let after = rest.get(user.len() + 1 + password.len()..)?;
-    Some(format!("{scheme}://{user}:{HIDDEN}{after}"))
 }
 
 #[cfg(test)]

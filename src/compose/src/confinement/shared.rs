@@ -155,7 +155,11 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
 fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
     let owner_of = |host: &HostName| {
         let mut others = owners.hosts.iter().filter(|(_, owner)| *owner != project.name);
-        others.find(|(other, _)| other.covers(host.as_str()) || host.covers(other.as_str()))
+        // A wildcard must not reveal the hosts that it covers.
+        others.find_map(|(other, owner)| match other.covers(host.as_str()) {
+            true => Some((other.clone(), owner)),
+            false => host.covers(other.as_str()).then(|| (host.clone(), owner)),
+        })
     };
     for service in project.services.values() {
         let path =

@@ -580,7 +580,7 @@ fn a_route_must_not_take_the_requests_of_another_project() {
         (json!("*.shop.example.com"), None),
         (json!("pages.example.com"), None),
         (json!("blog.example.com/shop"), Some("`blog` has routes for `blog.example.com`")),
-        (json!("*.example.com"), Some("`blog` has routes for `blog.example.com`")),
+        (json!("*.example.com"), Some("`blog` has routes for `*.example.com`")),
         (json!("shop.pages.example.com"), Some("`blog` has routes for `*.pages.example.com`")),
         (json!({"path": "/shop"}), Some("without a host")),
     ] {

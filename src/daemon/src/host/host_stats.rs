@@ -85,4 +85,16 @@ impl api::Host for HostStats {
             HostStatus { disks, peers }
         })
     }
+
+    fn configured_ports(&self) -> Vec<u16> {
+        let Config { cluster, network, api, metrics, federation_listen, .. } = &*self.config;
+        let addresses =
+            [Some(cluster.listen), Some(*federation_listen), api.listen, metrics.listen];
+        addresses
+            .into_iter()
+            .flatten()
+            .map(|address| address.port())
+            .chain([network.port])
+            .collect()
+    }
 }

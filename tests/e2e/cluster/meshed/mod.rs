@@ -12,6 +12,7 @@ mod forward;
 mod host_firewalls;
 mod http;
 mod ingress;
+mod markers;
 pub(super) mod nat;
 mod netns_client;
 mod published_ports;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fizz_api::PullTimes as _;
 use fizz_model::{
-    BlobDigest, ClusterImage, ImageId, ServiceKey,
+    BlobDigest, ClusterImage, ImageId, ProjectName, ServiceKey,
     registry::familiar_name,
     spec::{MountKind, PullPolicy},
 };
@@ -186,11 +186,14 @@ impl ExecutorState {
         self.report_activity(launch, Activity::Pulling).await;
         let (image, platform) = (image.to_owned(), launch.spec.platform.clone());
         let (key, inner) = ((image.clone(), platform.clone()), Arc::clone(self));
-        self.pulls.join(key, move || inner.run_pull(image, platform, source).boxed()).await
+        let project = launch.service.project.clone();
+        self.pulls.join(key, move || inner.run_pull(project, image, platform, source).boxed()).await
     }
 
+    /// The events of a pull belong to the project that has started it.
     async fn run_pull(
         self: Arc<Self>,
+        project: ProjectName,
         image: String,
         platform: Option<String>,
         source: Source,
@@ -204,7 +207,8 @@ impl ExecutorState {
                 self.import_cluster_image(digest, &image, platform, sender).boxed()
             }
         };
-        let (result, ()) = futures_util::join!(pull, self.forward_progress(&image, progress));
+        let (result, ()) =
+            futures_util::join!(pull, self.forward_progress(&project, &image, progress));
         let last_progress = match &result {
             Ok(id) => wire::Progress {
                 status: "pulled".to_owned(),
@@ -217,7 +221,7 @@ impl ExecutorState {
             }
         };
         let reason = result.as_ref().err().map(|failure| failure.reason.to_string());
-        self.report_progress(&image, last_progress, reason);
+        self.report_progress(&project, &image, last_progress, reason);
         result
     }
 
@@ -240,7 +244,12 @@ impl ExecutorState {
     }
 
     /// Reports the runtime's progress until the pull ends, but not more often than [`PROGRESS_INTERVAL`] allows.
-    async fn forward_progress(&self, image: &str, mut updates: mpsc::Receiver<Progress>) {
+    async fn forward_progress(
+        &self,
+        project: &ProjectName,
+        image: &str,
+        mut updates: mpsc::Receiver<Progress>,
+    ) {
         // The last reported status of each layer.
         let mut reported: BTreeMap<Option<String>, (String, Instant)> = BTreeMap::new();
         while let Some(progress) = updates.recv().await {
@@ -250,15 +259,22 @@ impl ExecutorState {
             });
             if is_due {
                 reported.insert(progress.layer.clone(), (progress.status.clone(), Instant::now()));
-                self.report_progress(image, progress.into(), None);
+                self.report_progress(project, image, progress.into(), None);
             }
         }
     }
 
-    fn report_progress(&self, image: &str, progress: wire::Progress, reason: Option<String>) {
+    fn report_progress(
+        &self,
+        project: &ProjectName,
+        image: &str,
+        progress: wire::Progress,
+        reason: Option<String>,
+    ) {
         self.context.log.append(wire::Event {
             at_ms: self.context.clock.now().wall.0,
             kind: wire::EventKind::ImageProgress,
+            project: Some(project.to_string()),
             name: Some(image.to_owned()),
             state: Some(progress.status.clone()),
             progress: Some(progress),

@@ -1,0 +1,55 @@
+//! Replaces the names of other projects in messages. Nodes write a message once, for every reader, and many are stored.
+
+use std::sync::Arc;
+
+use fizz_model::{ProjectName, ProjectSelector};
+use fizz_node::NodeView;
+
+const REPLACEMENT: &str = "another project";
+
+/// The projects that a client may not see.
+pub(super) struct OtherProjects<'a> {
+    pub(super) view: Arc<NodeView>,
+    pub(super) visible: &'a ProjectSelector,
+}
+
+impl OtherProjects<'_> {
+    /// The text without the three forms in which messages name them: ``project `shop` ``, `shop/web` and `shop-web-1`.
+    pub(super) fn hide_in(&self, text: &str) -> String {
+        if self.visible.is_all() {
+            return text.to_owned();
+        }
+        let is_separator = |char: char| !char.is_ascii_alphanumeric() && !"-_./".contains(char);
+        let mut hidden = String::with_capacity(text.len());
+        for part in text.split_inclusive(is_separator) {
+            let word = part.trim_end_matches(is_separator).trim_end_matches('.');
+            let rest = part.strip_prefix(word).unwrap_or_default();
+            let quoted = hidden.strip_suffix("project `").zip(rest.strip_prefix('`'));
+            match quoted.filter(|_| word.parse().is_ok_and(|name| !self.visible.includes(&name))) {
+                Some((before, rest)) => hidden = [before, REPLACEMENT, rest].concat(),
+                None if self.is_foreign(word) => hidden.extend([REPLACEMENT, rest]),
+                None => hidden.push_str(part),
+            }
+        }
+        hidden
+    }
+
+    /// Whether a word names a service or a replica of another project, and none of the client's.
+    fn is_foreign(&self, word: &str) -> bool {
+        let numbered = word.rsplit_once('-').filter(|(_, slot)| slot.parse::<u32>().is_ok());
+        let readings: Vec<(&str, &str)> = match (word.split_once('/'), numbered) {
+            (Some(key), _) => vec![key],
+            (None, Some((name, _))) => {
+                let hyphens = name.match_indices('-').map(|(index, _)| index);
+                hyphens.filter_map(|index| name.get(..index).zip(name.get(index + 1..))).collect()
+            }
+            (None, None) => return false,
+        };
+        let owners = readings.into_iter().filter_map(|(project, service)| {
+            let project: ProjectName = project.parse().ok()?;
+            let mut services = self.view.projects.get(&project)?.route_targets();
+            services.any(|spec| spec.name.as_str() == service).then_some(project)
+        });
+        owners.map(|project| !self.visible.includes(&project)).min().unwrap_or(false)
+    }
+}
