@@ -5,6 +5,7 @@ mod copies;
 mod digest;
 mod job;
 mod listing;
+pub mod patch;
 pub mod probe;
 pub mod restic;
 pub mod rsync;

@@ -88,6 +88,8 @@ pub struct Entry {
     is_reusable: bool,
     #[serde(skip)]
     has_links: bool,
+    #[serde(skip)]
+    bytes: u64,
 }
 
 /// The entries at and below a root, sorted by path. Sockets are left out, as they hold no data.
@@ -232,12 +234,7 @@ impl Listing {
                 differences.paths.push(surplus.path.clone());
             }
             let found = own.next_if(|entry| entry.path == expected.path);
-            let is_equal = found.is_some_and(|found| {
-                found.digest.is_some()
-                    && found.digest == expected.digest
-                    && found.first_link == expected.first_link
-            });
-            if !is_equal {
+            if !found.is_some_and(|found| found.equals(expected)) {
                 differences.paths.push(expected.path.clone());
                 let hole_bytes = found.map_or(0, |found| found.hole_bytes);
                 differences.new_hole_bytes = (differences.new_hole_bytes)
@@ -250,12 +247,44 @@ impl Listing {
 
     /// The type of the entry at a path, if there is one. Then no part of that path but the last is a symbolic link.
     pub(super) fn file_type(&self, path: &[u8]) -> Option<u32> {
-        let index = self.0.binary_search_by(|entry| entry.path.as_slice().cmp(path)).ok()?;
-        Some(self.0[index].file_type)
+        Some(self.entry(path)?.file_type)
+    }
+
+    pub(super) fn entry(&self, path: &[u8]) -> Option<&Entry> {
+        self.0.get(self.0.binary_search_by(|entry| entry.path.as_slice().cmp(path)).ok()?)
+    }
+
+    /// Whether a path that comes from another node names a place in one of this listing's directories.
+    pub(super) fn has_parent_of(&self, path: &[u8]) -> bool {
+        let (parent, name) = match path.iter().rposition(|byte| *byte == b'/') {
+            Some(0) => return false,
+            Some(index) => (&path[..index], &path[index + 1..]),
+            None => (&path[..0], path),
+        };
+        !matches!(name, b"" | b"." | b"..") && self.file_type(parent) == Some(SFlag::S_IFDIR.bits())
+    }
+
+    /// The paths of the regular files of at least this size that have no other hard links.
+    pub(super) fn unlinked_files(&self, bytes_min: u64) -> Vec<Vec<u8>> {
+        let files =
+            self.0.iter().filter(|entry| entry.is_unlinked_file() && bytes_min <= entry.bytes);
+        files.map(|entry| entry.path.clone()).collect()
     }
 }
 
 impl Entry {
+    /// Whether this entry of a copy is known to equal that of the original.
+    pub(super) fn equals(&self, original: &Self) -> bool {
+        self.digest.is_some()
+            && self.digest == original.digest
+            && self.first_link == original.first_link
+    }
+
+    /// Whether it is a regular file without other hard links. Only the node that has listed it knows the links.
+    pub(super) fn is_unlinked_file(&self) -> bool {
+        self.file_type == SFlag::S_IFREG.bits() && !self.has_links
+    }
+
     fn new(path: Vec<u8>, metadata: &Metadata, known: &KnownDigests) -> Self {
         let version = Version::of(metadata);
         let first = known.partition_point(|(other, _)| other.inode < version.inode);
@@ -273,6 +302,7 @@ impl Entry {
             version,
             is_reusable: digest.is_some(),
             has_links: metadata.is_file() && 1 < metadata.nlink(),
+            bytes: metadata.len(),
         }
     }
 }

@@ -183,7 +183,7 @@ impl Tree {
     }
 
     /// `verb`, such as `read`, names the operation in the error message.
-    fn start<T: Send + 'static>(
+    pub(super) fn start<T: Send + 'static>(
         &self,
         verb: &'static str,
         work: impl FnOnce(&Path, &Progress) -> io::Result<T> + Send + 'static,

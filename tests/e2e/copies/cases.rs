@@ -10,16 +10,9 @@ use std::{
 use fizz::daemon::volume_pass::{PassError, PassKind};
 use rustix::fs::XattrFlags;
 
-use super::{Link, attribute, new_stores, noise, overwrite_unnoticed, rsync_pairs};
-
-const MIB: usize = 1 << 20;
-
-/// Counts the receiver's runs of rsync, as a wrong first attempt would be repaired by the second.
-const COUNT_RUNS: &str = "echo >> ../../../runs";
-
-fn runs(link: &Link) -> usize {
-    fs::read(link.directory.join("runs")).unwrap().len()
-}
+use super::{
+    COUNT_RUNS, Link, MIB, attribute, new_stores, noise, overwrite_unnoticed, rsync_pairs, runs,
+};
 
 #[test]
 fn files_that_now_end_in_zeros_are_right_at_the_first_attempt() {

@@ -1,6 +1,7 @@
 //! Passes over volumes between two directories, with real versions of rsync and without a cluster.
 
 mod cases;
+mod large_files;
 mod random_trees;
 
 use std::{
@@ -19,11 +20,20 @@ use std::{
 };
 
 use fizz::{
-    daemon::volume_pass::{self, Pass, PassError, PassKind, Sender},
+    daemon::volume_pass::{self, LargeFiles, Pass, PassError, PassKind, Sender},
     model::NodeId,
     runtime::NoRuntime,
     storage::{VolumeStore, rsync::Programs},
 };
+
+const MIB: usize = 1 << 20;
+
+/// Counts the receiver's runs of rsync, as a wrong first attempt would be repaired by the second.
+const COUNT_RUNS: &str = "echo >> ../../../runs";
+
+fn runs(link: &Link) -> usize {
+    fs::read(link.directory.join("runs")).unwrap().len()
+}
 
 /// The installed rsync and those in `FIZZ_E2E_OLD_RSYNC`, each as the sender for each as the receiver.
 fn rsync_pairs() -> Vec<(PathBuf, PathBuf)> {
@@ -48,8 +58,9 @@ struct Link {
     runtime: tokio::runtime::Runtime,
     /// The time of the complete copy that counts.
     complete_ms: Option<u64>,
-    /// What rsync has sent in the latest pass.
+    /// What was sent in the latest pass.
     sent_bytes: u64,
+    large_files: LargeFiles,
 }
 
 impl Link {
@@ -73,6 +84,7 @@ impl Link {
             runtime,
             complete_ms: None,
             sent_bytes: 0,
+            large_files: LargeFiles::Patch,
         }
     }
 
@@ -121,9 +133,17 @@ impl Link {
             let (near, far) = tokio::io::duplex(1 << 20);
             let volume = self.stores[1].lock(target).await;
             // Each side closes its end when it is done.
-            let send = async { sender.send(&mut { near }).await };
+            let send = async { sender.send_with(&mut { near }, self.large_files).await };
             let receive = async {
-                volume_pass::receive(&mut { far }, &self.programs[1], &volume, pass.clone()).await
+                let programs = &self.programs[1];
+                volume_pass::receive_with(
+                    &mut { far },
+                    programs,
+                    &volume,
+                    pass.clone(),
+                    self.large_files,
+                )
+                .await
             };
             tokio::join!(send, receive)
         });

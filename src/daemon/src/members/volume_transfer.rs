@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     data::volume_pass::{
-        self, Pass, PassError, PassKind, Stream,
+        self, LargeFiles, Pass, PassError, PassKind, Stream,
         frames::{self, report_failure, working},
         on_disk,
     },
@@ -34,6 +34,9 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The encoding version of Fizz 0.2, which closes a stream with any of the current requests.
 const UNVERIFIED_ENCODING: EncodingVersion = EncodingVersion(6);
+
+/// The first encoding version whose members know [`Request::PatchingPass`].
+const PATCHING_ENCODING: EncodingVersion = EncodingVersion(11);
 
 /// The version of these streams. It follows the volume's name, and is read as the number of a variant of [`Versioned`].
 const VERSION: u8 = 2;
@@ -60,6 +63,8 @@ enum Request {
     /// Could the receiver start these services (`project/service`) if it had their data?
     CheckServices(Vec<String>),
     Pass(Pass),
+    /// A pass with [`LargeFiles::Patch`].
+    PatchingPass(Pass),
 }
 
 /// The files of a volume that this node sends.
@@ -123,7 +128,11 @@ impl MemberContext {
             kind: outgoing.kind,
             standby_copy_ms: self.standby_copy(&source.volume, to).map(|time| time.0),
         };
-        let stream = self.offer(to, &source.volume, Request::Pass(pass.clone())).await?;
+        let (request, large_files) = match Some(PATCHING_ENCODING) <= self.encoding_of(to) {
+            true => (Request::PatchingPass(pass.clone()), LargeFiles::Patch),
+            false => (Request::Pass(pass.clone()), LargeFiles::Rsync),
+        };
+        let stream = self.offer(to, &source.volume, request).await?;
         let mut stream = outgoing.counted(stream);
         let programs = self.rsync_programs();
         let sender = volume_pass::Sender {
@@ -132,7 +141,8 @@ impl MemberContext {
             pass: &pass,
             sent_bytes,
         };
-        match sender.send(&mut stream).await.map_err(|error| self.describe_error(to, error))? {
+        let sent = sender.send_with(&mut stream, large_files).await;
+        match sent.map_err(|error| self.describe_error(to, error))? {
             Outcome::Partial(why) => {
                 Ok(Outcome::Partial(self.describe_error(to, PassError::Local(why))))
             }
@@ -185,14 +195,17 @@ impl MemberContext {
     ) -> Result<Answer, String> {
         let answer = frames::receive(&mut self.offer(to, volume, request).await?).await;
         answer.map_err(|error| {
-            let view = self.admin.view();
-            let record = view.state.nodes().get(&to);
-            let is_old = record.is_some_and(|it| it.encoding_version_max() <= UNVERIFIED_ENCODING);
+            let is_old = self.encoding_of(to).is_some_and(|newest| newest <= UNVERIFIED_ENCODING);
             match is_old && matches!(error, PassError::Stream(_)) {
-                true => needs_upgrade(&view.name_of(to)),
+                true => needs_upgrade(&self.admin.view().name_of(to)),
                 false => self.describe_error(to, error),
             }
         })
+    }
+
+    /// The newest encoding version that a node reads.
+    fn encoding_of(&self, node: NodeId) -> Option<EncodingVersion> {
+        Some(self.admin.view().state.nodes().get(&node)?.encoding_version_max())
     }
 
     /// The time of a node's standby copy, as far as this node knows.
@@ -309,11 +322,10 @@ impl MemberContext {
                 }
             }
             Request::Pass(pass) => {
-                let accepted = self.accept(&volume, sender, Some(&pass));
-                match working(stream, on_disk(accepted)).await {
-                    Ok(locked) => return self.receive_pass(stream, &locked, pass, sender).await,
-                    Err(error) => Err(error),
-                }
+                return self.receive_pass(stream, &volume, pass, sender, LargeFiles::Rsync).await;
+            }
+            Request::PatchingPass(pass) => {
+                return self.receive_pass(stream, &volume, pass, sender, LargeFiles::Patch).await;
             }
         };
         report_failure(stream, checked).await
@@ -322,13 +334,19 @@ impl MemberContext {
     async fn receive_pass(
         &self,
         stream: &mut SecureStream,
-        volume: &LockedVolume<'_>,
+        volume: &str,
         pass: Pass,
         sender: NodeId,
+        large_files: LargeFiles,
     ) -> Result<(), PassError> {
+        let volume = match working(stream, on_disk(self.accept(volume, sender, Some(&pass)))).await
+        {
+            Ok(locked) => locked,
+            Err(error) => return report_failure(stream, Err(error)).await,
+        };
         let programs = self.rsync_programs();
         tokio::select! {
-            result = volume_pass::receive(stream, &programs, volume, pass) => result,
+            result = volume_pass::receive_with(stream, &programs, &volume, pass, large_files) => result,
             () = self.until(|| !self.expects(volume.name(), sender)) => Ok(()),
         }
     }
@@ -373,10 +391,11 @@ mod tests {
     fn requests_keep_their_bytes() {
         let facts = VolumeMetadata { is_directory: true, labels: [].into() };
         let pass = Pass { facts, began_ms: 7, kind: PassKind::Last, standby_copy_ms: Some(5) };
-        let requests: [(Request, &[u8]); 3] = [
+        let requests: [(Request, &[u8]); 4] = [
             (Request::CheckVolume, b"\x01v\x02\0"),
             (Request::CheckServices(vec!["p/s".to_owned()]), b"\x01v\x02\x01\x01\x03p/s"),
-            (Request::Pass(pass), b"\x01v\x02\x02\x01\0\x07\x02\x01\x05"),
+            (Request::Pass(pass.clone()), b"\x01v\x02\x02\x01\0\x07\x02\x01\x05"),
+            (Request::PatchingPass(pass), b"\x01v\x02\x03\x01\0\x07\x02\x01\x05"),
         ];
         for (request, bytes) in requests {
             assert_eq!(postcard::to_stdvec(&("v", VERSION, request)).unwrap(), bytes);

@@ -1,11 +1,11 @@
 //! The messages of a stream that copies a volume. Hashing and pulling can take hours, so a side that is busy says so
 //! regularly, and the other side can still tell when it is gone.
 
-use std::{pin::pin, time::Duration};
+use std::{fmt::Display, pin::pin, time::Duration};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
 
@@ -17,6 +17,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The most items of a list in one message, and room for that many with two paths each.
 pub(super) const BATCH_ITEMS_MAX: usize = 1000;
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// How many bytes outside frames must pass within the timeout.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// Why an operation between two nodes has failed, as text for users.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,10 +50,48 @@ async fn write<T: Serialize + Sync>(
     stream: &mut (impl AsyncWrite + Unpin + Send),
     frame: &Frame<T>,
 ) -> Result<(), PassError> {
-    match timeout(IDLE_TIMEOUT, write_message(stream, frame, MESSAGE_BYTES_MAX)).await {
+    while_read(write_message(stream, frame, MESSAGE_BYTES_MAX)).await
+}
+
+/// Waits for a write, unless the other side does not read.
+async fn while_read(
+    writing: impl Future<Output = Result<(), impl Display>> + Send,
+) -> Result<(), PassError> {
+    match timeout(IDLE_TIMEOUT, writing).await {
         Ok(written) => written.map_err(|error| PassError::Stream(error.to_string())),
         Err(_) => Err(PassError::Stream("the other node stopped reading".to_owned())),
     }
+}
+
+/// Waits for a read, unless the other side is silent.
+async fn while_responding<T>(
+    reading: impl Future<Output = Result<T, impl Display>> + Send,
+) -> Result<T, PassError> {
+    match timeout(IDLE_TIMEOUT, reading).await {
+        Ok(read) => read.map_err(|error| PassError::Stream(error.to_string())),
+        Err(_) => Err(PassError::Stream("the other node is not responding".to_owned())),
+    }
+}
+
+/// Sends bytes outside frames. The other side must know their number.
+pub(super) async fn send_bytes(
+    stream: &mut (impl AsyncWrite + Unpin + Send),
+    bytes: &[u8],
+) -> Result<(), PassError> {
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        while_read(stream.write_all(chunk)).await?;
+    }
+    while_read(stream.flush()).await
+}
+
+pub(super) async fn receive_bytes(
+    stream: &mut (impl AsyncRead + Unpin + Send),
+    bytes: &mut [u8],
+) -> Result<(), PassError> {
+    for chunk in bytes.chunks_mut(CHUNK_BYTES) {
+        while_responding(stream.read_exact(chunk)).await?;
+    }
+    Ok(())
 }
 
 /// Sends a value.
@@ -77,12 +118,10 @@ pub(crate) async fn receive<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin + Send),
 ) -> Result<T, PassError> {
     loop {
-        match timeout(IDLE_TIMEOUT, read_message(stream, MESSAGE_BYTES_MAX)).await {
-            Ok(Ok(Frame::Value(value))) => return Ok(value),
-            Ok(Ok(Frame::Failed(why))) => return Err(PassError::Remote(why)),
-            Ok(Ok(Frame::Working)) => {}
-            Ok(Err(error)) => return Err(PassError::Stream(error.to_string())),
-            Err(_) => return Err(PassError::Stream("the other node is not responding".to_owned())),
+        match while_responding(read_message(stream, MESSAGE_BYTES_MAX)).await? {
+            Frame::Value(value) => return Ok(value),
+            Frame::Failed(why) => return Err(PassError::Remote(why)),
+            Frame::Working => {}
         }
     }
 }

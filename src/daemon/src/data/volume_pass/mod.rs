@@ -5,6 +5,7 @@
 //! it compares them again. Files that still differ are sent once more, and then the pass fails.
 
 pub(crate) mod frames;
+mod patches;
 
 use std::{path::Path, sync::atomic::AtomicU64, time::Duration};
 
@@ -41,6 +42,16 @@ pub enum PassKind {
     Last,
 }
 
+/// How a last pass updates large files. Both sides must agree on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LargeFiles {
+    /// With rsync, like all others. Fizz 0.3 has no other way.
+    Rsync,
+    /// By [patching](fizz_storage::patch) them before rsync runs.
+    Patch,
+}
+
 /// What both sides know of a pass.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pass {
@@ -74,9 +85,18 @@ pub struct Sender<'a> {
 impl Sender<'_> {
     /// Sends the pass. A last pass succeeds only if the copy is verified, complete and on the receiver's disk.
     pub async fn send(&self, stream: &mut impl Stream) -> Result<Outcome, PassError> {
+        self.send_with(stream, LargeFiles::Rsync).await
+    }
+
+    /// Like [`Self::send`], with a choice of how large files are updated.
+    pub async fn send_with(
+        &self,
+        stream: &mut impl Stream,
+        large_files: LargeFiles,
+    ) -> Result<Outcome, PassError> {
         expire_digests(self.tree, self.pass.kind);
         if self.pass.kind == PassKind::Last {
-            return self.send_last(stream).await.map(|()| Outcome::Complete);
+            return self.send_last(stream, large_files).await.map(|()| Outcome::Complete);
         }
         let listing = wait_for_receiver(stream, self.tree.list_and_hash(Writers::Running)).await?;
         send_list(stream, &listing.0).await?;
@@ -85,14 +105,25 @@ impl Sender<'_> {
         frames::receive::<()>(stream).await.map(|()| outcome)
     }
 
-    async fn send_last(&self, stream: &mut impl Stream) -> Result<(), PassError> {
+    async fn send_last(
+        &self,
+        stream: &mut impl Stream,
+        large_files: LargeFiles,
+    ) -> Result<(), PassError> {
         let mut listing = wait_for_receiver(stream, self.tree.list()).await?;
         let mut attempt = 1;
         loop {
             send_list(stream, &listing.0).await?;
             let unhashed = listing.unhashed();
-            // The services wait, so the changed files are hashed while rsync sends them.
+            let offered =
+                (large_files == LargeFiles::Patch).then(|| self.tree.large_files(&listing));
+            // The services wait, so the changed files are hashed while they are sent.
             let hashing = self.tree.hash(listing, Writers::Waiting);
+            if let Some(offered) = offered {
+                let offered = working(stream, offered).await?;
+                send_list(stream, &offered).await?;
+                patches::send(stream, self.tree, &offered, self.sent_bytes).await?;
+            }
             match self.run_rsync(stream).await? {
                 Outcome::Complete => {}
                 Outcome::SourceFilesVanished => {
@@ -174,12 +205,24 @@ pub async fn receive(
     volume: &LockedVolume<'_>,
     pass: Pass,
 ) -> Result<(), PassError> {
+    receive_with(stream, programs, volume, pass, LargeFiles::Rsync).await
+}
+
+/// Like [`receive`], with a choice of how large files are updated.
+pub async fn receive_with(
+    stream: &mut impl Stream,
+    programs: &Programs,
+    volume: &LockedVolume<'_>,
+    pass: Pass,
+    large_files: LargeFiles,
+) -> Result<(), PassError> {
     let received = async {
         let begin = volume.begin_pass(&pass.facts, pass.standby_copy_ms.map(WallTime));
         let directory = working(stream, on_disk(begin)).await?;
         let tree = working(stream, on_disk(volume.copy_tree(&directory))).await?;
         expire_digests(&tree, pass.kind);
-        let receiver = Receiver { programs, directory: &directory, tree: &tree, kind: pass.kind };
+        let receiver =
+            Receiver { programs, directory: &directory, tree: &tree, kind: pass.kind, large_files };
         if pass.kind != PassKind::Last {
             return receiver.receive_changes(stream).await;
         }
@@ -210,6 +253,7 @@ struct Receiver<'a> {
     directory: &'a Path,
     tree: &'a Tree,
     kind: PassKind,
+    large_files: LargeFiles,
 }
 
 impl Receiver<'_> {
@@ -239,7 +283,16 @@ impl Receiver<'_> {
         let own = working(stream, self.tree.list_and_hash(Writers::OnlyRsync)).await?;
         frames::send(stream, &()).await?;
         let original = Listing(receive_list(stream).await?);
+        let is_patching = self.kind == PassKind::Last && self.large_files == LargeFiles::Patch;
+        let offered = if is_patching { receive_list(stream).await? } else { vec![] };
+        working(stream, self.tree.follow_renames(&own, &original, &offered)).await?;
+        let patchable = own.patchable(&original, &offered);
         let (original, mode) = working(stream, self.tree.prepare(own, original)).await?;
+        if is_patching {
+            // A patch writes in place, too.
+            let positions = if mode == WriteMode::InPlace { &patchable[..] } else { &[] };
+            patches::receive(stream, self.tree, &offered, positions).await?;
+        }
         frames::send(stream, &mode).await?;
         let options: Vec<String> = frames::receive(stream).await?;
         let received =
