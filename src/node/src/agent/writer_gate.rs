@@ -10,8 +10,8 @@ use fizz_reconcile::{Plan, Step};
 use super::{ContainerAgent, local_container::Operation};
 use crate::{
     data::writers::{
-        Access, accesses_of_container, accesses_of_service, second_writer_reason, should_run,
-        written_by_both,
+        Access, accesses_of_container, accesses_of_service, or_all_of, second_writer_reason,
+        should_run, written_by_both,
     },
     projects::renames::Rename,
     store::Store,
@@ -60,7 +60,9 @@ struct Gate<'a> {
 impl Gate<'_> {
     /// What a container must wait for before it starts.
     fn wait_of(&self, container: &ContainerRecord) -> Option<String> {
-        let own = accesses_of_container(self.store, container);
+        let Some(own) = accesses_of_container(self.store, container) else {
+            return Some("a definition that this node can read".to_owned());
+        };
         if own.is_empty() {
             return None;
         }
@@ -76,10 +78,10 @@ impl Gate<'_> {
     /// Whether a container of a removed service may still write to any of this data.
     fn is_removed_writer(&self, other: &ContainerRecord, own: &[Access]) -> bool {
         match self.store.state.services().get(&other.service).map(|record| record.desired_state) {
-            // The service was removed while this node was away, so nothing tells what the container mounts.
+            // The service was removed while this node was offline, so nothing tells what the container mounts.
             None => other.node == self.store.me && self.is_running(other),
             Some(DesiredState::DeleteService { .. }) => {
-                accesses_of_container(self.store, other).iter().any(|data| {
+                or_all_of(accesses_of_container(self.store, other), own).iter().any(|data| {
                     data.is_written
                         && own.iter().any(|own| own.name == data.name)
                         && self.reaches(other, data)
@@ -102,11 +104,12 @@ impl Gate<'_> {
             let rival = ServiceKey { project: key.project.clone(), service };
             // Otherwise the new service would take over while the old one restarts or fails over.
             let has_precedence = rename.old == rival.service && should_run(self.store, &rival);
-            let claimed = has_precedence.then(|| accesses_of_service(self.store, &rival));
+            let claimed =
+                has_precedence.then(|| or_all_of(accesses_of_service(self.store, &rival), own));
             let claimed = claimed.and_then(|others| written_by_both(own, &others).next().cloned());
             let data = claimed.or_else(|| {
                 self.store.containers.of_service(&rival).find_map(|other| {
-                    let others = accesses_of_container(self.store, other);
+                    let others = or_all_of(accesses_of_container(self.store, other), own);
                     written_by_both(own, &others).find(|data| self.reaches(other, data)).cloned()
                 })
             })?;
@@ -121,11 +124,14 @@ impl Gate<'_> {
         if !is_paired || !should_run(store, key) {
             return None;
         }
-        let own = accesses_of_service(store, key);
+        let own = accesses_of_service(store, key)?;
         let (rival, data) = self.rivals(key, &own).find(|(rival, _)| should_run(store, rival))?;
         let has_data = store.containers.of_service(key).any(|container| {
             self.is_running(container)
-                && accesses_of_container(store, container).iter().any(|own| own.name == data.name)
+                && accesses_of_container(store, container)
+                    .iter()
+                    .flatten()
+                    .any(|own| own.name == data.name)
         });
         (!has_data)
             .then(|| second_writer_reason(key.service.as_str(), rival.service.as_str(), &data))

@@ -3,7 +3,7 @@
 
 use fizz_cluster::state::{ContainerRecord, DataKind, DesiredState};
 use fizz_model::{
-    ServiceKey,
+    ServiceKey, TemplateHash,
     spec::{MountKind, ProjectSpec, ServiceSpec, is_node_local_volume},
 };
 use fizz_reconcile as reconcile;
@@ -57,22 +57,37 @@ pub(crate) fn accesses(store: &Store, spec: &ServiceSpec, project: &ProjectSpec)
     recordable.chain(with_driver).collect()
 }
 
-/// What a deployed service mounts.
-pub(crate) fn accesses_of_service(store: &Store, key: &ServiceKey) -> Vec<Access> {
-    let specs =
-        store.projects.get(&key.project).zip(store.state.services().get(key)).and_then(
-            |(parsed, record)| parsed.specs_of_template(&key.service, record.template.hash),
-        );
-    specs.map(|(project, spec)| accesses(store, spec, project)).unwrap_or_default()
+/// What a deployed service mounts. `None` if this node cannot read its definition.
+pub(crate) fn accesses_of_service(store: &Store, key: &ServiceKey) -> Option<Vec<Access>> {
+    match store.state.services().get(key) {
+        Some(record) => accesses_of_template(store, key, record.template.hash),
+        None => Some(vec![]),
+    }
 }
 
-/// What a container mounts, by the version of its service that it was created from.
-pub(crate) fn accesses_of_container(store: &Store, container: &ContainerRecord) -> Vec<Access> {
-    let key = &container.service;
-    let parsed = store.projects.get(&key.project);
-    let specs =
-        parsed.and_then(|parsed| parsed.specs_of_template(&key.service, container.template_hash));
-    specs.map(|(project, spec)| accesses(store, spec, project)).unwrap_or_default()
+/// What a container mounts, by the version of its service that it was created from. `None` if this node cannot read that.
+pub(crate) fn accesses_of_container(
+    store: &Store,
+    container: &ContainerRecord,
+) -> Option<Vec<Access>> {
+    accesses_of_template(store, &container.service, container.template_hash)
+}
+
+fn accesses_of_template(
+    store: &Store,
+    key: &ServiceKey,
+    hash: TemplateHash,
+) -> Option<Vec<Access>> {
+    let (project, spec) =
+        store.projects.get(&key.project)?.specs_of_template(&key.service, hash)?;
+    Some(accesses(store, spec, project))
+}
+
+/// What another service mounts. If that is not known, it may write to all of one's `own` data.
+pub(crate) fn or_all_of(others: Option<Vec<Access>>, own: &[Access]) -> Vec<Access> {
+    others.unwrap_or_else(|| {
+        own.iter().map(|own| Access { is_written: true, ..own.clone() }).collect()
+    })
 }
 
 /// The data that both write to, without scratch data.

@@ -10,7 +10,9 @@ use serde_json::Value;
 use super::{decision::ServiceDecision, init::is_init_container_of};
 use crate::{
     DataChange, DataEffect,
-    data::writers::{Access, accesses, accesses_of_service, should_run, written_by_both},
+    data::writers::{
+        Access, accesses, accesses_of_service, or_all_of, should_run, written_by_both,
+    },
     projects::renames::{Rename, renames_in, stored_renames},
     store::Store,
 };
@@ -57,8 +59,8 @@ impl NextVersion<'_> {
             if !is_held || is_init_container || self.decision(new).is_none() {
                 return None;
             }
-            let own = self.accesses(new);
-            let others = self.accesses(old);
+            let own = self.accesses(new)?;
+            let others = or_all_of(self.accesses(old), &own);
             let data = written_by_both(&own, &others).next()?;
             Some(DataChange {
                 effect: DataEffect::SecondWriter,
@@ -79,16 +81,20 @@ impl NextVersion<'_> {
         let mut renames = vec![];
         for orphan in deployed.filter(|key| !self.is_in_file(&key.service)) {
             let others = accesses_of_service(self.store, orphan);
-            for decision in self.decisions.iter().filter(|_| !others.is_empty()) {
+            if others.as_ref().is_some_and(Vec::is_empty) {
+                continue;
+            }
+            for decision in self.decisions {
                 let service = &decision.plan.service;
                 let before = match self.is_deployed(service) {
-                    true => accesses_of_service(self.store, &self.key(service)),
+                    true => accesses_of_service(self.store, &self.key(service)).unwrap_or_default(),
                     false => vec![],
                 };
                 let is_new = |data: &Access| {
                     !before.iter().any(|old| old.is_written && old.name == data.name)
                 };
-                if written_by_both(&self.accesses(service), &others).any(is_new) {
+                let own = self.accesses(service).unwrap_or_default();
+                if written_by_both(&own, &or_all_of(others.clone(), &own)).any(is_new) {
                     renames.push(Rename { new: service.clone(), old: orphan.service.clone() });
                 }
             }
@@ -96,10 +102,10 @@ impl NextVersion<'_> {
         renames
     }
 
-    /// What a service mounts in this version.
-    fn accesses(&self, service: &ServiceName) -> Vec<Access> {
+    /// What a service mounts in this version, if this node can read that.
+    fn accesses(&self, service: &ServiceName) -> Option<Vec<Access>> {
         match self.decision(service).and(self.project.services.get(service)) {
-            Some(spec) => accesses(self.store, spec, self.project),
+            Some(spec) => Some(accesses(self.store, spec, self.project)),
             None => accesses_of_service(self.store, &self.key(service)),
         }
     }

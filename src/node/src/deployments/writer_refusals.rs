@@ -4,7 +4,9 @@ use fizz_model::{ProjectName, ServiceKey, ServiceName};
 
 use crate::{
     Refusal,
-    data::writers::{accesses_of_service, second_writer_reason, should_run, written_by_both},
+    data::writers::{
+        accesses_of_service, or_all_of, second_writer_reason, should_run, written_by_both,
+    },
     store::Store,
 };
 
@@ -43,8 +45,9 @@ pub(crate) fn refuse_one_off_writer(store: &Store, key: &ServiceKey) -> Result<(
 }
 
 fn refuse_common_data(store: &Store, key: &ServiceKey, other: &ServiceKey) -> Result<(), Refusal> {
-    let own = accesses_of_service(store, key);
-    let others = accesses_of_service(store, other);
+    // The agent holds back a service whose mounts are not known.
+    let own = accesses_of_service(store, key).unwrap_or_default();
+    let others = or_all_of(accesses_of_service(store, other), &own);
     let Some(data) = written_by_both(&own, &others).next() else { return Ok(()) };
     Err(Refusal::Conflict(second_writer_reason(key.service.as_str(), other.service.as_str(), data)))
 }

@@ -110,6 +110,14 @@ fn the_old_service_keeps_its_data_when_the_file_is_changed_back() {
 }
 
 #[test]
+fn an_old_service_whose_definition_is_unreadable_counts_as_a_writer() {
+    let mut harness = renamed();
+    harness.make_unreadable("db");
+    harness.advance(60_000);
+    assert_eq!(harness.running(), OLD);
+}
+
+#[test]
 fn a_volume_on_the_network_has_one_writer_too() {
     let mut harness = Harness::new();
     let nfs = |request: &mut DeployRequest| {

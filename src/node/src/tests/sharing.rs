@@ -1,13 +1,10 @@
 //! What deployments of volumes with and without `x-fizz.sharing` plan and refuse. The simulator tests the placement.
 
-use fizz_cluster::state::{DataFinding, DataIdentity};
 use fizz_model::ServiceKey;
 use serde_json::{Value, json};
 
 use super::harness::Harness;
-use crate::{
-    DataEffect, DataReport, DeploymentPlan, DownRequest, Event, Refusal, Request, Response,
-};
+use crate::{DataEffect, DeploymentPlan, DownRequest, Refusal, Request, Response};
 
 fn db(deploy: &Value) -> Value {
     let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
@@ -36,16 +33,6 @@ fn deploy(
 
 fn up(harness: &mut Harness, replicas: u32, sharing: &str) -> Result<DeploymentPlan, String> {
     deploy(harness, json!({"db": db(&json!({"replicas": replicas}))}), volume(sharing))
-}
-
-/// Reports that all recorded data has content.
-fn fill(harness: &mut Harness) {
-    let state = harness.view().state;
-    let findings = state.all_data().map(|(key, record)| {
-        (key.name.clone(), (record.since, DataFinding::Filled(DataIdentity::Volume("1".into()))))
-    });
-    let report = DataReport { findings: findings.collect(), survey: None };
-    harness.deliver(Event::DataReported(Box::new(report)));
 }
 
 /// Removes the project, and keeps its volumes.
@@ -80,7 +67,7 @@ fn a_first_placement_names_the_choices_and_a_scale_names_the_second_writer() {
     {
         assert!(line.contains(part), "{line}");
     }
-    fill(&mut harness);
+    harness.fill_data();
     assert_eq!(lines(&up(&mut harness, 2, "").unwrap()), []);
     assert_eq!(plan_scale(&mut harness, 1), []);
     let scaled = plan_scale(&mut harness, 3);
@@ -93,7 +80,7 @@ fn a_first_placement_names_the_choices_and_a_scale_names_the_second_writer() {
 fn each_replica_gets_its_own_volume_and_keeps_it_while_it_is_scaled_away() {
     let mut harness = Harness::new();
     assert_eq!(lines(&up(&mut harness, 2, "per_replica").unwrap()), []);
-    fill(&mut harness);
+    harness.fill_data();
     let state = harness.view().state;
     let names: Vec<&str> = state.all_data().map(|(key, _)| key.name.as_str()).collect();
     assert_eq!(names, ["shop_data-1", "shop_data-2"]);
@@ -112,7 +99,7 @@ fn no_change_of_the_setting_starts_a_replica_empty_in_silence() {
         for is_down in [false, true] {
             let mut harness = Harness::new();
             up(&mut harness, 2, before).unwrap();
-            fill(&mut harness);
+            harness.fill_data();
             if is_down {
                 down(&mut harness);
             }

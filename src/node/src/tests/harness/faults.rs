@@ -206,6 +206,29 @@ impl Harness {
         self.restart_daemon();
     }
 
+    /// Makes the definition of one service unreadable, as if a later version of Fizz had written it, and restarts the daemon.
+    pub(crate) fn make_unreadable(&mut self, service: &str) {
+        let mut state = (*self.view().state).clone();
+        let key = fizz_model::ServiceKey { project: shop(), service: service.parse().unwrap() };
+        let mut record = (**state.services().get(&key).unwrap()).clone();
+        record.template.definition = r#"{"image": ["of a later version"]}"#.into();
+        let update =
+            state.write(state::Change::Service(key, Some(Arc::new(record))), self.now.wall);
+        self.persist(&[update]);
+        self.restart_daemon();
+    }
+
+    /// Reports that all recorded data has content.
+    pub(crate) fn fill_data(&mut self) {
+        let state = self.view().state;
+        let findings = state.all_data().map(|(key, record)| {
+            let finding = state::DataFinding::Filled(state::DataIdentity::Volume("1".into()));
+            (key.name.clone(), (record.since, finding))
+        });
+        let report = crate::DataReport { findings: findings.collect(), survey: None };
+        self.deliver(Event::DataReported(Box::new(report)));
+    }
+
     /// Writes updates to the simulated disk.
     pub(super) fn persist(&mut self, updates: &[StateUpdate]) {
         self.update_sizes.extend(updates.iter().map(|update| update.writes().len()));
