@@ -119,10 +119,10 @@ impl<'a> Planner<'a> {
         self.plan.is_one_request = self.plan.removes_project
             && self.plan.orphans.is_empty()
             && (self.inventory.has_all_volumes || is_unrestricted)
-            && self.named_volumes().all(|volume| self.reason_to_keep(origin(volume)).is_none());
+            && self.named_volumes().all(|volume| self.reason_to_keep(volume).is_none());
         for volume in self.named_volumes() {
             let name = origin(volume);
-            let reason = self.reason_to_keep(name).or_else(|| self.reason_to_postpone(volume));
+            let reason = self.reason_to_keep(volume).or_else(|| self.reason_to_postpone(volume));
             match reason {
                 None => self.plan.volumes.push(volume.clone()),
                 // It is no surprise that the volumes of other services than the named ones stay.
@@ -197,9 +197,11 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Why `--volumes` does not delete the volumes of a name and their copies.
-    fn reason_to_keep(&self, name: &str) -> Option<String> {
-        let staying = self.users(name).into_iter().filter(|user| !self.is_removed(user));
+    /// Why `--volumes` does not delete a volume. A copy stays with its original, and also if a service mounts it.
+    fn reason_to_keep(&self, volume: &Volume) -> Option<String> {
+        let name = origin(volume);
+        let users = &self.users(name) | &self.users(&volume.name);
+        let staying = users.into_iter().filter(|user| !self.is_removed(user));
         let staying = Vec::from_iter(staying).join(", ");
         match staying.is_empty() {
             false => Some(format!("it is used by {staying}")),
@@ -423,6 +425,15 @@ mod tests {
         let plain = plan(&all_profiles(), &inventory, &DownArgs::default());
         assert_eq!(data_lines(&plain), expected[2..]);
         assert_eq!(data_lines(&plan(&file(&[], &[]), &inventory, &DownArgs::default())), [""; 0]);
+    }
+
+    #[test]
+    fn a_copy_that_another_project_mounts_stays() {
+        let mut inventory = with_copies(DataState::Available);
+        inventory.volumes[5].used_by = vec!["rescue/db".into()];
+        let plan = plan(&all_profiles(), &inventory, &with_volumes(&[], false));
+        assert!(!plan.is_one_request);
+        assert_eq!(left(&inventory, &plan), " | rows.before-20260102T132300Z");
     }
 
     #[test]
