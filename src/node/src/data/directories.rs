@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use fizz_cluster::state::ServiceRecord;
+use fizz_cluster::state::{BindingKey, ServiceRecord};
 use fizz_model::{NodeId, ServiceKey, Slot, spec::NetworkPartitionMode};
 use fizz_scheduler::{BoundData, MountedData, ReplicaBindings};
 
@@ -99,17 +99,26 @@ fn nodes_of_replicas(
 ) -> BTreeMap<Slot, Vec<NodeId>> {
     let mut bindings: Vec<_> = bindings_to(store, name, key).collect();
     bindings.sort_by_key(|(_, binding)| Reverse(binding.rank));
-    let bound = |is_own: bool| -> Vec<(Slot, NodeId)> {
-        let selected = bindings.iter().filter(|(binding, _)| (binding.service == *key) == is_own);
-        selected.map(|(binding, _)| (binding.slot, binding.data.node)).collect()
+    let (own, others): (Vec<&BindingKey>, Vec<&BindingKey>) =
+        bindings.iter().map(|(binding, _)| *binding).partition(|binding| binding.service == *key);
+    // Another service's replica numbers count only where they agree with those of this one.
+    let agrees = |other: &&&BindingKey| {
+        let mut neighbours = own.iter().filter(|own| own.data == other.data);
+        neighbours.all(|own| {
+            others
+                .iter()
+                .any(|it| (&it.service, &it.data, it.slot) == (&other.service, &own.data, own.slot))
+        })
     };
+    let place = |binding: &&BindingKey| (binding.slot, binding.data.node);
+    let inherited = others.iter().filter(agrees).map(place).collect();
     let containers = store.containers.of_service(key).filter(|it| it.one_off.is_none());
     let mut containers: Vec<_> = containers.map(|it| (it.slot, it.node)).collect();
     containers.sort_unstable();
     let targets = record.target_nodes.iter().map(|(slot, node)| (*slot, *node));
     // The first of these that knows a replica decides. Containers are there before their bindings, as after an
     // upgrade. A renamed service finds its directories under its old name.
-    let sources = [bound(true), containers, targets.collect(), bound(false)];
+    let sources = [own.iter().map(place).collect(), containers, targets.collect(), inherited];
     let mut replicas = BTreeMap::new();
     for source in sources {
         let mut found: BTreeMap<Slot, Vec<NodeId>> = BTreeMap::new();
