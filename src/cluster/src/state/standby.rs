@@ -89,10 +89,11 @@ impl ClusterState {
         (!volume.group.iter().all(was_idle)).then_some(copy)
     }
 
-    /// Why a holder could not start the services of a volume, if the owner has found that it could not.
+    /// Why a holder could not start the services of a volume, if the owner or the holder itself has found that.
     #[must_use]
     pub fn standby_obstacle(&self, volume: &VolumeRecord, holder: NodeId) -> Option<&str> {
-        let record = self.standby_record(volume.group.first()?, volume.owner)?;
-        record.unready.get(&holder).map(String::as_str)
+        let first = volume.group.first()?;
+        let found_by = |node: NodeId| self.standby_record(first, node)?.unready.get(&holder);
+        found_by(holder).or_else(|| found_by(volume.owner)).map(String::as_str)
     }
 }

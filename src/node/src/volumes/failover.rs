@@ -7,15 +7,16 @@
 use fizz_cluster::state::{
     DataCondition, MovePhase, NoticeKind, NoticeRecord, StandbyCopy, VolumeRecord,
 };
-use fizz_model::{Millis, NodeId, WallTime};
+use fizz_model::{Millis, WallTime};
 
 use super::{
     VolumeController,
     group::{
-        VolumeGroup, advertises, check_destination, is_any_lost, next_term, update_volumes,
-        volume_group, write_volumes,
+        VolumeGroup, advertises, check_destination, in_next_term, is_any_lost, records_of,
+        update_volumes, volume_group, write_volumes,
     },
     standby_specs::standby_specs,
+    standby_status::record_own_obstacle,
 };
 use crate::{
     Now, VolumeAction, VolumeTask,
@@ -60,9 +61,16 @@ impl VolumeController {
         // The data of stopped services waits for its owner, unless that can't return.
         let is_due = store.state.has_left(record.owner)
             || (group.should_run(store, now) && self.tasks.could_start(&record.group));
-        let best = is_due.then(|| best_copy(store, record, &group, now)).flatten();
-        if let Some((_, copy)) = best.filter(|(holder, _)| *holder == store.me) {
-            become_successor(store, record, Some(copy), now);
+        if !is_due {
+            return;
+        }
+        // A node that has failed its check does not compete with one that may be taking over already.
+        if best_copy(store, record, &group, now).is_some_and(|copy| !copy.is_ready()) {
+            record_own_obstacle(store, &record.group, None, now);
+        }
+        let own = best_copy(store, record, &group, now).filter(|copy| copy.holder == store.me);
+        if let Some(time) = own.map(|copy| copy.time) {
+            become_successor(store, record, Some(time), now);
         }
     }
 
@@ -102,7 +110,8 @@ pub(super) fn fail_over_lost_data(store: &mut Store, volume: &str, group: &Volum
     if !(is_due && is_possible && group.should_run(store, now)) {
         return;
     }
-    let Some((holder, copy)) = best_copy(store, &record, group, now) else { return };
+    let best = best_copy(store, &record, group, now).filter(StandbyCopy::is_ready);
+    let Some(StandbyCopy { holder, time: copy, .. }) = best else { return };
     update_volumes(store, &record.group, now, |record| {
         record.hand_over(holder, Some(copy), now.wall);
         record.failover_copy_time = Some(copy);
@@ -220,44 +229,36 @@ fn is_recorded_together(store: &Store, record: &VolumeRecord, group: &VolumeGrou
             == record.group.len()
 }
 
-/// The holder and the time of the copy that is to take over: the newest, preferably on a node that passed its checks.
-fn best_copy(
-    store: &Store,
-    record: &VolumeRecord,
+/// The copy that is to take over: the newest, preferably on a node that passed its checks.
+fn best_copy<'a>(
+    store: &'a Store,
+    record: &'a VolumeRecord,
     group: &VolumeGroup,
     now: Now,
-) -> Option<(NodeId, WallTime)> {
+) -> Option<StandbyCopy<'a>> {
     let is_usable = |copy: &StandbyCopy<'_>| {
         !copy.is_outdated
             && store.is_alive(copy.holder)
             && check_destination(store, group, (record.owner, copy.holder), now).is_ok()
     };
     let usable = store.state.standby_copies(record).filter(is_usable);
-    let best = usable.max_by_key(|copy| (copy.is_ready(), copy.time, copy.holder))?;
-    Some((best.holder, best.time))
+    usable.max_by_key(|copy| (copy.is_ready(), copy.time, copy.holder))
 }
 
 /// Makes this node the owner of a group in a new term, with its copy of this time, or with the data that it still has.
 fn become_successor(store: &mut Store, record: &VolumeRecord, copy: Option<WallTime>, now: Now) {
-    let term = next_term(records_of(store, record), now);
     let failure =
         MovePhase::Failed(format!("{} is dead", store.state.node_name(record.owner)).into());
-    let taken = records_of(store, record).map(|current| {
-        let mut taken = VolumeRecord { term, standby_copy_failure: None, ..current.clone() };
-        taken.standby.retain(|node, _| store.is_alive(*node));
-        let was_moving = !current.has_stable_owner() && current.failover_copy_time.is_none();
+    let mut records = in_next_term(store, record, now);
+    for (_, taken) in &mut records {
+        let was_moving = !taken.has_stable_owner() && taken.failover_copy_time.is_none();
         if let Some(last_move) = taken.last_move.as_mut().filter(|_| was_moving) {
             last_move.phase = failure.clone();
         }
+        taken.standby.retain(|node, _| store.is_alive(*node));
+        taken.standby_copy_failure = None;
         taken.hand_over(store.me, copy, now.wall);
-        VolumeRecord { failover_copy_time: copy, ..taken }
-    });
-    write_volumes(store, record.group.iter().cloned().zip(taken).collect(), now);
-}
-
-fn records_of<'a>(
-    store: &'a Store,
-    record: &'a VolumeRecord,
-) -> impl Iterator<Item = &'a VolumeRecord> {
-    record.group.iter().filter_map(|name| store.state.volume(name).map(AsRef::as_ref))
+        taken.failover_copy_time = copy;
+    }
+    write_volumes(store, records, now);
 }

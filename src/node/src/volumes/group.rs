@@ -78,6 +78,30 @@ pub(super) fn is_any_reverting(store: &Store, volumes: &[String]) -> bool {
     reverts.any(|revert| revert.is_in_progress())
 }
 
+/// The records of all volumes and paths of a record's group.
+pub(super) fn records_of<'a>(
+    store: &'a Store,
+    record: &'a VolumeRecord,
+) -> impl Iterator<Item = &'a VolumeRecord> {
+    record.group.iter().filter_map(|name| store.state.volume(name).map(AsRef::as_ref))
+}
+
+/// The records of a group in a new term, which overrules all earlier ones.
+pub(super) fn in_next_term(
+    store: &Store,
+    record: &VolumeRecord,
+    now: Now,
+) -> Vec<(String, VolumeRecord)> {
+    let term = next_term(records_of(store, record), now);
+    let records = record.group.iter().filter_map(|name| {
+        Some((
+            name.clone(),
+            VolumeRecord { term, ..VolumeRecord::clone(store.state.volume(name)?) },
+        ))
+    });
+    records.collect()
+}
+
 /// The term that overrules those of all these records.
 pub(super) fn next_term<'a>(records: impl Iterator<Item = &'a VolumeRecord>, now: Now) -> Term {
     Term {
@@ -96,6 +120,14 @@ pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeG
         volumes.sort_unstable();
         let colocation_groups = [(key.project, vec![key.service])].into();
         return VolumeGroup { volumes, colocation_groups, replica: Some(slot) };
+    }
+    // Such a volume ties no service to a node, so it is in no group but its own.
+    if sharing_of(store, volume) == Some(VolumeSharing::PerNode) {
+        let users = DataUsers::new(store);
+        let users = users.of(volume).iter();
+        let colocation_groups =
+            users.map(|(key, _)| (key.project.clone(), vec![key.service.clone()])).collect();
+        return VolumeGroup { volumes: vec![volume.to_owned()], colocation_groups, replica: None };
     }
     let mut candidates = vec![];
     for (project, parsed) in store.projects.iter() {

@@ -5,11 +5,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_cluster::state::{Change, RevertRecord, RevertStage, VolumeRecord};
+use fizz_cluster::state::{Change, RevertRecord, RevertStage};
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime, earlier_copy_of};
 
 use super::{
-    group::{VolumeGroup, check_destination, has_files, next_term, volume_group, write_volumes},
+    group::{VolumeGroup, check_destination, has_files, in_next_term, volume_group, write_volumes},
     snapshots::{SNAPSHOTS, forget_snapshot, notify},
 };
 use crate::{
@@ -97,7 +97,7 @@ fn check_at_rest(store: &Store, group: &VolumeGroup) -> Result<(), String> {
             return Err(format!("`{name}` is being moved: wait until that has finished"));
         }
         let revert = store.state.reverts().get(name);
-        if revert.is_some_and(|it| it.is_in_progress() && revert_obstacle(store, it).is_none()) {
+        if revert.is_some_and(|it| it.is_in_progress() && !can_abandon(store, it)) {
             return Err(format!(
                 "`{name}` is already being reverted: wait until that has finished"
             ));
@@ -156,11 +156,20 @@ pub(crate) fn revert_obstacle(store: &Store, revert: &RevertRecord) -> Option<St
     }
 }
 
+/// Whether a revert is stuck, and is known to have left the current data in place. A node that died may have swapped some.
+pub(crate) fn can_abandon(store: &Store, revert: &RevertRecord) -> bool {
+    let is_elsewhere =
+        |name: &String| store.state.volume(name).is_some_and(|it| it.owner != revert.node);
+    revert_obstacle(store, revert).is_some()
+        && (store.is_alive(revert.node)
+            || store.state.has_left(revert.node)
+            || revert.group.iter().all(is_elsewhere))
+}
+
 /// Gives up the reverts that can't complete, as a person wants services of a project to run.
 pub(crate) fn abandon_stuck_reverts(store: &mut Store, project: &ProjectName, now: Now) {
     let stuck = reverts_in_progress(store).filter(|revert| {
-        revert.services.iter().any(|key| key.project == *project)
-            && revert_obstacle(store, revert).is_some()
+        revert.services.iter().any(|key| key.project == *project) && can_abandon(store, revert)
     });
     for revert in stuck.cloned().collect::<Vec<_>>() {
         write_revert(store, RevertRecord { stage: RevertStage::Abandoned, ..revert }, now);
@@ -230,15 +239,12 @@ fn become_owner(store: &mut Store, volume: &str, time: WallTime, now: Now) {
     let Some(current) = store.state.volume(volume).filter(|it| it.owner != store.me) else {
         return;
     };
-    let records =
-        || current.group.iter().filter_map(|name| Some((name, store.state.volume(name)?)));
-    let term = next_term(records().map(|(_, record)| &**record), now);
-    let taken = records().map(|(name, record)| {
-        let mut record = VolumeRecord { term, last_move: None, ..VolumeRecord::clone(record) };
+    let mut records = in_next_term(store, current, now);
+    for (_, record) in &mut records {
+        record.last_move = None;
         record.hand_over(store.me, None, time);
-        (name.clone(), record)
-    });
-    write_volumes(store, taken.collect(), now);
+    }
+    write_volumes(store, records, now);
 }
 
 /// Forgets this node's finished reverts of data that no longer exists.

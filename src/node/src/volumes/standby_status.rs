@@ -13,6 +13,7 @@ use crate::{
     Now,
     agent::ContainerAgent,
     data::{records::data_key, users::data_of_container},
+    placement::inputs::is_owner_alive,
     store::Store,
 };
 
@@ -73,11 +74,40 @@ pub(super) fn record_unready_holders(
     update(store, volumes, now, |standby| standby.unready.clone_from(&unready));
 }
 
+/// Records why this node could not start the services of a dead owner, so that another holder takes over.
+pub(super) fn record_own_obstacle(
+    store: &mut Store,
+    group: &[String],
+    obstacle: Option<&str>,
+    now: Now,
+) {
+    let me = store.me;
+    let first = &group[..group.len().min(1)];
+    let exists = first.iter().any(|name| store.state.standby_record(name, me).is_some());
+    if exists || obstacle.is_some() {
+        update(store, first, now, |standby| {
+            standby.unready.remove(&me);
+            standby.unready.extend(obstacle.map(|reason| (me, reason.to_owned())));
+        });
+    }
+}
+
 /// Removes the records that no longer tell anything. That of a previous owner tells whether a failover lost writes.
 pub(super) fn remove_obsolete_standby_records(store: &mut Store, now: Now) {
+    // An owner that is alive checks the holders itself.
+    let checked = store.state.standby_records().iter().filter(|(key, record)| {
+        key.node == store.me
+            && record.unready.contains_key(&store.me)
+            && store.state.volume(&key.name).is_some_and(|volume| is_owner_alive(store, volume))
+    });
+    for name in checked.map(|(key, _)| key.name.clone()).collect::<Vec<_>>() {
+        record_own_obstacle(store, &[name], None, now);
+    }
     let is_obsolete = |key: &DataKey| {
         let is_consulted = store.state.volume(&key.name).is_some_and(|volume| {
-            volume.owner == key.node || volume.previous_owner == Some(key.node)
+            volume.owner == key.node
+                || volume.previous_owner == Some(key.node)
+                || (volume.standby.contains_key(&key.node) && !is_owner_alive(store, volume))
         });
         !is_consulted
             && match key.node == store.me {

@@ -28,7 +28,7 @@ use super::{
         notify, remove_obsolete_snapshots, snapshot_expired, snapshot_finished, snapshot_tasks,
     },
     standby::{refresh_finished, refresh_tasks},
-    standby_status::remove_obsolete_standby_records,
+    standby_status::{record_own_obstacle, remove_obsolete_standby_records},
 };
 use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
@@ -167,6 +167,7 @@ impl VolumeController {
             }
             (VolumeAction::CheckFailover { .. }, Ok(_)) => self.tasks.note_startable(volumes),
             (VolumeAction::CheckFailover { .. }, Err(reason)) => {
+                record_own_obstacle(store, volumes, Some(&reason), now);
                 volumes.iter().for_each(|it| notify(store, it, "standby_failed", reason.clone()));
             }
             (VolumeAction::Install { .. }, result) => {
