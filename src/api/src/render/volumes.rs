@@ -56,13 +56,24 @@ pub(super) fn standby(view: &NodeView, name: &str, node: NodeId) -> Option<wire:
         let reason = view.is_dead(*holder).then_some("it is dead").or(obstacle)?;
         Some((view.name_of(*holder), reason.to_owned()))
     });
+    let failure = record.standby_copy_failure.as_deref();
     (record.owner == node && (is_wanted || !record.standby.is_empty())).then(|| wire::Standby {
         copies_ms: times(|copy| copy.is_ready()),
         outdated_ms: times(|copy| copy.is_outdated && copy.obstacle.is_none()),
         unready: unready.collect(),
-        failure: record.standby_copy_failure.as_ref().map(ToString::to_string),
+        failure: failure.or(copy_obstacle(view, record)).map(str::to_owned),
         restored_from_ms: view.state.writes_lost_after(record).map(|time| time.0),
     })
+}
+
+/// Why the owner of a volume does not even try to copy it.
+fn copy_obstacle(view: &NodeView, record: &VolumeRecord) -> Option<&'static str> {
+    let mut reverts = record.group.iter().filter_map(|name| view.state.reverts().get(name));
+    if reverts.any(|revert| revert.is_in_progress()) {
+        return Some("no copy is made during a revert");
+    }
+    let owner = view.state.nodes().get(&record.owner)?;
+    owner.runtime.is_none().then_some("the container runtime of its node is not responding")
 }
 
 /// How long after a failover a new container counts as started by it.
