@@ -171,10 +171,12 @@ fn a_data_directory_of_0_2_opens_with_the_records_of_encoding_versions_3_to_6() 
 }
 
 #[test]
-fn a_backup_of_0_2_is_read_without_loss() {
-    let saved = released_file("0.2/backup.json");
-    let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
-    assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
+fn the_backups_of_0_2_and_0_3_are_read_without_loss() {
+    for file in ["0.2/backup.json", "0.3/backup.json"] {
+        let saved = released_file(file);
+        let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
+        assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap(), "{file}");
+    }
 }
 
 #[tokio::test]
@@ -200,13 +202,6 @@ fn a_data_directory_of_0_3_opens_with_the_records_of_encoding_versions_7_to_10()
     assert_eq!(state.neighbours().iter().count(), 1);
     let copies = state.standby_copies(state.volume("shop_data").unwrap());
     assert_eq!(copies.filter(|copy| copy.is_ready()).count(), 1, "it may still take over");
-}
-
-#[test]
-fn a_backup_of_0_3_is_read_without_loss() {
-    let saved = released_file("0.3/backup.json");
-    let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
-    assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap());
 }
 
 #[tokio::test]

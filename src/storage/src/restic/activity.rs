@@ -17,8 +17,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The least bytes and processor time that are progress. The timers of a restic that waits cause less than a quarter of
-/// this in ten seconds.
+/// How many bytes or ticks of CPU time count as progress. An idle restic uses less than a quarter of this in ten seconds.
 const BYTES_MIN: u64 = 8 << 10;
 const CPU_TICKS_MIN: u64 = 10;
 
