@@ -187,3 +187,26 @@ async fn a_revert_completes_after_an_interruption_at_any_step_and_never_replaces
     let taken = [Some("new"), Some("old"), Some("other")];
     assert_eq!(revert(5, taken).await, (false, "new,old,other".to_owned()));
 }
+
+#[tokio::test]
+async fn a_revert_that_fails_or_is_undone_leaves_the_data_in_place() {
+    let scratch = Scratch::new("undo");
+    let store = VolumeStore::new(NodeId(1), Arc::new(NoRuntime));
+    let paths = ["db", "copy", "kept"].map(|name| scratch.0.join(name));
+    for (path, row) in paths.iter().zip(["new", "old"]) {
+        fs::create_dir_all(path).unwrap();
+        fs::write(path.join("row"), row).unwrap();
+    }
+    let contents =
+        || paths.each_ref().map(|it| fs::read_to_string(it.join("row")).unwrap_or_default());
+    let [data, copy, kept] = paths.each_ref().map(|path| path.to_str().unwrap());
+    let volume = store.lock(data).await;
+    volume.revert(copy, kept, [].into()).await.unwrap();
+    volume.undo_revert(copy, kept).await.unwrap();
+    assert_eq!(contents(), ["new", "old", ""]);
+
+    // A copy inside the data is gone once the data is renamed, so the second rename fails.
+    fs::rename(copy, paths[0].join("copy")).unwrap();
+    volume.revert(&format!("{data}/copy"), kept, [].into()).await.unwrap_err();
+    assert_eq!(contents(), ["new", "", ""]);
+}

@@ -95,6 +95,17 @@ fn a_failed_migration_is_undone_with_its_data_and_the_undo_can_be_undone() {
     let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
     assert!(error.contains("rescue/reader mounts shop_data.before-"), "{error}");
     nodes.run("a", &["-p", "rescue", "down"]);
+
+    // A mount point can't be renamed. The path is swapped before the volume, and must be put back.
+    let copy = format!("$(docker volume inspect --format '{{{{.Mountpoint}}}}' {replaced})");
+    nodes.shell("a", &format!("mount --bind {copy} {copy}"));
+    let error = nodes.expect_error("a", &["volume", "revert", "shop_data"]);
+    assert!(error.contains("can't revert `shop_data`"), "{error}");
+    nodes.run("a", &["-p", "shop", "start", "db"]);
+    project.expect_content("v1");
+    nodes.wait_until("no empty copy is left", || project.earlier_copies() == [replaced.clone()]);
+    nodes.shell("a", &format!("umount {copy}"));
+
     nodes.run("a", &["volume", "revert", "/run/shop/files"]);
     project.expect_content("v1 v3");
     nodes.run("a", &["volume", "revert", "shop_data"]);

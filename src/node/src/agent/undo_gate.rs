@@ -11,7 +11,7 @@ use crate::{
     Now,
     store::Store,
     volumes::{
-        revert::{revert_obstacle, reverts_in_progress},
+        revert::{can_abandon, revert_obstacle, reverts_in_progress},
         snapshots::snapshot_node,
     },
 };
@@ -36,10 +36,13 @@ impl ContainerAgent {
             };
             self.stop_services(store, (project, &held, None), is_obsolete, &mut plan.steps, now);
             let stuck = revert_obstacle(store, revert).map(|why| {
-                format!(
-                    "{} can't be reverted: {why}. To continue with the current data, run `fizz -p {project} start`",
-                    revert.group.join(", ")
-                )
+                let hint = match can_abandon(store, revert) {
+                    true => {
+                        format!("To continue with the current data, run `fizz -p {project} start`")
+                    }
+                    false => "The revert continues when that node is back".to_owned(),
+                };
+                format!("{} can't be reverted: {why}. {hint}", revert.group.join(", "))
             });
             report_wait(plan, &held, stuck);
         }

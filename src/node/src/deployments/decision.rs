@@ -27,7 +27,10 @@ use crate::{
     projects::{definition, parsed_project::ParsedProject},
     secrets::mounts::drop_unused_secrets,
     store::Store,
-    volumes::{revert::abandon_stuck_reverts, snapshots::request_snapshots},
+    volumes::{
+        revert::abandon_stuck_reverts,
+        snapshots::{release_from_snapshots, request_snapshots},
+    },
 };
 
 /// The planned change of one service, and its new record.
@@ -115,7 +118,7 @@ pub(crate) fn apply(
     now: Now,
 ) {
     abandon_stuck_reverts(store, name, now);
-    prepare_undo(store, name, &deployment, &decisions, now);
+    prepare_undo(store, name, &deployment, &decisions, removed, now);
     let mut model = definition::without_services(deployment.model);
     let model_before =
         store.state.deployments().get(name).map(|deployment| deployment.model.parse());
@@ -186,18 +189,24 @@ pub(crate) fn apply(
     record_revision(store, name, deployment.rollback_to, now);
 }
 
-/// Requests the snapshots that a new version waits for.
+/// Requests the snapshots that a new version waits for. A rollback never waits.
 fn prepare_undo(
     store: &mut Store,
     name: &ProjectName,
     deployment: &NewDeployment<'_>,
     decisions: &[ServiceDecision],
+    removed: &[ServiceKey],
     now: Now,
 ) {
+    if deployment.rollback_to.is_some() {
+        let applied = decisions.iter().map(|decision| &decision.plan.service);
+        let rolled_back = applied.chain(removed.iter().map(|key| &key.service)).collect();
+        return release_from_snapshots(store, name, &rolled_back, now);
+    }
     let deployed = store.projects.get(name).map(|parsed| Arc::clone(&parsed.spec));
-    let wanted = deployment.spec.or(deployed.as_deref());
-    let wanted = wanted.filter(|_| deployment.rollback_to.is_none());
-    request_snapshots(store, name, wanted, changed_services(store, name, decisions), now);
+    if let Some(wanted) = deployment.spec.or(deployed.as_deref()) {
+        request_snapshots(store, wanted, changed_services(store, name, decisions), now);
+    }
 }
 
 /// The services that are new, or get another template.

@@ -267,7 +267,7 @@ fn deployment_errors(
     errors.extend(cluster_image_errors(store, request));
     // Standby copies are copies of local volumes on other nodes, for failover.
     errors.extend(standby_copy_errors(store, project));
-    errors.extend(snapshot_errors(store, project));
+    errors.extend(snapshot_errors(store, project, &request.model));
     errors.extend(data_errors(store, project, selected, request));
     errors
         .extend(sharing_errors(store, project, |name| request.existing_volumes.contains_key(name)));

@@ -68,6 +68,11 @@ impl Store {
         for project in self.projects.affected_by_resources(&[name.to_owned()].into()) {
             self.work_queue.enqueue(project);
         }
+        // A revert also stops services that the data does not tie to a node.
+        let revert = self.state.reverts().get(&name.to_owned());
+        for service in revert.into_iter().flat_map(|revert| &revert.services) {
+            self.work_queue.enqueue(&service.project);
+        }
     }
 
     /// Updates what follows from the record of some data.

@@ -24,6 +24,7 @@ mod restarts;
 mod secrets;
 mod secrets_lock;
 mod sharing;
+mod undo;
 mod superseded;
 mod plans;
 mod updates;

@@ -15,6 +15,7 @@ use fizz_model::{
     Millis, NodeId, ProjectName, ServiceName, WallTime,
     spec::{ProjectSpec, ServiceSpec, replica_volume_name},
 };
+use serde_json::Value;
 
 use super::group::{has_files, is_any_reverting, volume_group};
 use crate::{
@@ -37,13 +38,21 @@ pub(super) const SNAPSHOTS: Feature = Feature {
 /// How many snapshots of a volume or path a node keeps, beside the newest one of a version that worked.
 const KEPT_MAX: usize = 3;
 
-/// Errors for the snapshots of a project that could never be made.
-pub(crate) fn snapshot_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
-    let services = project.services.values().filter(|service| service.x_fizz.snapshot);
+/// Errors for the snapshots of a project that could never be made. `model` is the one that has this project.
+pub(crate) fn snapshot_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    model: &Value,
+) -> Vec<FieldError> {
+    // Older releases cannot read a service with the key, whatever its value.
+    let has_key = |name: &ServiceName| {
+        !model["services"][name.as_str()]["x-fizz"]["update"]["snapshot"].is_null()
+    };
+    let services = project.services.values().filter(|service| has_key(&service.name));
     let errors = services.filter_map(|service| {
         let message = match store.state.supports(SNAPSHOTS) {
             Err(error) => error.to_string(),
-            Ok(()) if data_to_copy(service, project).is_empty() => {
+            Ok(()) if service.x_fizz.snapshot && data_to_copy(service, project).is_empty() => {
                 "neither this service nor one that it depends on writes to a named local volume or a bind mount; set \
                  `snapshot` on the service that has the data"
                     .to_owned()
@@ -77,15 +86,15 @@ fn data_to_copy(service: &ServiceSpec, project: &ProjectSpec) -> BTreeSet<String
 }
 
 /// Requests the snapshots for which the update of the services `changed` waits. `wanted` is the new version of the
-/// project. It is `None` for a rollback, which never waits. A request that is still pending covers this update, too.
+/// project. A request that is still pending covers this update, too.
 pub(crate) fn request_snapshots(
     store: &mut Store,
-    project: &ProjectName,
-    wanted: Option<&ProjectSpec>,
+    wanted: &ProjectSpec,
     mut changed: BTreeSet<ServiceName>,
     now: Now,
 ) {
     store.refresh_node_cache();
+    let project = &wanted.name;
     let own = || store.state.snapshots().iter().filter(|(_, it)| it.revision.project == *project);
     let mut changes = BTreeMap::new();
     let mut request = None;
@@ -106,8 +115,7 @@ pub(crate) fn request_snapshots(
         let earliest = own().map(|(key, _)| key.time + Millis::from_secs(1));
         Some((earliest.fold(now.wall, Ord::max), revision.clone(), was_working))
     });
-    let wanted = wanted.filter(|_| !changed.is_empty());
-    if let Some(((time, revision, was_working), wanted)) = request.zip(wanted) {
+    if let Some((time, revision, was_working)) = request.filter(|_| !changed.is_empty()) {
         let stage =
             SnapshotStage::Pending { waiting: changed.into_iter().collect(), failure: None };
         let record = Arc::new(SnapshotRecord { revision, was_working, stage });
@@ -119,6 +127,28 @@ pub(crate) fn request_snapshots(
         }
     }
     let changes = changes.into_iter().map(|(key, record)| Change::Snapshot(key, record));
+    store.write_batch(changes.collect(), now);
+}
+
+/// Ends the wait of services that are rolled back. A request stays as long as the update of another service needs it.
+pub(crate) fn release_from_snapshots(
+    store: &mut Store,
+    project: &ProjectName,
+    rolled_back: &BTreeSet<&ServiceName>,
+    now: Now,
+) {
+    let own = store.state.snapshots().iter().filter(|(_, it)| it.revision.project == *project);
+    let changes = own.filter_map(|(key, snapshot)| {
+        let SnapshotStage::Pending { mut waiting, failure } = snapshot.stage.clone() else {
+            return None;
+        };
+        waiting.retain(|service| !rolled_back.contains(service));
+        let record = (!waiting.is_empty()).then(|| {
+            let stage = SnapshotStage::Pending { waiting, failure };
+            Arc::new(SnapshotRecord { stage, ..SnapshotRecord::clone(snapshot) })
+        });
+        Some(Change::Snapshot(key.clone(), record))
+    });
     store.write_batch(changes.collect(), now);
 }
 
@@ -150,6 +180,14 @@ fn existing_data(store: &Store, wanted: &ProjectSpec) -> BTreeSet<DataKey> {
         names.extend(data_to_copy(service, wanted));
         let before = deployed.and_then(|it| Some((it.services.get(&service.name)?, it)));
         names.extend(before.into_iter().flat_map(|(service, it)| data_to_copy(service, it)));
+    }
+    // A service of an inactive profile or of another file keeps its setting.
+    if let Some(deployed) = deployed {
+        let others =
+            deployed.services.values().filter(|it| !wanted.services.contains_key(&it.name));
+        names.extend(
+            others.filter(|it| it.x_fizz.snapshot).flat_map(|it| data_to_copy(it, deployed)),
+        );
     }
     let volumes = [Some(wanted), deployed].into_iter().flatten().flat_map(|it| it.volumes.values());
     for volume in volumes.filter(|volume| volume.is_per_replica()) {

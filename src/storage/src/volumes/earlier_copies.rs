@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     process::Stdio,
 };
@@ -53,7 +53,7 @@ impl LockedVolume<'_> {
 
     /// Renames the data to `kept`, and the earlier copy `copy` to the data's own path. A missing volume is created with
     /// `labels`. After an interruption, the same call completes the work: `kept` is created first, and shows that it
-    /// has begun.
+    /// has begun. After a failure, the data is in its place.
     pub async fn revert(
         &self,
         copy: &str,
@@ -67,20 +67,32 @@ impl LockedVolume<'_> {
             return Ok(());
         }
         let source = source.filter(exists).ok_or_else(|| format!("`{copy}` no longer exists"))?;
-        let kept = self.store.ensure(kept, project_label(&labels)).await?;
-        let path = self.store.ensure(&self.name, labels).await?;
+        let path = self.store.ensure(&self.name, labels.clone()).await?;
         self.refuse_mount_point(path.clone()).await?;
+        let kept = self.store.ensure(kept, project_label(&labels)).await?;
         self.store.digests.forget(&self.name, false);
         self.blocking("revert", move || {
             if !has_begun {
                 fs::create_dir_all(&kept)?;
             }
-            if !copies::is_vacant(&path)? {
-                copies::rename_durably(&path, &kept)?;
-            }
-            copies::rename_durably(&source, &path)
+            replace(&path, &source, &kept)
         })
         .await
+    }
+
+    /// Undoes a [revert](Self::revert) that has succeeded.
+    pub async fn undo_revert(&self, copy: &str, kept: &str) -> Result<(), String> {
+        let mut paths = vec![];
+        for name in [&self.name, kept, copy] {
+            paths.push(
+                self.store
+                    .path_of(name)
+                    .await?
+                    .ok_or_else(|| format!("`{name}` no longer exists"))?,
+            );
+        }
+        self.store.digests.forget(&self.name, false);
+        self.blocking("put back", move || replace(&paths[0], &paths[1], &paths[2])).await
     }
 
     /// Removes this volume or path with its content.
@@ -93,4 +105,16 @@ impl LockedVolume<'_> {
         self.blocking("remove", move || fs::create_dir_all(path)).await?;
         self.store.remove_volume(&self.name).await
     }
+}
+
+/// Renames `path` to `kept`, and `source` to `path`. If the second fails, it undoes the first.
+fn replace(path: &Path, source: &Path, kept: &Path) -> io::Result<()> {
+    if !copies::is_vacant(path)? {
+        copies::rename_durably(path, kept)?;
+    }
+    let renamed = copies::rename_durably(source, path);
+    if renamed.is_err() && copies::is_vacant(path)? {
+        copies::rename_durably(kept, path)?;
+    }
+    renamed
 }

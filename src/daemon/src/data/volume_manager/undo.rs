@@ -7,13 +7,13 @@ use fizz_cluster::state::DataKind;
 use fizz_model::{ServiceKey, WallTime};
 use fizz_node::{NodeView, VolumeRequest, VolumeTask, leftover_data_name};
 use fizz_runtime::labels;
-use fizz_storage::rsync::Outcome;
+use fizz_storage::{LockedVolume, rsync::Outcome};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::VolumeManager;
 use crate::{
-    data::volume_pass::{self, Pass},
+    data::volume_pass::{self, LargeFiles, Pass},
     members::{OutgoingPass, Source},
 };
 
@@ -97,9 +97,11 @@ impl VolumeManager {
         };
         // Each side closes its end when it is done. The sender also learns why the receiver has failed.
         let received = pass.clone();
-        let (sent, _) = tokio::join!(async move { sender.send(&mut near).await }, async move {
-            volume_pass::receive(&mut far, programs, &copy, received).await
-        },);
+        let send = async move { sender.send_with(&mut near, LargeFiles::Patch).await };
+        let receive = async move {
+            volume_pass::receive_with(&mut far, programs, &copy, received, LargeFiles::Patch).await
+        };
+        let (sent, _) = tokio::join!(send, receive);
         sent.map_err(|error| self.daemon.describe_error(outgoing.to, error))
     }
 
@@ -125,18 +127,36 @@ impl VolumeManager {
         time: WallTime,
     ) -> Option<Result<WallTime, String>> {
         let names = |name: &str| [format!("{name}{suffix}"), leftover_data_name(name, time)];
-        let reverted = self.for_each_volume(task, |volume| async move {
-            let [copy, kept] = names(volume.name());
-            volume.revert(&copy, &kept, declared_labels(&self.view(), volume.name())).await
-        });
-        let reported = match reverted.await? {
-            Ok(now) => self.report(VolumeRequest::Finished(task.clone(), Ok(now))).await,
-            Err(why) => Err(why),
-        };
-        if let Err(why) = reported {
-            return Some(Err(why));
+        let mut volumes = vec![];
+        for name in &task.volumes_with_files {
+            volumes.push(self.daemon.volumes.lock(name).await);
         }
-        for name in task.volumes_with_files.iter().flat_map(|name| names(name)) {
+        let view = self.view();
+        if !view.volume_tasks.contains(task) {
+            return None;
+        }
+        let swapped = swap_all(&view, &volumes, names).await;
+        drop(volumes);
+        if let Err(why) = swapped {
+            // An empty one would be taken for the newest copy, and for a sign that the revert has begun.
+            self.remove_empty(
+                task.volumes_with_files.iter().map(|name| leftover_data_name(name, time)),
+            )
+            .await;
+            return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
+        }
+        let finished = VolumeRequest::Finished(task.clone(), Ok(self.clock.now().wall));
+        if let Err(why) = self.report(finished).await {
+            // A failure would let a person start the services, in the belief that they have the current data.
+            warn!(why, "can't record a revert");
+            return None;
+        }
+        self.remove_empty(task.volumes_with_files.iter().flat_map(|name| names(name))).await;
+        None
+    }
+
+    async fn remove_empty(&self, names: impl Iterator<Item = String> + Send) {
+        for name in names {
             let leftover = self.daemon.volumes.lock(&name).await;
             if leftover.has_content().await == Ok(false)
                 && let Err(why) = leftover.remove().await
@@ -144,8 +164,29 @@ impl VolumeManager {
                 warn!(name, why, "can't remove an empty copy");
             }
         }
-        None
     }
+}
+
+/// Reverts all volumes or none, as their services may start after a failure. `names` are those of the copy of a volume,
+/// and of its replaced data.
+async fn swap_all(
+    view: &NodeView,
+    volumes: &[LockedVolume<'_>],
+    names: impl Fn(&str) -> [String; 2] + Send,
+) -> Result<(), String> {
+    for (index, volume) in volumes.iter().enumerate() {
+        let [copy, kept] = names(volume.name());
+        let labels = declared_labels(view, volume.name());
+        let Err(mut why) = volume.revert(&copy, &kept, labels).await else { continue };
+        for swapped in &volumes[..index] {
+            let [copy, kept] = names(swapped.name());
+            if let Err(failure) = swapped.undo_revert(&copy, &kept).await {
+                why = format!("{why}; {failure}, so its current data is in {kept}");
+            }
+        }
+        return Err(why);
+    }
+    Ok(())
 }
 
 /// The labels with which a deployment creates a volume.

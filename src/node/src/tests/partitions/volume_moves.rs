@@ -120,3 +120,52 @@ fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
     assert_eq!(holders(&cluster), [first]);
     assert_eq!(record(&cluster).standby_copy_failure, None);
 }
+
+#[test]
+fn a_holder_that_could_not_start_the_services_lets_another_one_take_over() {
+    let mut cluster = Cluster::new(3);
+    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    cluster.advance(15_000);
+    cluster.add_volume(0, "shop_data");
+    let mount = json!({"type": "volume", "source": "data", "target": "/data"});
+    let model = json!({"name": "shop",
+        "services": {"db": {"image": "db", "network_mode": "none", "volumes": [mount]}},
+        "volumes": {"data": {"name": "shop_data", "x-fizz": {"standby": {"every": "5m", "copies": 2}}}}});
+    let request = DeployRequest { model, ..DeployRequest::default() };
+    cluster.request(0, Request::Deploy(Box::new(request)));
+    cluster.advance(60_000);
+    let finish = |cluster: &mut Cluster, node, is_task: &dyn Fn(&VolumeAction) -> bool, result| {
+        let task = cluster.view(node).volume_tasks.into_iter().find(|it| is_task(&it.action));
+        let finished = VolumeRequest::Finished(task.unwrap(), result);
+        cluster.request(node, Request::Volume(Box::new(finished)));
+        cluster.advance(5_000);
+    };
+    let [older, newer] = [1, 2].map(|node| cluster.view(node).me);
+    for holder in [older, newer] {
+        let is_copy =
+            |it: &VolumeAction| matches!(it, VolumeAction::Refresh { to, .. } if *to == holder);
+        let now = cluster.wall();
+        finish(&mut cluster, 0, &is_copy, Ok(now));
+    }
+    cluster.power_off(0);
+    cluster.advance(15_000);
+    let is_check = |it: &VolumeAction| matches!(it, VolumeAction::CheckFailover { .. });
+    let now = cluster.wall();
+    finish(&mut cluster, 1, &is_check, Ok(now));
+    finish(&mut cluster, 2, &is_check, Err("no image".to_owned()));
+    cluster.advance(60_000);
+    assert_eq!(cluster.view(2).state.volume("shop_data").unwrap().owner, older);
+}
+
+#[test]
+fn a_cluster_with_an_older_release_refuses_the_key_for_snapshots_with_any_value() {
+    let mut cluster = Cluster::new(2);
+    cluster.upgrade(1, EncodingVersion(10));
+    cluster.advance(15_000);
+    let db =
+        json!({"image": "db", "network_mode": "none", "x-fizz": {"update": {"snapshot": false}}});
+    let model = json!({"name": "shop", "services": {"db": db}});
+    let request = DeployRequest { model, ..DeployRequest::default() };
+    let refusal = cluster.refusal(0, Request::Deploy(Box::new(request)));
+    assert!(refusal.contains("snapshots and reverts"), "{refusal}");
+}
