@@ -21,6 +21,11 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// How many bytes outside frames must pass within the timeout.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// A stream between the two sides.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
 /// Why an operation between two nodes has failed, as text for users.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PassError {

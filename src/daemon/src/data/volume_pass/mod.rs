@@ -10,10 +10,7 @@ mod patches;
 use std::{path::Path, sync::atomic::AtomicU64, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use fizz_model::WallTime;
@@ -21,7 +18,7 @@ use fizz_storage::{
     DISK_TIMEOUT, Listing, LockedVolume, Tree, VolumeMetadata, Writers,
     rsync::{self, Outcome, Programs, WriteMode},
 };
-pub use frames::PassError;
+pub use frames::{PassError, Stream};
 
 use frames::{BATCH_ITEMS_MAX, receive_list, report_failure, send_list, working};
 
@@ -64,11 +61,6 @@ pub struct Pass {
     /// The time of the receiver's standby copy in the sender's record. That copy stays untouched.
     pub standby_copy_ms: Option<u64>,
 }
-
-/// A stream between the two sides.
-pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// The sending side of a pass.
 pub struct Sender<'a> {

@@ -8,10 +8,7 @@ use fizz_storage::{
     patch::{Blocks, LargeFile},
 };
 
-use super::{
-    PassError, Stream,
-    frames::{self, working},
-};
+use super::frames::{self, PassError, Stream, working};
 
 /// Sends the blocks that differ of each file that the receiver asks for.
 pub(super) async fn send(
