@@ -95,6 +95,9 @@ impl Store {
             if let Some(ChangedRecord::Data(key)) = write.change.changed_record() {
                 self.data_changed(key);
             }
+            if let Change::Revert(name, _) = &write.change {
+                self.volume_changed(name);
+            }
         }
         self.pending_output.report(self.last_published_status.state_updated(
             &update,
