@@ -7,6 +7,7 @@ docs/testing.md has the rules. The last line counts the seeds: `N passed, N fail
 """
 
 import argparse
+import dataclasses
 import itertools
 import math
 import multiprocessing
@@ -16,6 +17,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 from collections import Counter
 from pathlib import Path
 
@@ -36,7 +38,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
     add("--labs", type=int, default=1, help="how many seeds run side by side")
     add("--steps", type=int, default=10, help="how many steps each seed draws")
-    add("--seconds", type=float, default=math.inf, help="begin no further step in a lab after this time")
+    add("--seconds", type=float, default=math.inf, help="begin no further step of a seed after this time")
     add("--only", nargs="+", default=list(KINDS), metavar="KIND", help="draw only these steps and faults")
     add("--without", nargs="+", default=[], metavar="KIND", help="never draw these")
     add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
@@ -70,14 +72,18 @@ def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.Si
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False
+    deadline = time.monotonic() + args.seconds
     while True:
+        settings = dataclasses.replace(settings, seconds_max=deadline - time.monotonic())
         outcome = replay(plan)
         results.put(outcome.figures + Counter(violations=int(bool(outcome.violation))))
         if outcome.violation:
             has_failed = True
+            settings = dataclasses.replace(settings, seconds_max=args.seconds)
             print(script(shorten(outcome, replay, args.replays), settings), flush=True)
         remaining = plan.steps[len(outcome.plan.steps) :]
-        if not (args.keep_going and outcome.is_cut_short and outcome.plan.steps and remaining):
+        goes_on = args.keep_going and time.monotonic() < deadline
+        if not (goes_on and outcome.is_cut_short and outcome.plan.steps and remaining):
             sys.exit(has_failed)
         plan = Plan(plan.seed, plan.setup | {"start": "cluster"}, remaining)
 

@@ -10,7 +10,7 @@ from shop import Shop
 RECOVERY_SECONDS = 60
 REPAIRS_MAX = 3
 # The hints that replace no data. Steps follow the others, because the ledger must know of them.
-HARMLESS_HINTS = ("start", "uncordon", "explain", "logs", "history", "ps", "notify test", "volume backup")
+HARMLESS_HINTS = ("start", "uncordon", "explain", "logs", "history", "ps", "notify test", "volume backup", "rollout resume")
 
 
 def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
@@ -52,9 +52,10 @@ def has_all_servers(shop: Shop) -> bool:
     return all(len(shop.servers.of_kind(kind)) == count for kind, count in wanted.items())
 
 
-def follow_hints(shop: Shop) -> None:
-    for problem in shop.cluster.problems():
-        for words in hinted_commands(problem["hint"]):
+def follow_hints(shop: Shop, error: str = "") -> None:
+    """Follows the hints of `fizz status`, and those of a command's error."""
+    for text in [error, *(problem["hint"] for problem in shop.cluster.problems())]:
+        for words in hinted_commands(text):
             command = " ".join(words[2:] if words[0] == "-p" else words) + " "
             if any(command.startswith(f"{hint} ") for hint in HARMLESS_HINTS):
                 shop.fizz.attempt(*words)
@@ -72,7 +73,7 @@ def repair(shop: Shop) -> None:
             shop.expect_version()
             shop.judge.expect(5, lambda: has_all_servers(shop), "`fizz up --wait` succeeded, but not each replica runs once")
             return
-        follow_hints(shop)
+        follow_hints(shop, result.stderr)
         shop.judge.wait(lambda: has_all_servers(shop), RECOVERY_SECONDS / 2)
     raise Violation(4, f"not even the operator gets the shop running: {result}; {status(shop)}")
 
