@@ -97,14 +97,16 @@ fn update_spec<'a>(view: &ServiceView<'a>) -> &'a UpdateSpec {
     view.record.update_spec(&view.spec.deploy)
 }
 
-/// Whether the update order has the old container stop first.
-pub(super) fn prefers_stop_first(view: &ServiceView<'_>) -> bool {
+/// Whether the update order has the old container stop first. `is_move`: whether the new container differs only in its
+/// node.
+pub(super) fn prefers_stop_first(view: &ServiceView<'_>, is_move: bool) -> bool {
     match update_spec(view).order {
         UpdateOrder::StopFirst => true,
         UpdateOrder::StartFirst => false,
         // A new container takes over the volumes that the image declares.
         UpdateOrder::StartFirstIfIndependent => {
-            view.spec.container.shares_resources()
+            (!view.spec.x_fizz.is_routed() && !is_move)
+                || view.spec.container.shares_resources()
                 || view.containers.iter().any(|container| container.writes_volumes)
         }
     }

@@ -128,8 +128,9 @@ fn steps(
     progress: &Progress,
 ) -> Vec<Step> {
     let mut steps = vec![];
-    let (prefers_stop_first, must_stop_first) =
-        (rollout::prefers_stop_first(view), rollout::must_stop_first(view));
+    let must_stop_first = rollout::must_stop_first(view);
+    let updates_stop_first = rollout::prefers_stop_first(view, false);
+    let moves_stop_first = rollout::prefers_stop_first(view, true);
     for &assignment in &view.assignments {
         let replica = view.replica(assignment.slot, assignment.node);
         let Some(&update) = progress.updates.get(&replica) else { continue };
@@ -139,6 +140,9 @@ fn steps(
         // A replica may have to move to another node before the rollout lets it update. Its healthy container keeps
         // serving meanwhile, so the order `stop-first` does not apply.
         let only_moves = !update.may_update && containers_on_node < 2;
+        let is_move = containers_on_node < 2
+            && containers.iter().all(|it| it.matches_template(&view.record.template));
+        let prefers_stop_first = if is_move { moves_stop_first } else { updates_stop_first };
         let blocked = if update.may_update {
             service_context.blocked
         } else {

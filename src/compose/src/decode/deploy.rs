@@ -11,10 +11,8 @@ use fizz_model::{
 
 use super::{cursor::Cursor, text};
 
-/// `has_routes`: whether the HTTP proxy forwards requests to the service.
-pub(crate) fn decode(service: &Cursor<'_>, has_routes: bool) -> DeploySpec {
-    let order =
-        if has_routes { UpdateOrder::StartFirstIfIndependent } else { UpdateOrder::StopFirst };
+pub(crate) fn decode(service: &Cursor<'_>) -> DeploySpec {
+    let order = UpdateOrder::StartFirstIfIndependent;
     let cursor = service.key("deploy");
     let update_config = update(&cursor.key("update_config"), true, order);
     // If the user has ruled out two containers at once, a rollback does not run two either.

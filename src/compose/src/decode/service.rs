@@ -27,7 +27,7 @@ pub(super) fn decode(
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
     let fizz_settings = x_fizz::service(cursor, names, &name);
-    let mut deploy = deploy::decode(cursor, fizz_settings.is_routed());
+    let mut deploy = deploy::decode(cursor);
     if fizz_settings.job.is_some() || fizz_settings.cron.is_some() {
         deploy.mode = job_mode(deploy.mode);
         deploy.restart =

@@ -94,7 +94,7 @@ fn import(cursor: &Cursor<'_>, name: ServiceName, names: &DeclaredNames<'_>) -> 
         name,
         container_name: None,
         depends_on: BTreeMap::new(),
-        deploy: deploy::decode(&cursor, false),
+        deploy: deploy::decode(&cursor),
         pull: PullPolicy::Never,
         has_build: false,
         attach: false,

@@ -142,7 +142,8 @@ pub enum UpdateOrder {
     StopFirst,
     /// The new container starts first.
     StartFirst,
-    /// The default for a service with HTTP routes: the new container starts first if the two would share nothing.
+    /// The default. The new container starts first if the two would share nothing, and if the service has HTTP routes or
+    /// the replica only moves to another node.
     StartFirstIfIndependent,
 }
 

@@ -50,7 +50,10 @@ fn missing_and_null_values_get_the_defaults() {
     assert_eq!(spec.container.image, "app");
     assert_eq!(spec.container.command, CommandLine::Image);
     assert_eq!(spec.container.health, None);
-    assert_eq!(spec.deploy, fizz_model::spec::DeploySpec::default());
+    let mut deploy = fizz_model::spec::DeploySpec::default();
+    deploy.update.order = UpdateOrder::StartFirstIfIndependent;
+    deploy.rollback.order = UpdateOrder::StartFirstIfIndependent;
+    assert_eq!(spec.deploy, deploy);
     assert!(spec.attach && !spec.has_build);
     assert_eq!(spec.pull, PullPolicy::Missing);
 }
@@ -170,7 +173,8 @@ fn update_settings_have_the_defaults_of_the_specification() {
         order: UpdateOrder::StartFirst,
     };
     assert_eq!(spec.deploy.update, expected);
-    assert_eq!(spec.deploy.rollback, UpdateSpec::default());
+    let order = UpdateOrder::StartFirstIfIndependent;
+    assert_eq!(spec.deploy.rollback, UpdateSpec { order, ..UpdateSpec::default() });
 }
 
 #[test]
