@@ -61,6 +61,8 @@ pub(crate) struct Machine {
     pub(crate) containers: BTreeMap<RuntimeId, ObservedContainer>,
     /// The number of power losses. Runtime operations that were in progress then never finish.
     pub(crate) outages: u64,
+    /// That number at the last start of the node.
+    outages_at_start: u64,
     pub(crate) cpus: u32,
     pub(crate) memory_bytes: u64,
     pub(crate) labels: BTreeMap<String, String>,
@@ -234,6 +236,7 @@ impl Machine {
             run: None,
             containers: BTreeMap::new(),
             outages: 0,
+            outages_at_start: 0,
             cpus: 1,
             memory_bytes: 1,
             labels: BTreeMap::new(),
@@ -264,6 +267,9 @@ impl Machine {
         let view = Arc::new(state.clone());
         let checked_vector = state.version_vector().clone();
         let node = Node::new(self.id, self.node_record(time), state, seed);
+        let has_rebooted =
+            std::mem::replace(&mut self.outages_at_start, self.outages) != self.outages;
+        let node = if has_rebooted { node.after_reboot() } else { node };
         let (keys, config) = (self.disk.keys.clone(), Config::lan());
         let mesh = self.mesh_config();
         let node = node.with_cluster(

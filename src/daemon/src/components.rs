@@ -320,11 +320,18 @@ fn create_node(
         state.with_encoding_version_max(encoding_version_max),
         OsRng.next_u64(),
     );
+    let node = if is_first_start_since_boot(&config.run_dir) { node.after_reboot() } else { node };
     let Some(credentials) = &data.credentials else { return Ok(node) };
     let incarnation = data.store.next_incarnation(now.wall)?;
     let mesh = mesh_controller.map(|controller| controller.config(advertised));
     let (keys, config) = (credentials.keys.clone(), config.cluster.membership.clone());
     Ok(node.with_cluster(ClusterConfig { keys, incarnation, config, mesh }, now))
+}
+
+/// Leaves a mark in a directory that a reboot empties, and returns whether there was none.
+fn is_first_start_since_boot(run_dir: &std::path::Path) -> bool {
+    let mark = run_dir.join("started");
+    std::fs::create_dir_all(run_dir).and_then(|()| std::fs::File::create_new(mark)).is_ok()
 }
 
 /// Opens the sockets for other members, if this node is in a cluster.

@@ -110,14 +110,13 @@ use fizz_cluster::{
 use fizz_model::{MonotonicTime, NodeId, ProjectName};
 
 use agent::{
-    ContainerAgent,
+    ContainerAgent, Outage,
     addresses::{ingress_health_changed, underlay_changed},
     enqueue_affected_projects,
-    runtime_outage::runtime_lost,
 };
 use gc::GarbageCollector;
 use host::overlay::AddressAllocator;
-use placement::prefetch::ImagePrefetcher;
+use placement::{prefetch::ImagePrefetcher, spreading::ReplicaSpreader};
 use store::Store;
 use volumes::VolumeController;
 
@@ -130,6 +129,7 @@ pub struct Node {
     volumes: VolumeController,
     gc: GarbageCollector,
     prefetcher: ImagePrefetcher,
+    spreader: ReplicaSpreader,
     /// Whether the node leaves its cluster once the current event is handled.
     is_leaving: bool,
 }
@@ -147,8 +147,17 @@ impl Node {
             volumes: VolumeController::default(),
             gc: GarbageCollector::default(),
             prefetcher: ImagePrefetcher::default(),
+            spreader: ReplicaSpreader::default(),
             is_leaving: false,
         }
+    }
+
+    /// Tells the node that its machine has rebooted since the daemon last ran.
+    #[must_use]
+    pub fn after_reboot(mut self) -> Self {
+        self.agent.note_outage(Outage::Machine);
+        self.spreader.note_reboot();
+        self
     }
 
     /// Makes the node a member of a cluster.
@@ -243,7 +252,7 @@ impl Node {
                 let runs_until = |container| agent.runs_until(container, now);
                 data::report::data_reported(store, *report, runs_until, now);
             }
-            Event::RuntimeLost(reason) => runtime_lost(store, reason, now),
+            Event::RuntimeLost(reason) => agent.runtime_lost(store, reason, now),
             Event::ContainerObserved(container, observation) => {
                 agent.container_observed(store, container, observation, now)
             }
@@ -265,7 +274,7 @@ impl Node {
 
     /// Reconciles the desired with the observed state, and starts the health checks that are due.
     fn reconcile_due(&mut self, now: Now) {
-        let Self { store, agent, volumes, prefetcher, .. } = self;
+        let Self { store, agent, volumes, prefetcher, spreader, .. } = self;
         // After parsing a large project, reconciling is left to the next event.
         let may_reconcile_projects = store.decode_due_projects(now);
         store.advertise_taken_ports_and_container_names(now);
@@ -278,6 +287,7 @@ impl Node {
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);
             prefetcher.prefetch_images(store, now);
+            spreader.spread_replicas(store, now);
         }
         store.write_own_record(now);
         // The copies, moves and deletions of volumes that the daemon is to carry out.
@@ -293,7 +303,9 @@ impl Node {
 
     /// Like [`Self::next_wake`], without the timers of the gossip protocol.
     fn local_wake(&self) -> Option<MonotonicTime> {
-        self.agent.next_wake(&self.store).into_iter().chain(self.store.next_reconcile()).min()
+        let timers =
+            [self.agent.next_wake(&self.store), self.store.next_reconcile(), self.spreader.due()];
+        timers.into_iter().flatten().min()
     }
 
     /// The replicated state, including writes that are not durable yet.

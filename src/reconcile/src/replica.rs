@@ -235,10 +235,14 @@ fn old_container_step(
     // A request to start is meant for the new container. It does not start an old one that a user has stopped.
     let is_interrupted = container.record.state == ContainerState::Failed
         || container.has_handled_start_and_restart_requests(service);
+    // Its node withdraws a container that it stops for the update, and one that has failed in an outage.
+    let restarts = match container.record.is_withdrawn() {
+        true => container.record.state == ContainerState::Failed,
+        false => restarts_by_policy(container.record, ctx.restart),
+    };
     let may_continue = container.record.state.has_ended()
         && is_interrupted
-        && restarts_by_policy(container.record, ctx.restart)
-        && !container.record.is_withdrawn()
+        && restarts
         && !container.must_be_replaced(ctx.restart);
     // Until the new container may start, the old one is kept running, and its restart policy applies.
     if is_waiting && may_start && may_continue {

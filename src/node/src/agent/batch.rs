@@ -19,7 +19,10 @@ use fizz_scheduler::PlacementRules;
 use super::{ContainerAgent, undo_gate::hold_back_for_snapshots};
 use crate::{
     Now, Placements,
-    placement::services::{place, place_services},
+    placement::{
+        inputs::has_completed_on_dead_node,
+        services::{place, place_services},
+    },
     store::{Store, work_queue::Pass},
 };
 
@@ -109,7 +112,8 @@ impl ContainerAgent {
                 let assignment = Assignment { slot: container.slot, node: container.node };
                 container.node == store.me
                     || store.cluster.is_alive(container.node)
-                    || (store.projects.is_job_finished(container, &store.state)
+                    || ((store.projects.is_job_finished(container, &store.state)
+                        || has_completed_on_dead_node(store, container))
                         && assignments.binary_search(&assignment).is_ok())
             };
             let containers =

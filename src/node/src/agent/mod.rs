@@ -11,6 +11,7 @@ mod batch;
 mod container_links;
 mod container_removal;
 mod health_checks;
+mod interruptions;
 mod job;
 mod local_container;
 mod local_containers;
@@ -21,7 +22,7 @@ mod operations;
 mod project_removal;
 mod reconciliation;
 mod records;
-pub(super) mod runtime_outage;
+mod runtime_outage;
 mod singleton;
 mod teardown;
 mod undo_gate;
@@ -44,6 +45,17 @@ pub(super) struct ContainerAgent {
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons, services that
     /// must never run twice.
     quorum: Quorum,
+    /// Why containers may have ended without this node seeing it.
+    outage: Option<Outage>,
+}
+
+/// What has happened since this node last knew the state of its containers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outage {
+    /// The machine was restarted, so no container runs.
+    Machine,
+    /// The runtime did not answer. Its containers may have ended with it.
+    Runtime,
 }
 
 impl ContainerAgent {

@@ -19,6 +19,7 @@ use fizz_model::{
 use super::{
     ContainerAgent,
     addresses::note_missing_overlay_address,
+    interruptions::{is_interrupted, record_interruption},
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
 };
 use crate::{
@@ -65,6 +66,7 @@ impl ContainerAgent {
                 now,
             );
         }
+        self.outage = None;
         if is_first_listing {
             self.containers.end_first_listing();
             fail_unattached_one_offs(store, now);
@@ -383,6 +385,12 @@ impl ContainerAgent {
             || record.stopped_on_request
             || desired_state.is_none_or(|desired_state| desired_state != DesiredState::Run);
         let is_expected = is_expected && exceeded_timeout.is_none();
+        let is_unexplained = !is_expected && !exit.oom_killed && record.state.is_up();
+        let outage =
+            self.outage.filter(|_| is_unexplained && is_interrupted(store, &record, exit.code));
+        if let Some(outage) = outage {
+            return record_interruption(store, id, outage, exit.code, now);
+        }
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
         let (event, reason) = match (exceeded_timeout, exit.code) {
             (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
@@ -403,11 +411,11 @@ impl ContainerAgent {
         // A job that was asked to stop has not completed, even if it exits with status 0. Any service that is not always
         // restarted may be one.
         let may_be_job = restart_condition != RestartCondition::Always;
-        let is_interrupted =
+        let is_cut_short =
             is_expected && (is_job || (may_be_job && desired_state == Some(DesiredState::Stop)));
         store.update_container_record(id, now, |record| {
             (record.exit_code, record.consecutive_restarts) = (Some(exit.code), attempts);
-            record.stopped_on_request |= is_interrupted && exit.code == 0;
+            record.stopped_on_request |= is_cut_short && exit.code == 0;
             if must_withdraw {
                 record.withdraw();
             }

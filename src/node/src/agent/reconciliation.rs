@@ -174,7 +174,12 @@ impl ContainerAgent {
             for (service, step) in steps {
                 let key = ServiceKey { project: project.clone(), service };
                 let is_new = matches!(step, Step::CreateRecord(..));
-                if is_new && is_settling {
+                // A member that is back may not have reported yet that a dependency no longer runs there.
+                let starts_dependent = || {
+                    matches!(step, Step::Start(..) | Step::Launch { start: true, .. })
+                        && store.projects.spec_of(&key).is_some_and(|it| !it.depends_on.is_empty())
+                };
+                if is_settling && (is_new || starts_dependent()) {
                     held_back = true;
                     continue;
                 }

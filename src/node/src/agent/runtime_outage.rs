@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fizz_model::{ContainerEvent, ContainerId, ServiceKey, WallTime};
 
-use super::ContainerAgent;
+use super::{ContainerAgent, Outage, interruptions::start_again_later};
 use crate::{EventSubject, Now, RuntimeStatus, store::Store};
 
 impl ContainerAgent {
@@ -30,17 +30,20 @@ impl ContainerAgent {
                 (local_container.alive, local_container.health_monitor) = (false, None);
                 local_container.started_at = WallTime(0);
             }
+            start_again_later(store, id, now);
             store.transition(id, ContainerEvent::Failed, Some(reason.clone()), now);
         }
         store.work_queue.enqueue_all();
     }
-}
 
-/// Handles the start of an outage. The containers keep running, so their records do not change.
-pub(crate) fn runtime_lost(store: &mut Store, reason: Arc<str>, now: Now) {
-    if store.host.runtime.lost(&reason, now.monotonic) {
-        let state = Some("down".to_owned());
-        store.pending_output.notify("runtime.state", EventSubject::Node, state, Some(reason));
+    /// Handles the start of an outage. The containers may keep running, so their records do not change.
+    pub(crate) fn runtime_lost(&mut self, store: &mut Store, reason: Arc<str>, now: Now) {
+        self.note_outage(Outage::Runtime);
+        if store.host.runtime.lost(&reason, now.monotonic) {
+            let state = Some("down".to_owned());
+            store.pending_output.notify("runtime.state", EventSubject::Node, state, Some(reason));
+            self.end_containers_of_previous_boot(store, now);
+        }
     }
 }
 

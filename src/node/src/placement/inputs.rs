@@ -154,17 +154,54 @@ pub(super) fn nodes_with_init_done(
     nodes
 }
 
-/// The pending and completed runs of a job; `None` if the service is not a job.
+/// The pending and completed runs of a job. Another service has them only if a replica has completed on a dead node.
 pub(crate) fn job_runs(
     store: &Store,
     key: &ServiceKey,
     service: &ServiceRecord,
     now: Now,
 ) -> Option<JobRuns> {
-    let spec = store.projects.spec_of(key).filter(|service| service.deploy.mode.is_job())?;
+    let spec = store.projects.spec_of(key)?;
     let containers = store.containers.of_service(key);
+    if !spec.deploy.mode.is_job() {
+        let completed = containers.filter(|it| has_completed_on_dead_node(store, it));
+        let nodes: BTreeMap<Slot, NodeId> = completed.map(|it| (it.slot, it.node)).collect();
+        return (!nodes.is_empty()).then(|| JobRuns {
+            pending: (1..=service.replicas)
+                .map(Slot)
+                .filter(|it| !nodes.contains_key(it))
+                .collect(),
+            finished: nodes
+                .iter()
+                .map(|(slot, node)| Assignment { slot: *slot, node: *node })
+                .collect(),
+        });
+    }
     let skew_corrected_time = store.cluster.skew_corrected_time(now);
     reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
+}
+
+/// Whether a replica that is no job, such as the migration of a Compose file, has completed on a node that is dead now. It
+/// does not run again for that.
+pub(crate) fn has_completed_on_dead_node(store: &Store, container: &ContainerRecord) -> bool {
+    if !container.has_completed()
+        || container.node == store.me
+        || store.cluster.is_alive(container.node)
+    {
+        return false;
+    }
+    let key = &container.service;
+    let service = store.state.services().get(key).zip(store.projects.spec_of(key));
+    service.is_some_and(|(service, spec)| {
+        let mut others = store.containers.of_service(key).filter(|it| it.id != container.id);
+        service.desired_state == DesiredState::Run
+            && container.one_off.is_none()
+            && container.slot.0 <= service.replicas
+            && !(spec.deploy.mode.is_job() || spec.deploy.mode.is_global())
+            && !reconcile::runs_or_will_run(container, service, spec)
+            && !store.state.has_left(container.node)
+            && !others.any(|it| it.one_off.is_none() && it.slot == container.slot)
+    })
 }
 
 pub(super) fn placement_inputs(

@@ -4,7 +4,7 @@
 //! set of services that must share a node.
 
 use fizz_model::{NodeId, ProjectName, ServiceKey, Slot};
-use fizz_scheduler::{self as scheduler, PlacementGroup};
+use fizz_scheduler::{self as scheduler, Move, PlacementGroup};
 
 use super::{
     data_waits::used_anonymous_volumes,
@@ -16,6 +16,19 @@ use crate::{Now, Response, projects::parsed_project::ParsedProject, store::Store
 /// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
 /// unless it is a dry run.
 pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response {
+    let moves = balancing_moves(store, now);
+    if !dry_run {
+        for relocation in &moves {
+            store.update_service(&relocation.service, now, |record| {
+                record.target_nodes.insert(relocation.slot, relocation.to);
+            });
+        }
+    }
+    Response::Moves(moves)
+}
+
+/// The moves that give each node its share.
+pub(super) fn balancing_moves(store: &Store, now: Now) -> Vec<Move> {
     let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
     for (name, parsed) in store.projects.iter() {
         for group in colocation_groups(store, name, parsed).iter() {
@@ -37,14 +50,7 @@ pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response 
             });
         }
     }
-    if !dry_run {
-        for relocation in &moves {
-            store.update_service(&relocation.service, now, |record| {
-                record.target_nodes.insert(relocation.slot, relocation.to);
-            });
-        }
-    }
-    Response::Moves(moves)
+    moves
 }
 
 /// Drops requested moves that are finished or impossible, so that a replica does not move again when its old node

@@ -4,6 +4,7 @@ use fizz_model::ContainerState as S;
 use serde_json::json;
 
 use super::harness::Harness;
+use crate::{Node, ServiceVerb};
 
 #[test]
 fn a_crashed_container_restarts_after_delays_that_double() {
@@ -112,4 +113,95 @@ fn an_externally_removed_container_is_recreated() {
     harness.up(json!({"web": {"image": "web"}}));
     harness.remove_externally("shop-web-1");
     assert_eq!((harness.running(), harness.created_count()), (vec!["shop-web-1".to_owned()], 2));
+}
+
+/// A service for each policy, a migration that has completed, and a service that a user has stopped.
+fn with_all_policies() -> Harness {
+    let mut harness = Harness::new();
+    let after =
+        json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
+    harness.exit_immediately("migrate", 0);
+    harness.up(json!({
+        "always": {"image": "web", "restart": "always"},
+        "failure": {"image": "web", "restart": "on-failure"},
+        "migrate": {"image": "web"},
+        "never": {"image": "web", "restart": "no"},
+        "stopped": {"image": "web"},
+        "unset": {"image": "web", "depends_on": after},
+    }));
+    harness.apply_verb(&["stopped"], ServiceVerb::Stop(None));
+    harness
+}
+
+#[test]
+fn what_ran_before_an_outage_runs_after_it_unless_the_file_says_no() {
+    let outages: [fn(&mut Harness, i64); 3] = [
+        |harness, status| {
+            harness.end_all_unseen(status);
+            harness.start_daemon(Node::after_reboot);
+        },
+        |harness, status| {
+            harness.lose_runtime();
+            harness.end_all_unseen(status);
+            harness.restore_runtime();
+        },
+        |harness, status| {
+            harness.lose_runtime();
+            harness.end_all_unseen(status);
+            harness.advance(600_000);
+            harness.restore_runtime();
+        },
+    ];
+    for (outage, status) in outages.iter().flat_map(|outage| [0, 137, 255].map(|it| (outage, it))) {
+        let mut harness = with_all_policies();
+        outage(&mut harness, status);
+        harness.advance(5_000);
+        assert_eq!(
+            harness.running(),
+            ["shop-always-1", "shop-failure-1", "shop-unset-1"],
+            "{status}"
+        );
+        assert_eq!(harness.start_count("shop-migrate-1"), 1);
+        assert!(
+            harness.stuck_reason("never").contains(" down"),
+            "{}",
+            harness.stuck_reason("never")
+        );
+    }
+}
+
+#[test]
+fn a_container_that_exits_while_only_the_daemon_is_down_follows_its_policy() {
+    let mut harness = with_all_policies();
+    harness.end_all_unseen(0);
+    harness.restart_daemon();
+    harness.advance(5_000);
+    assert_eq!(harness.running(), ["shop-always-1"]);
+}
+
+#[test]
+fn a_rebooted_node_reports_its_containers_as_down_before_its_runtime_answers() {
+    let mut harness = with_all_policies();
+    harness.lose_runtime_unnoticed();
+    harness.reboot();
+    harness.lose_runtime();
+    assert_eq!(harness.state("shop-always-1"), S::Failed);
+    harness.restore_runtime();
+    harness.advance(5_000);
+    assert_eq!(harness.running(), ["shop-always-1", "shop-failure-1", "shop-unset-1"]);
+}
+
+#[test]
+fn the_old_version_runs_again_after_a_reboot_while_its_update_waits() {
+    let mut harness = with_all_policies();
+    harness.exit_immediately("migrate", 1);
+    let after =
+        json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
+    harness.up(
+        json!({"migrate": {"image": "web:2"}, "unset": {"image": "web:2", "depends_on": after}}),
+    );
+    harness.reboot();
+    harness.advance(5_000);
+    assert!(harness.running().contains(&"shop-unset-1".to_owned()), "{:?}", harness.running());
+    assert!(harness.stuck_reason("unset").contains("waits for migrate"));
 }

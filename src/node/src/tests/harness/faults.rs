@@ -318,21 +318,32 @@ impl Harness {
 
     /// Restarts the machine.
     pub(crate) fn reboot(&mut self) {
+        self.end_all_unseen(255);
+        self.start_daemon(Node::after_reboot);
+    }
+
+    /// Ends all containers with a status, and reports nothing.
+    pub(crate) fn end_all_unseen(&mut self, code: i64) {
         self.now.wall.0 += 1;
         let ids: Vec<RuntimeId> = self.containers.keys().cloned().collect();
-        ids.iter().for_each(|runtime_id| self.exit(runtime_id, 255));
-        self.restart_daemon();
+        ids.iter().for_each(|runtime_id| self.exit(runtime_id, code));
+        self.events.clear();
     }
 
     /// Restarts the daemon with the state from the simulated disk.
     pub(crate) fn restart_daemon(&mut self) {
+        self.start_daemon(|node| node);
+    }
+
+    /// Starts the daemon with the state from the simulated disk, and with a change to its new node.
+    pub(crate) fn start_daemon(&mut self, prepare: fn(Node) -> Node) {
         let mut state = ClusterState::new(WriterId(1));
         for (key, value) in &self.disk_rows {
             state::decode_row(&mut state, key, value).unwrap();
         }
         self.events.clear();
         let seed = 1_000 + u64::try_from(self.effect_count).unwrap();
-        self.node = Node::new(ME, startup_record(), state, seed);
+        self.node = prepare(Node::new(ME, startup_record(), state, seed));
         if !self.runtime_lost {
             self.events.push_back(Event::RuntimeFound("docker 1".into()));
             self.report_all_containers();

@@ -67,6 +67,8 @@ struct Machine {
     labels: BTreeMap<String, String>,
     /// The newest encoding version that its release of Fizz can read.
     encoding_version_max: EncodingVersion,
+    /// Whether it has lost power since its daemon last started.
+    was_off: bool,
     persisted_groups: u64,
     /// Its API events about deployments and nodes since the last [`Cluster::take_api_events`], and whether it has left.
     api_events: Vec<String>,
@@ -118,6 +120,7 @@ impl Cluster {
                 labels: BTreeMap::new(),
                 encoding_version_max: EncodingVersion::FIRST,
                 persisted_groups: 0,
+                was_off: false,
                 api_events: vec![],
             }
         };
@@ -157,6 +160,10 @@ impl Cluster {
         self.request(index, Request::SetAvailability(Availability::Draining));
     }
 
+    pub(super) fn uncordon(&mut self, index: usize) {
+        self.request(index, Request::SetAvailability(Availability::Schedulable));
+    }
+
     pub(super) fn request(&mut self, index: usize, request: Request) {
         self.handle_event(index, Event::Requested(RequestId(1), request));
     }
@@ -186,6 +193,7 @@ impl Cluster {
     /// Turns off a machine, which ends all its containers.
     pub(super) fn power_off(&mut self, index: usize) {
         self.stop_daemon(index);
+        self.machines[index].was_off = true;
         let finished_at = self.wall();
         for container in self.machines[index].containers.values_mut() {
             container.state = RuntimeState::Exited { code: 255, oom_killed: false, finished_at };
@@ -284,9 +292,18 @@ impl Cluster {
 
     /// Ends the containers of a machine with exit code 0.
     pub(super) fn complete_containers(&mut self, index: usize) {
+        self.complete_where(index, |_| true);
+    }
+
+    /// Ends the selected containers of a machine with exit code 0.
+    pub(super) fn complete_where(
+        &mut self,
+        index: usize,
+        is_selected: fn(&ObservedContainer) -> bool,
+    ) {
         let finished_at = self.wall();
         let mut completed = vec![];
-        for container in self.machines[index].containers.values_mut() {
+        for container in self.machines[index].containers.values_mut().filter(|it| is_selected(it)) {
             container.state = RuntimeState::Exited { code: 0, oom_killed: false, finished_at };
             completed.push(container.container);
         }
@@ -477,6 +494,7 @@ impl Cluster {
         let startup_record = NodeRecord { labels, version, ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
         let node = Node::new(machine.id, startup_record, state, seed);
+        let node = if std::mem::take(&mut machine.was_off) { node.after_reboot() } else { node };
         machine.node = Some(node.with_cluster(config, now));
         machine.persisted_groups = 0;
         let containers = machine.containers.values().cloned().collect();

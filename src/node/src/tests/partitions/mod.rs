@@ -14,6 +14,7 @@ mod init;
 mod node_labels;
 mod machines;
 mod merge;
+mod recovery;
 mod rolling_upgrade;
 mod failover;
 mod api_events;

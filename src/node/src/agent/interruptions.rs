@@ -1,0 +1,86 @@
+//! Containers that ended because their machine or their runtime went down. They start again unless the Compose file says
+//! `restart: "no"`, just as they would on another node if this one stayed down.
+
+use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_model::{
+    ContainerEvent, ContainerId,
+    spec::{DependencyCondition, RestartCondition},
+};
+
+use super::{ContainerAgent, Outage};
+use crate::{Now, store::Store};
+
+/// The exit status that Docker gives a container whose end it did not see.
+const UNKNOWN_STATUS: i64 = 255;
+
+impl ContainerAgent {
+    /// Notes an outage, which lasts until the runtime has listed its containers.
+    pub(crate) fn note_outage(&mut self, outage: Outage) {
+        self.outage.get_or_insert(outage);
+    }
+
+    /// Records the end of the containers of a machine that has rebooted, without waiting for a runtime that is down.
+    /// Otherwise other nodes would take them for healthy. Only the runtime knows whether a job has completed.
+    pub(crate) fn end_containers_of_previous_boot(&self, store: &mut Store, now: Now) {
+        let own = store.state.containers().filter(|it| it.node == store.me && it.state.is_up());
+        let ended =
+            own.filter(|it| self.outage == Some(Outage::Machine) && is_interrupted(store, it, 0));
+        for id in ended.map(|container| container.id).collect::<Vec<_>>() {
+            record_interruption(store, id, Outage::Machine, UNKNOWN_STATUS, now);
+        }
+    }
+}
+
+/// Whether a container that ended with this status during an outage has ended because of it.
+pub(super) fn is_interrupted(store: &Store, container: &ContainerRecord, status: i64) -> bool {
+    let key = &container.service;
+    let service = store.state.services().get(key);
+    let Some((service, parsed)) = service.zip(store.projects.get(&key.project)) else {
+        return false;
+    };
+    let awaits_completion = |dependent| {
+        let dependency =
+            parsed.spec.services.get(dependent).and_then(|it| it.depends_on.get(&key.service));
+        dependency.is_some_and(|it| it.condition == DependencyCondition::Completed)
+    };
+    let has_completed =
+        status == 0 && parsed.dependents_of(&key.service).iter().any(awaits_completion);
+    service.desired_state == DesiredState::Run
+        && container.one_off.is_none()
+        && !container.stopped_on_request
+        && !container.is_terminating()
+        // A job has its own limit of attempts.
+        && !store.projects.is_job_container(container)
+        && !has_completed
+}
+
+/// Records that an outage has ended a container.
+pub(super) fn record_interruption(
+    store: &mut Store,
+    id: ContainerId,
+    outage: Outage,
+    status: i64,
+    now: Now,
+) {
+    store.update_container_record(id, now, |record| {
+        record.exit_code = Some(status);
+        record.consecutive_restarts = 0;
+    });
+    start_again_later(store, id, now);
+    let reason = match outage {
+        Outage::Machine => "its machine went down",
+        Outage::Runtime => "the container runtime went down",
+    };
+    store.transition(id, ContainerEvent::Failed, Some(reason.into()), now);
+}
+
+/// Has a container without a restart policy start again once it has failed. The others follow their policy.
+pub(super) fn start_again_later(store: &mut Store, id: ContainerId, now: Now) {
+    let Some(record) = store.state.container(id) else { return };
+    let spec = store.projects.spec_of_template(&record.service, record.template_hash);
+    if spec.is_some_and(|spec| {
+        spec.deploy.restart.condition == RestartCondition::Unset && !spec.deploy.mode.is_job()
+    }) {
+        store.update_container_record(id, now, ContainerRecord::withdraw);
+    }
+}

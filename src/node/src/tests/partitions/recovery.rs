@@ -1,0 +1,77 @@
+//! What runs where after a reboot and during a drain, without any further command.
+
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+
+fn service(keys: Value) -> Value {
+    let mut service = json!({"image": "app", "network_mode": "none"});
+    service.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
+    service
+}
+
+#[test]
+fn a_completed_migration_does_not_run_again_because_its_node_is_dead() {
+    let mut cluster = Cluster::new(3);
+    cluster.advance(15_000);
+    let after =
+        json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
+    cluster.drain(1);
+    cluster.drain(2);
+    cluster.up(
+        0,
+        json!({"migrate": service(json!({})), "web": service(json!({"depends_on": after}))}),
+    );
+    cluster.advance(6_000);
+    cluster.complete_where(0, |container| container.service.as_str() == "migrate");
+    cluster.advance(6_000);
+    cluster.uncordon(1);
+    cluster.advance(6_000);
+    assert_eq!((cluster.running(), cluster.start_count()), (vec![0], 2), "{}", cluster.describe());
+
+    cluster.power_off(0);
+    cluster.advance(60_000);
+    assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 3), "{}", cluster.describe());
+    assert!(cluster.is_ready(1), "{}", cluster.stuck_reasons(1));
+    cluster.boot(0);
+    cluster.advance(60_000);
+    assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 3), "{}", cluster.describe());
+}
+
+#[test]
+fn a_drain_starts_the_new_container_first_unless_the_file_rules_that_out() {
+    let stop_first = json!({"deploy": {"update_config": {"order": "stop-first"}}});
+    for (keys, running) in [(json!({}), 2), (stop_first, 1), (json!({"container_name": "one"}), 1)]
+    {
+        let mut cluster = Cluster::new(3);
+        cluster.set_running_max(2);
+        cluster.advance(15_000);
+        cluster.up(0, json!({"api": service(keys)}));
+        cluster.advance(6_000);
+        // The old container never ends, so a new one runs only if it does not wait for that.
+        cluster.hang_stops();
+        cluster.drain(cluster.running()[0]);
+        cluster.advance(8_000);
+        assert_eq!(cluster.running().len(), running, "{}", cluster.describe());
+    }
+}
+
+#[test]
+fn replicas_that_a_power_cut_has_piled_up_spread_out_after_five_minutes() {
+    for first in 0..3 {
+        let mut cluster = Cluster::new(3);
+        cluster.set_running_max(6);
+        cluster.advance(15_000);
+        cluster.up(0, json!({"web": service(json!({"deploy": {"replicas": 3}}))}));
+        cluster.advance(6_000);
+        (0..3).for_each(|node| cluster.power_off(node));
+        cluster.boot(first);
+        cluster.advance(120_000);
+        assert_eq!(cluster.running(), [first; 3], "{}", cluster.describe());
+        (0..3).filter(|node| *node != first).for_each(|node| cluster.boot(node));
+        cluster.advance(280_000);
+        assert_eq!(cluster.running(), [first; 3], "{}", cluster.describe());
+        cluster.advance(90_000);
+        assert_eq!(cluster.running(), [0, 1, 2], "{}", cluster.describe());
+    }
+}
