@@ -167,7 +167,8 @@ impl Recorder {
             project: record.service.project.to_string(),
             service: record.service.service.to_string(),
             node: self.name.to_string(),
-            reason: record.reason.as_deref().map(str::to_owned),
+            // The reason of a container that works is about its earlier run, or a pause.
+            reason: record.reason.as_deref().filter(|_| !record.is_healthy()).map(str::to_owned),
             exit_code: record.exit_code,
             health: health.collect(),
             ..ContainerExit::default()

@@ -148,6 +148,7 @@ impl ContainerAgent {
             }
             Verdict::LivenessFailed => self.liveness_failed(store, id, &reason, now),
         }
+        self.record_pause(store, id, now);
         if let Some(subject) = store.event_subject(id) {
             let state = if passed { "passed" } else { "failed" };
             store.pending_output.notify(

@@ -233,6 +233,7 @@ impl ContainerAgent {
                     RuntimeState::Created => {}
                     RuntimeState::Running { started_at, paused } => {
                         self.container_running(store, id, started_at, paused, now);
+                        self.record_pause(store, id, now);
                         if !is_in_overlay && observed.addresses.is_empty() {
                             note_missing_overlay_address(store, id);
                         }
@@ -347,6 +348,12 @@ impl ContainerAgent {
         }
     }
 
+    /// Tells the other nodes whether a container is paused.
+    pub(super) fn record_pause(&self, store: &mut Store, id: ContainerId, now: Now) {
+        let is_paused = self.containers.get(&id).is_some_and(|it| it.alive && it.paused);
+        store.update_container_record(id, now, |record| record.set_paused(is_paused));
+    }
+
     /// Handles the report that a container has exited.
     fn container_ended(&mut self, store: &mut Store, id: ContainerId, exit: ProcessExit, now: Now) {
         let Some(record) = store.state.container(id).cloned() else { return };
@@ -394,11 +401,12 @@ impl ContainerAgent {
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
         let (event, reason) = match (exceeded_timeout, exit.code) {
             (Some(limit), _) => (ContainerEvent::Failed, format!("timed out after {limit}")),
-            _ if exit.oom_killed => (ContainerEvent::Failed, OUT_OF_MEMORY.into()),
             (None, 0) => (ContainerEvent::Stopped, "completed".into()),
             (None, code) if is_expected => {
                 (ContainerEvent::Stopped, format!("stopped with status {code}"))
             }
+            // The runtime also sets this flag if only a child process was killed, however long ago.
+            (None, _) if exit.oom_killed => (ContainerEvent::Failed, OUT_OF_MEMORY.into()),
             (None, code) => (ContainerEvent::Failed, format!("exited with status {code}")),
         };
         if !is_expected && restarts_by_policy(restart_condition, event) {

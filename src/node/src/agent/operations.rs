@@ -14,8 +14,11 @@ use super::{
     local_container::{LocalContainer, Operation},
 };
 use crate::{
-    Activity, Effect, Launch, Now, data::replica_volumes::project_for_replica,
-    deployments::lookup::removal_of, store::Store, trial_launch::image_policy,
+    Activity, Effect, Launch, Now,
+    data::replica_volumes::project_for_replica,
+    deployments::lookup::removal_of,
+    store::{RESTARTED, Store},
+    trial_launch::image_policy,
 };
 
 /// The time for connection draining if the Compose file does not set one.
@@ -31,12 +34,23 @@ impl ContainerAgent {
         now: Now,
     ) {
         let Some(record) = store.state.container(id) else { return };
+        let last_end = match record.state {
+            ContainerState::Stopped => Some("exited with status 0"),
+            ContainerState::Failed => record.reason.as_deref(),
+            ContainerState::Pending
+            | ContainerState::Running
+            | ContainerState::Healthy
+            | ContainerState::Unhealthy => None,
+        };
+        let reason = last_end.filter(|_| by_policy).map(|end| format!("{end}{RESTARTED}").into());
         let service = store.state.services().get(&record.service);
         let (restarts, starts) =
             service.map_or((0, 0), |service| (service.restart_requests, service.start_requests));
         store.update_container_record(id, now, |record| {
             record.state = ContainerState::Pending;
-            (record.state_since, record.reason, record.exit_code) = (now.wall, None, None);
+            record.state_since = now.wall;
+            record.reason = reason;
+            record.exit_code = None;
             record.restart_count = record.restart_count.saturating_add(1);
             record.consecutive_restarts =
                 if by_policy { record.consecutive_restarts.saturating_add(1) } else { 0 };

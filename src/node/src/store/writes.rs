@@ -10,7 +10,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::{ContainerEvent, ContainerId, ContainerState, NodeId, NodeState};
 
-use super::Store;
+use super::{RESTARTED, Store};
 use crate::{Activity, ApiEvent, EventSubject, Now};
 
 impl Store {
@@ -146,8 +146,12 @@ impl Store {
         if state == record.state {
             return;
         }
+        // Why it was restarted stays the reason until this run has one of its own.
+        let restart = record.reason.clone().filter(|it| state.is_up() && it.ends_with(RESTARTED));
         self.update_container_record(id, now, |record| {
-            (record.state, record.state_since, record.reason) = (state, now.wall, reason.clone());
+            record.state = state;
+            record.state_since = now.wall;
+            record.reason = reason.clone().or(restart);
         });
         self.notify_container_state(id, state, reason);
     }

@@ -62,9 +62,37 @@ fn a_paused_container_is_not_checked() {
     harness.set_healthy("web", false);
     harness.advance(60_000);
     assert_eq!((harness.state("shop-web-1"), harness.created_count()), (S::Healthy, 1));
+    assert!(harness.record("shop-web-1").is_paused());
     harness.set_paused("shop-web-1", false);
+    assert!(!harness.record("shop-web-1").is_paused());
     harness.advance(2_000);
     assert_eq!(harness.state("shop-web-1"), S::Unhealthy);
+}
+
+#[test]
+fn a_restarted_container_says_why_its_last_run_ended() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web", "restart": "always"}}));
+    for code in [3, 0] {
+        harness.exit_container("shop-web-1", code);
+        harness.advance(2_000);
+        let record = harness.record("shop-web-1");
+        let reason = format!("exited with status {code}, and was restarted");
+        assert_eq!((record.state, record.reason), (S::Running, Some(reason.into())));
+    }
+}
+
+#[test]
+fn a_killed_child_process_matters_only_if_the_container_fails() {
+    for (code, state, reason) in
+        [(0, S::Stopped, "completed"), (1, S::Failed, crate::OUT_OF_MEMORY)]
+    {
+        let mut harness = Harness::new();
+        harness.up(json!({"job": {"image": "job"}}));
+        harness.exit_after_oom_kill("shop-job-1", code);
+        let record = harness.record("shop-job-1");
+        assert_eq!((record.state, record.reason.as_deref()), (state, Some(reason)));
+    }
 }
 
 #[test]

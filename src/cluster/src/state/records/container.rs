@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::service::{ServiceRecord, Stage, Template};
 use crate::state::{codec_error::CodecError, lists::List};
 
+/// The reason for the state of a paused container. The encoding has no field for a pause, and earlier releases show
+/// this text.
+const PAUSED: &str = "paused";
+
 /// The identity and the status of a container. Only the container's node writes it.
 ///
 /// Callers use the following methods instead of comparing states:
@@ -91,6 +95,20 @@ impl ContainerRecord {
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.handled_start_requests == AppliedStarts::Withdrawn
+    }
+
+    /// Whether its processes are frozen, as by `docker pause` or for a backup. Never true while it is unhealthy.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.state.is_up() && self.reason.as_deref() == Some(PAUSED)
+    }
+
+    /// Records whether its processes are frozen. An unhealthy container keeps the reason for that.
+    pub fn set_paused(&mut self, is_paused: bool) {
+        let is_well = matches!(self.state, ContainerState::Running | ContainerState::Healthy);
+        if is_well && is_paused != self.is_paused() {
+            self.reason = is_paused.then(|| PAUSED.into());
+        }
     }
 
     /// Whether it was ever started.

@@ -254,6 +254,16 @@ impl Harness {
         self.handle_events();
     }
 
+    /// Ends a container of which the kernel has killed a process for lack of memory.
+    pub(crate) fn exit_after_oom_kill(&mut self, name: &str, code: i64) {
+        self.now.wall.0 += 1;
+        let id = self.record(name).runtime_id.unwrap();
+        self.containers.get_mut(&id).unwrap().state =
+            RuntimeState::Exited { code, oom_killed: true, finished_at: self.now.wall };
+        self.report_container(&id);
+        self.handle_events();
+    }
+
     /// Removes a container from the runtime, as a user does.
     pub(crate) fn remove_externally(&mut self, name: &str) {
         let record = self.record(name);
