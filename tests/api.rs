@@ -31,6 +31,8 @@ mod rollouts;
 mod scrapes;
 #[path = "api/secrets.rs"]
 mod secrets;
+#[path = "api/status.rs"]
+mod status;
 #[path = "api/upgrades.rs"]
 mod upgrades;
 

@@ -26,7 +26,7 @@ PACKAGES=(
     dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
     rsync:rsync restic:restic rclone:rclone sqlite3:sqlite3 /usr/lib/postgresql:postgresql
     ssh:openssh-client /usr/sbin/sshd:openssh-server
-    ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba
+    ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
 )
 
 # Tests that only --all runs. Each takes about a minute or more. Its comment says what covers the same code by default.
@@ -96,6 +96,8 @@ DEEP=(
     cluster::meshed::ingress::with_the_firewall
     # The tests of fizz_alerts have the turns and those of fizz_history the copies. Another test has one real node.
     cluster::monitoring::history::three_nodes cluster::monitoring::notifications::
+    # The API's tests of status:: have the same faults, with evidence that they record themselves.
+    cluster::monitoring::evidence::
     # cluster::meshed::nat::nodes_behind_address_dependent finds peers by the same messages, and has the relay.
     cluster::meshed::nat::nodes_behind_endpoint_independent cluster::meshed::nat::a_rotation
 )

@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 use age::x25519;
 use bytes::Bytes;
 use fizz::{
-    alerts::conditions,
+    alerts::{Report, assess},
     api::{
         Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Federation, Host, HostStatus, Http,
         Ingress, LockStatus, MemberStream, NewToken, TokenStatus, wire,
@@ -228,8 +228,14 @@ pub(crate) struct Problems(pub(crate) watch::Receiver<Arc<NodeView>>);
 
 impl Alerts for Problems {
     fn current(&self) -> Vec<wire::Alert> {
-        let found = conditions(&self.0.borrow(), &[], &<_>::default(), WallTime(2_000_000));
-        found.into_iter().map(|condition| condition.alert).collect()
+        self.report().problems
+    }
+
+    fn report(&self) -> Report {
+        let view = self.0.borrow();
+        let mut found = assess(&view, &[], &<_>::default(), &<_>::default(), WallTime(2_000_000));
+        let alerts = found.take_conditions().into_iter().map(|condition| condition.alert).collect();
+        found.into_report(alerts)
     }
 
     fn test<'a>(&'a self, _: &'a ChannelName) -> BoxFuture<'a, Result<(), String>> {

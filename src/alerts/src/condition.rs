@@ -7,6 +7,13 @@ use fizz_wire::{Alert, AlertKind, AlertSeverity};
 /// How long a problem must last before it fires.
 const PENDING_TIME: Millis = Millis::from_secs(30);
 
+/// How long a container may take to start, and any other change for its next step. Kubernetes has the same default for
+/// `progressDeadlineSeconds`.
+pub(crate) const STEP_TIME_MAX: Millis = Millis::from_secs(600);
+
+/// How long a change may wait for data to be copied, or for a job. Those fail by themselves if they stall.
+pub(crate) const COPY_TIME_MAX: Millis = Millis::from_secs(24 * 3_600);
+
 /// The maximum length of a cause, which may quote the output of a program.
 const CAUSE_CHARS_MAX: usize = 400;
 
@@ -59,8 +66,12 @@ impl Condition {
 
     /// Shortens the cause. This follows the removal of secrets, which would not be recognised once they are cut.
     pub fn shorten(&mut self) {
-        if let Some((end, _)) = self.alert.cause.char_indices().nth(CAUSE_CHARS_MAX) {
-            self.alert.cause.replace_range(end.., "…");
-        }
+        shorten(&mut self.alert.cause);
+    }
+}
+
+pub(crate) fn shorten(text: &mut String) {
+    if let Some((end, _)) = text.char_indices().nth(CAUSE_CHARS_MAX) {
+        text.replace_range(end.., "…");
     }
 }

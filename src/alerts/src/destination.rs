@@ -16,13 +16,20 @@ use ring::hmac;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::text::{fit, paragraphs, title};
+use crate::{
+    Email, MailRoute, email,
+    text::{fit, paragraphs, title},
+};
 
 const URL_BYTES_MAX: usize = 2048;
 
 /// Slack recommends at most 4,000 characters and Telegram allows 4,096. From 4,096 bytes on, ntfy makes an attachment.
 const TEXT_BYTES_MAX: usize = 4000;
 const DISCORD_TEXT_BYTES_MAX: usize = 2000;
+const EMAIL_TEXT_BYTES_MAX: usize = 100_000;
+
+/// The body with which Healthchecks.io accepts a heartbeat for a check that does not exist.
+const UNKNOWN_CHECK: &[u8] = b"OK (not found)";
 
 /// Discord's flag `SUPPRESS_EMBEDS`.
 const DISCORD_NO_PREVIEWS: u32 = 1 << 2;
@@ -69,15 +76,20 @@ impl Destination {
         }
         // Some editors begin a file with a byte order mark.
         let url = url.strip_prefix("\u{feff}".as_bytes()).unwrap_or(url).trim_ascii();
+        let (schemes, form) = match kind == ChannelKind::Email {
+            true => (
+                ["smtp", "smtps"],
+                format!("of the form {}, with special characters percent-encoded", email::FORM),
+            ),
+            false => (["http", "https"], "that begins with `https://` or `http://`".to_owned()),
+        };
         let uri = Uri::try_from(url).ok().filter(|uri| {
             let has_host = uri.host().is_some_and(|host| !host.is_empty());
             url.len() <= URL_BYTES_MAX
                 && has_host
-                && matches!(uri.scheme_str(), Some("http" | "https"))
+                && uri.scheme_str().is_some_and(|scheme| schemes.contains(&scheme))
         });
-        let uri = uri.ok_or(
-            "the URL is not valid; give one line that begins with `https://` or `http://`",
-        )?;
+        let uri = uri.ok_or_else(|| format!("the URL is not valid; give one line {form}"))?;
         let signing_key = Zeroizing::new(if kind == ChannelKind::Webhook {
             signing_key.to_vec()
         } else {
@@ -102,6 +114,7 @@ impl Destination {
             ChannelKind::Ntfy if path == "/" => {
                 "an ntfy URL ends with a topic, as in https://ntfy.sh/TOPIC"
             }
+            ChannelKind::Email => return MailRoute::parse(&self.uri, self.credentials()).map(drop),
             ChannelKind::Slack
             | ChannelKind::Discord
             | ChannelKind::Telegram
@@ -158,6 +171,37 @@ impl Destination {
         Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
     }
 
+    /// The email that delivers a notification, if this is an `email` channel.
+    #[must_use]
+    pub fn email(&self, notification: &Notification) -> Option<Email> {
+        let route = (self.kind == ChannelKind::Email)
+            .then(|| MailRoute::parse(&self.uri, self.credentials()))?
+            .ok()?;
+        let mut subject = title(notification);
+        if let Some(first) = notification.firing.iter().chain(&notification.resolved).next() {
+            subject = format!("{subject}: {}", first.title.replace(char::is_control, " "));
+        }
+        Some(Email {
+            route,
+            subject,
+            body: fit(&paragraphs(notification), str::to_owned, EMAIL_TEXT_BYTES_MAX),
+        })
+    }
+
+    /// Why an email was not delivered, from the text of the error.
+    #[must_use]
+    pub fn email_rejection(&self, error: &str) -> Rejection {
+        let detail = self.without_url(error).replace(char::is_control, " ");
+        format!("{}: {}", self.host(), String::from_iter(detail.chars().take(DETAIL_CHARS_MAX)))
+            .into()
+    }
+
+    /// Whether [`Self::check_response`] needs the body of a response with a 2xx status.
+    #[must_use]
+    pub fn reads_successes(&self) -> bool {
+        self.kind == ChannelKind::Heartbeat
+    }
+
     /// The request that delivers a notification. Its URI is absolute, and has no credentials.
     pub fn request(
         &self,
@@ -200,6 +244,7 @@ impl Destination {
                         .to_string();
                 with_json(self.sign(request, id, now, &body), body)
             }
+            ChannelKind::Email => return Err("an email is no HTTP request".to_owned()),
             ChannelKind::Heartbeat | ChannelKind::Other(_) => {
                 request.method(Method::GET).body(vec![])
             }
@@ -234,6 +279,10 @@ impl Destination {
     /// Whether a response means that the message was accepted.
     pub fn check_response(&self, response: &Response<Vec<u8>>) -> Result<(), Rejection> {
         let status = response.status();
+        if self.reads_successes() && response.body().trim_ascii() == UNKNOWN_CHECK {
+            let host = self.host();
+            return Err(format!("{host} does not know this check, so nobody watches it; add the channel again with the right URL").into());
+        }
         if status.is_success() {
             return Ok(());
         }

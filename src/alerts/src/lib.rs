@@ -1,15 +1,19 @@
 //! Finds the problems of a cluster, and decides which node tells whom about them.
 //!
-//! - A [`Condition`] is a problem that exists now. [`conditions()`] derives all of them from a node's view, for both
-//!   `fizz status` and notifications.
+//! - [`assess()`] gives every node, service and import one state, from a node's view and its [`Evidence`]: ok, changing,
+//!   stopped, or a problem. A [`Condition`] is a problem that exists now, and [`Deadlines`] make one of a change that
+//!   takes too long. `fizz status`, the metrics, the console and notifications all show this [`Report`].
 //! - The [`Tracker`] follows conditions over time. One that lasts, or keeps coming back, is *firing*.
 //! - An [`Outbox`] compares the tracker with the replicated log of what a channel was told, and returns the next
 //!   message when it is this node's turn. This is the scheme of Prometheus's Alertmanager.
-//! - A [`Destination`] converts a message to the HTTP request that its service expects.
+//! - A [`Destination`] converts a message to the HTTP request that its service expects, or to an [`Email`].
 
+mod assessment;
 mod condition;
 mod conditions;
 mod destination;
+mod email;
+mod evidence;
 mod outbox;
 mod silence;
 #[cfg(test)]
@@ -17,9 +21,12 @@ mod tests;
 mod text;
 mod tracker;
 
+pub use assessment::{Assessment, Deadlines, Report};
 pub use condition::{Condition, LocalFacts};
-pub use conditions::{conditions, notices, sort_by_urgency};
+pub use conditions::{assess, conditions, notices, sort_by_urgency};
 pub use destination::{Destination, Rejection};
+pub use email::{Email, MailRoute, MailSecurity};
+pub use evidence::{Evidence, PortState, RequestCounts, Run, Server, servers};
 pub use outbox::{Message, Outbox};
 pub use silence::{EVERYTHING, covers};
 pub use tracker::{Tracker, Transition};

@@ -12,7 +12,7 @@ use fizz_scheduler::Turn;
 use fizz_wire::{Alert, AlertSeverity};
 use ring::digest::{Context, SHA256};
 
-use crate::{Rejection, Tracker, sort_by_urgency, tracker::RESOLVE_TIME};
+use crate::{Rejection, Tracker, silence::silenced_until, sort_by_urgency, tracker::RESOLVE_TIME};
 
 /// How long each node has to deliver a message before the next one tries.
 const TURN_TIME: Millis = Millis::from_secs(15);
@@ -37,6 +37,9 @@ const RECURRING_RESOLVE_TIME: Millis = Millis::from_secs(30 * 60);
 /// The most alerts in a message. Further ones follow in the next.
 const ALERTS_MAX: usize = 256;
 
+/// The most problems that are remembered until a channel has been told of them.
+const UNTOLD_MAX: usize = 1024;
+
 /// A message, and what it adds to the log once it is delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
@@ -59,11 +62,14 @@ pub struct Outbox {
     due_since: BTreeMap<String, MonotonicTime>,
     /// This node's deliveries that are not in the replicated log, as when its disk is full.
     unlogged: BTreeMap<String, DeliveryRecord>,
+    /// The alerts that were due, and that no node has delivered yet. They are sent even if they end meanwhile.
+    untold: BTreeMap<String, Item>,
     not_before: MonotonicTime,
     failures: u32,
 }
 
 /// News about an alert.
+#[derive(Clone, Debug)]
 struct Item {
     alert: Alert,
     entry: DeliveryRecord,
@@ -71,14 +77,23 @@ struct Item {
     previous: Option<WallTime>,
     /// If not, it will be soon, and joins a message that is sent anyway.
     is_due: bool,
+    /// Whether the message reports both the problem and its end.
+    is_late: bool,
 }
 
 impl Outbox {
     /// The outbox of a node.
     #[must_use]
     pub fn new(channel: ChannelName, me: NodeId) -> Self {
-        let (due_since, unlogged) = (BTreeMap::new(), BTreeMap::new());
-        Self { channel, me, due_since, unlogged, not_before: MonotonicTime(0), failures: 0 }
+        Self {
+            channel,
+            me,
+            due_since: BTreeMap::new(),
+            unlogged: BTreeMap::new(),
+            untold: BTreeMap::new(),
+            not_before: MonotonicTime(0),
+            failures: 0,
+        }
     }
 
     /// The message to send now, if any. Call it every few seconds, and report the result with [`Self::delivered`] or
@@ -91,6 +106,9 @@ impl Outbox {
         now: Now,
     ) -> Option<Message> {
         let channel = state.channels().get(&self.channel)?;
+        let log = self.log(state, now.wall);
+        let mut items = self.firing(tracker, &log, state, now);
+        self.remember_untold(&items, &log, state, now.wall);
         let is_within = |time: WallTime, span: Millis| now.wall < time && time <= now.wall + span;
         if channel
             .failure
@@ -102,8 +120,7 @@ impl Outbox {
             self.due_since.clear();
             return None;
         }
-        let log = self.log(state, now.wall);
-        let mut items = self.firing(tracker, &log, state, now);
+        items.extend(self.late(tracker, now));
         items.extend(self.resolved(tracker, &log, now));
         let due = items.iter().filter(|item| item.is_due).map(|item| &item.alert.id);
         let since = |id: &String| self.due_since.get(id).copied().unwrap_or(now.monotonic);
@@ -205,7 +222,51 @@ impl Outbox {
                 observer: episode.condition.observer,
             };
             let alert = Alert { firing: true, ..alert };
-            (is_due || is_near).then(|| Item { alert, entry, previous: previous.map(|entry| entry.at), is_due })
+            (is_due || is_near).then(|| Item { alert, entry, previous: previous.map(|entry| entry.at), is_due, is_late: false })
+        });
+        items.collect()
+    }
+
+    /// Keeps the alerts that are due until the log has a newer entry for them.
+    fn remember_untold(
+        &mut self,
+        firing: &[Item],
+        log: &BTreeMap<String, DeliveryRecord>,
+        state: &ClusterState,
+        now: WallTime,
+    ) {
+        self.untold.retain(|id, item| {
+            log.get(id).map(|entry| entry.at) <= item.previous
+                && silenced_until(state, &item.alert, now).is_none()
+        });
+        for item in firing.iter().filter(|item| item.is_due) {
+            let known = self.untold.get(&item.alert.id);
+            let is_milder = known.is_some_and(|known| {
+                known.alert.severity == AlertSeverity::Critical
+                    && item.alert.severity != AlertSeverity::Critical
+            });
+            if !is_milder && (known.is_some() || self.untold.len() < UNTOLD_MAX) {
+                self.untold.insert(item.alert.id.clone(), item.clone());
+            }
+        }
+    }
+
+    /// The problems that have ended before the channel was told of them.
+    fn late(&self, tracker: &Tracker, now: Now) -> Vec<Item> {
+        let items = self.untold.iter().filter_map(|(id, untold)| {
+            let absent_for =
+                tracker.absent_for(id, now.monotonic).filter(|time| RESOLVE_TIME <= *time)?;
+            // An entry has the time at which it was last due, which the tracker may have forgotten.
+            let ended = untold.entry.at.max(WallTime(now.wall.0.saturating_sub(absent_for.0)));
+            let mut item = untold.clone();
+            item.alert.cause.push_str(&format!(
+                "; it lasted from {} to {}, and could not be reported in that time",
+                item.entry.since.utc(),
+                ended.utc()
+            ));
+            item.entry.at = item.entry.at.max(now.wall);
+            item.entry.news = AlertNews::Resolved;
+            Some(Item { is_late: true, ..item })
         });
         items.collect()
     }
@@ -218,7 +279,8 @@ impl Outbox {
     ) -> Vec<Item> {
         let visible =
             log.iter().filter(|(_, entry)| entry.observer.is_none_or(|node| node == self.me));
-        let items = visible.filter_map(|(id, previous)| {
+        let told = visible.filter(|(id, _)| !self.untold.contains_key(*id));
+        let items = told.filter_map(|(id, previous)| {
             let resolve_time = match previous.news {
                 AlertNews::Firing => RESOLVE_TIME,
                 AlertNews::Recurring => RECURRING_RESOLVE_TIME,
@@ -250,6 +312,7 @@ impl Outbox {
                 entry,
                 previous: Some(previous.at),
                 is_due: resolve_time <= absent_for,
+                is_late: false,
             };
             (resolve_time <= absent_for + Millis(RESOLVE_TIME.0 / 2)).then_some(item)
         });
@@ -258,10 +321,22 @@ impl Outbox {
 
     fn message(&self, items: Vec<Item>) -> Message {
         let (mut message, mut hash) = (Message::default(), Context::new(&SHA256));
-        for Item { alert, entry, previous, .. } in items {
+        for Item { mut alert, entry, previous, is_late, .. } in items {
             // Without a previous entry, the minute in which the problem began tells it from an earlier one.
             let time = previous.map_or(alert.since_ms / 60_000, |time| time.0);
             hash.update(format!("{} {} {time}\n", self.channel, alert.id).as_bytes());
+            if is_late {
+                // It is not a retry of the message about the problem alone.
+                hash.update(b"late\n");
+                message.firing.push(alert.clone());
+                alert = Alert {
+                    project: None,
+                    cause: String::new(),
+                    hint: String::new(),
+                    firing: false,
+                    ..alert
+                };
+            }
             let list = if entry.news == AlertNews::Resolved {
                 &mut message.resolved
             } else {

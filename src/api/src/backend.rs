@@ -264,6 +264,11 @@ pub trait Alerts: Send + Sync {
     /// The problems that this node sees now, the most urgent first.
     fn current(&self) -> Vec<wire::Alert>;
 
+    /// The same problems, with the states of all subjects.
+    fn report(&self) -> fizz_alerts::Report {
+        self.current().into()
+    }
+
     /// Sends a test message to a channel. The error is the reason why it was not delivered.
     fn test<'a>(&'a self, channel: &'a ChannelName) -> BoxFuture<'a, Result<(), String>>;
 }

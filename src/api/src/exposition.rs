@@ -91,6 +91,7 @@ async fn collect(backend: &DaemonHandle) -> ApiResult<String> {
     backend.metrics.record_image_transfers(&backend.images.registry().transferred());
     let gateway = Vec::from_iter(backend.federation.gateway());
     backend.metrics.record_federation(&crate::render::federation(&view, gateway, now.wall));
+    backend.metrics.record_subjects(&backend.alerts.report().subjects());
     let text = backend.metrics.encode(&view, &ingress, &http, &host, now, backend.events.last());
     text.map_err(ApiError::Internal)
 }

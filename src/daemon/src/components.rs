@@ -42,13 +42,7 @@ use crate::{
         pull_times::PullTimes,
     },
     data::{data_watcher::DataWatcher, volume_backups},
-    host::{
-        allocator,
-        disks::{self, Disks},
-        host_info,
-        host_stats::HostStats,
-        own_address, systemd,
-    },
+    host::{allocator, disks, host_info, host_stats::HostStats, own_address, systemd},
     mesh::ingress_stats::IngressStats,
     persistence::{commits::Commits, data_directory::DataDirectory},
 };
@@ -98,32 +92,29 @@ pub(super) async fn assemble(
     let (federation, mesh) = (context.federation.clone(), context.mesh.clone());
     let gateway =
         GatewayLoop::new(config, federation, &data.identity, mesh, &requests, &log, clock);
+    let recorder = Recorder::new(config, view.clone(), runtime.clone(), vault.clone(), clock);
     let executor_context = ExecutorContext {
         node: me,
         runtime: Arc::clone(&runtime),
         mesh: context.mesh.clone(),
         member_context: context.clone(),
-        inspector: Arc::clone(&inspector),
-        recorder: Arc::new(Recorder::new(
-            config,
-            view.clone(),
-            runtime.clone(),
-            vault.clone(),
-            clock,
-        )),
+        inspector,
+        recorder: Arc::new(recorder),
         vault,
         view,
         credential_helpers: config.runtime.credential_helpers.clone(),
         pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
         log: Arc::clone(&log),
-        events: events.clone(),
+        events,
         clock,
         data_dir: config.data_dir.clone(),
         run_dir: config.run_dir.clone(),
     };
     let certificates = certificate_context(&executor_context);
+    let alerts = alert_manager(&executor_context, alert_memory);
+    let observer = observer(&executor_context, &alerts);
     let backend =
-        api_backend(config, data, &executor_context, requests, &certificates, alert_memory, tasks);
+        api_backend(config, data, &executor_context, requests, &certificates, alerts, tasks);
     start_background_tasks(config, &executor_context, certificates, tasks);
     let (members, listener) =
         open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
@@ -146,7 +137,6 @@ pub(super) async fn assemble(
         datagrams: datagram_receiver,
         watchdog: systemd::watchdog_interval(),
     };
-    let observer = Observer { node: me, runtime, inspector, events };
     Ok(Components { event_loop, backend, observer, context, listener, http_loop, gateway })
 }
 
@@ -222,7 +212,7 @@ fn api_backend(
     shared: &ExecutorContext,
     requests: mpsc::Sender<PendingRequest>,
     certificates: &Arc<CertificateContext>,
-    alert_memory: AlertMemory,
+    alerts: Arc<AlertManager>,
     tasks: &Tasks,
 ) -> DaemonHandle {
     let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
@@ -230,13 +220,17 @@ fn api_backend(
     let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
     let metrics = Arc::new(Metrics::new());
     let disks = disks::watch(config, Arc::clone(runtime), tasks);
+    // A new binary that an upgrade runs as a test sends no notifications.
+    if !upgrade::is_trial() {
+        alerts.start(disks.clone(), &shared.recorder.history, tasks);
+    }
     let backend = DaemonHandle {
         requests,
         backup_jobs: volume_backups::start(config, shared, &metrics, tasks),
         view: view.clone(),
         events: Arc::clone(&shared.log),
         history: shared.recorder.history.clone(),
-        alerts: start_alerts(disks.clone(), shared, alert_memory, tasks),
+        alerts,
         runtime: Arc::clone(runtime),
         taken_ports_and_names: query_external_uses(&shared.inspector),
         seal: sealer(&data.vault),
@@ -258,25 +252,27 @@ fn api_backend(
     backend
 }
 
-/// Starts to watch for problems. A new binary that an upgrade runs as a test sends no notifications.
-fn start_alerts(
-    disks: Disks,
-    shared: &ExecutorContext,
-    memory: AlertMemory,
-    tasks: &Tasks,
-) -> Arc<AlertManager> {
-    let manager = Arc::new(AlertManager {
+fn observer(shared: &ExecutorContext, alerts: &AlertManager) -> Observer {
+    Observer {
+        node: shared.node,
+        runtime: Arc::clone(&shared.runtime),
+        inspector: Arc::clone(&shared.inspector),
+        events: shared.events.clone(),
+        evidence: alerts.evidence.clone(),
+    }
+}
+
+fn alert_manager(shared: &ExecutorContext, memory: AlertMemory) -> Arc<AlertManager> {
+    Arc::new(AlertManager {
         memory,
+        evidence: <_>::default(),
         daemon: shared.member_context.clone(),
+        runtime: Arc::clone(&shared.runtime),
         view: shared.view.clone(),
         vault: Arc::clone(&shared.vault),
         log: Arc::clone(&shared.log),
         clock: shared.clock,
-    });
-    if !upgrade::is_trial() {
-        manager.start(disks, &shared.recorder.history, tasks);
-    }
-    manager
+    })
 }
 
 /// Opens this node's part of the WireGuard mesh, if its cluster has one. Otherwise removes what an earlier mesh has

@@ -22,6 +22,7 @@ mod duty;
 mod error;
 mod event_log;
 mod event_loop;
+mod evidence;
 mod federation;
 mod history;
 mod host;
@@ -62,6 +63,7 @@ use data::volume_manager::VolumeManager;
 pub use data::volume_pass;
 pub use error::DaemonError;
 use event_loop::StopReason;
+use evidence::SharedEvidence;
 pub use host::host_info;
 use listeners::api_listener::{CertificateSource, Certificates};
 pub use listeners::socket;
@@ -264,6 +266,7 @@ async fn run_incarnation(
     let history = backend.history.clone();
     let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
     event_loop.commits.set_outage(outage);
+    let evidence = observer.evidence.clone();
     tasks.spawn("observer", observer.run());
     if !upgrade::is_trial() {
         let (binaries, candidate) = (BinaryStore::at(&config.data_dir), pending_candidate.clone());
@@ -282,10 +285,7 @@ async fn run_incarnation(
     if let Some(listener) = listener {
         listener.start(&stream_sender, &tasks);
     }
-    if let Some(address) = config.metrics.listen {
-        tasks.spawn("metrics", listeners::metrics_listener::run(address, backend.clone()));
-    }
-    let remote_clients = accept_remote_clients(config, &backend, console_sender, clock, &tasks);
+    let remote_clients = listen_on_tcp(config, &backend, console_sender, evidence, clock, &tasks);
     let (listener, shutdown) = (Arc::clone(&socket.listener), tasks.stopping().cancelled_owned());
     let api =
         api::serve(listener, member_streams, remote_clients, backend, Limits::default(), shutdown);
@@ -324,11 +324,13 @@ async fn run_incarnation(
     }
 }
 
-/// Accepts clients of the API from other machines: at `api.listen` if that is set, and through the published console.
-fn accept_remote_clients(
+/// Serves the metrics, and accepts clients of the API from other machines: at `api.listen` if that is set, and through
+/// the published console.
+fn listen_on_tcp(
     config: &Config,
     backend: &api::DaemonHandle,
     console_address: watch::Sender<Option<SocketAddr>>,
+    evidence: SharedEvidence,
     clock: Clock,
     tasks: &Tasks,
 ) -> mpsc::Receiver<RemoteClient> {
@@ -336,6 +338,10 @@ fn accept_remote_clients(
     let (authority, views) = (&backend.authority, backend.view.clone());
     if config.http.enabled && !upgrade::is_trial() {
         tasks.spawn("console", http::console::run(views, client_sender.clone(), console_address));
+    }
+    if let Some(address) = config.metrics.listen {
+        let metrics = listeners::metrics_listener::run(address, backend.clone(), evidence.clone());
+        tasks.spawn("metrics", metrics);
     }
     if let Some(address) = config.api.listen {
         let source = match &config.api.tls {
@@ -349,7 +355,7 @@ fn accept_remote_clients(
         let certificates = Certificates::new(source, clock);
         tasks.spawn(
             "api.listen",
-            listeners::api_listener::run(address, certificates, client_sender),
+            listeners::api_listener::run(address, certificates, client_sender, evidence),
         );
     }
     remote_clients

@@ -23,34 +23,36 @@ pub(super) async fn destroy(
     is_selected: impl Fn(&InetResponseHeader) -> bool,
 ) -> io::Result<usize> {
     let mut destroyed = 0;
+    for socket in list(namespace, protocol, states.clone()).await?.into_iter().filter(is_selected) {
+        let request = request(socket.family, protocol, states.clone(), socket.socket_id);
+        let destroy = vec![SockDiagDestroy::new(request)];
+        ignore_not_found(
+            exchange(namespace, NETLINK_SOCK_DIAG, RequestKind::Acknowledged, destroy).await,
+        )?;
+        destroyed += 1;
+    }
+    Ok(destroyed)
+}
+
+/// The sockets of a namespace with this protocol and one of these states.
+pub(super) async fn list(
+    namespace: &Namespace,
+    protocol: u8,
+    states: StateFlags,
+) -> io::Result<Vec<InetResponseHeader>> {
+    let mut sockets = vec![];
     for (family, any_socket) in [(AF_INET, SocketId::new_v4()), (AF_INET6, SocketId::new_v6())] {
-        let request = |socket_id| {
-            SockDiagMessage::InetRequest(InetRequest {
-                family,
-                protocol,
-                extensions: ExtensionFlags::empty(),
-                states: states.clone(),
-                socket_id,
-            })
-        };
-        let sockets =
-            exchange(namespace, NETLINK_SOCK_DIAG, RequestKind::Dump, vec![request(any_socket)])
-                .await?;
-        for socket in sockets {
-            let SockDiagMessage::InetResponse(socket) = socket else { continue };
-            if is_selected(&socket.header) {
-                let destroy = SockDiagDestroy::new(request(socket.header.socket_id));
-                let result = exchange(
-                    namespace,
-                    NETLINK_SOCK_DIAG,
-                    RequestKind::Acknowledged,
-                    vec![destroy],
-                )
-                .await;
-                ignore_not_found(result)?;
-                destroyed += 1;
+        let dump = vec![request(family, protocol, states.clone(), any_socket)];
+        for message in exchange(namespace, NETLINK_SOCK_DIAG, RequestKind::Dump, dump).await? {
+            if let SockDiagMessage::InetResponse(socket) = message {
+                sockets.push(socket.header);
             }
         }
     }
-    Ok(destroyed)
+    Ok(sockets)
+}
+
+fn request(family: u8, protocol: u8, states: StateFlags, socket_id: SocketId) -> SockDiagMessage {
+    let extensions = ExtensionFlags::empty();
+    SockDiagMessage::InetRequest(InetRequest { family, protocol, extensions, states, socket_id })
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     io::{self, BufRead, BufReader},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 use netlink_packet_sock_diag::{constants::IPPROTO_TCP, inet::StateFlags};
@@ -34,6 +34,14 @@ pub fn count_incoming(namespace: &Namespace) -> Result<usize, NetworkError> {
     let operation = || "count a container's connections".to_owned();
     let tables = tables.map_err(|error| NetworkError::Refused { operation: operation(), error })?;
     Ok(tables.iter().map(|table| count_in_table(table)).sum())
+}
+
+/// The addresses at which TCP sockets listen in a namespace. Unlike [`listeners`], it does not walk the machine's table of
+/// connections, so it may be called often.
+pub async fn tcp_listeners(namespace: &Namespace) -> io::Result<Vec<SocketAddr>> {
+    let sockets = diag::list(namespace, IPPROTO_TCP, StateFlags::LISTEN).await?;
+    let ids = sockets.into_iter().map(|socket| socket.socket_id);
+    Ok(ids.map(|id| SocketAddr::new(id.source_address.to_canonical(), id.source_port)).collect())
 }
 
 /// Resets the connections that no process has any more, and whose other end has not acknowledged everything. Returns their

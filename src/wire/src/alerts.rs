@@ -52,6 +52,16 @@ text_enum! {
         WritesLost = "writes_lost",
         /// A notice: a service has started without data that it used before.
         StartedEmpty = "started_empty",
+        /// A replica accepts no connections on a port that is routed, exported or published.
+        PortClosed = "port_closed",
+        /// Half of a route's requests fail, or its login service is gone.
+        RouteFailing = "route_failing",
+        /// A notice: the kernel has killed processes of a service for lack of memory.
+        OutOfMemory = "out_of_memory",
+        /// The containers that are left on a draining node can't leave it.
+        DrainBlocked = "drain_blocked",
+        /// A node does not listen on an address of its configuration.
+        ListenerFailed = "listener_failed",
     }
 }
 
@@ -95,6 +105,60 @@ pub struct Alert {
     pub silenced_until_ms: Option<u64>,
 }
 
+text_enum! {
+    /// The state of a subject.
+    pub enum SubjectState {
+        /// There is evidence that it works.
+        Ok = "ok",
+        /// It is being started, updated, moved, drained or stopped.
+        Changing = "changing",
+        /// A person has stopped it.
+        Stopped = "stopped",
+        /// It has an alert.
+        Problem = "problem",
+    }
+}
+
+text_enum! {
+    /// The kind of a subject.
+    pub enum SubjectKind {
+        /// A node.
+        Node = "node",
+        /// A service, with its routes and ports.
+        Service = "service",
+        /// An imported service.
+        Import = "import",
+        /// A volume or a path with data.
+        Volume = "volume",
+        /// A certificate.
+        Certificate = "certificate",
+        /// A notification channel.
+        Channel = "channel",
+        /// The link to another cluster.
+        Neighbour = "neighbour",
+    }
+}
+
+/// Something that should exist, with its state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Subject {
+    /// Its name, as in the `subject` of alerts.
+    pub name: String,
+    /// Its kind.
+    pub kind: SubjectKind,
+    /// The project that it belongs to, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Its state.
+    pub state: SubjectState,
+    /// What is happening to it, or the title of its most urgent problem. Empty if it is ok.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub summary: String,
+}
+
+/// How many changing subjects the headline names.
+const HEADLINE_NAMES_MAX: usize = 3;
+
 /// Whether everything in the cluster is all right.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Status {
@@ -104,12 +168,44 @@ pub struct Status {
     pub nodes_up: u32,
     /// The number of services.
     pub services: u32,
-    /// The number of services that are in their desired state.
+    /// The number of services whose state is `ok`.
     pub services_ready: u32,
     /// The problems, the most urgent first.
     pub problems: Vec<Alert>,
     /// The nodes whose own problems are unknown, as they did not respond.
     pub warnings: Vec<String>,
+    /// The verdict, as a sentence without its full stop.
+    #[serde(default)]
+    pub headline: String,
+    /// All nodes, services and imports, and whatever else has a problem.
+    #[serde(default)]
+    pub subjects: Vec<Subject>,
+}
+
+impl Status {
+    /// The subjects in a state.
+    pub fn subjects_in(&self, state: SubjectState) -> impl Iterator<Item = &Subject> {
+        self.subjects.iter().filter(move |subject| subject.state == state)
+    }
+
+    /// The headline for its problems, subjects and warnings.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let mut names: Vec<String> =
+            self.subjects_in(SubjectState::Changing).map(|it| it.name.replace(':', " ")).collect();
+        if HEADLINE_NAMES_MAX < names.len() {
+            let others = names.drain(HEADLINE_NAMES_MAX - 1..).count();
+            names.push(format!("{others} more"));
+        }
+        match (self.problems.len(), names.as_slice()) {
+            (0, []) if self.warnings.is_empty() => "Everything is all right".to_owned(),
+            (0, []) => "No problems were found, but the status is incomplete".to_owned(),
+            (0, [name]) => format!("{name} is changing"),
+            (0, [names @ .., last]) => format!("{} and {last} are changing", names.join(", ")),
+            (1, _) => "1 problem".to_owned(),
+            (count, _) => format!("{count} problems"),
+        }
+    }
 }
 
 /// A period in which no notifications are sent about a subject.
@@ -155,6 +251,8 @@ text_enum! {
         Telegram = "telegram",
         /// A topic of ntfy.
         Ntfy = "ntfy",
+        /// Email addresses, reached through an SMTP server.
+        Email = "email",
         /// Any URL, which receives signed JSON.
         Webhook = "webhook",
         /// A URL that is requested every minute while the cluster runs.

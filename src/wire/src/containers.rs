@@ -118,6 +118,9 @@ pub struct Container {
     pub image_id: Option<String>,
     /// Its state.
     pub state: ContainerState,
+    /// Whether its processes are frozen, as by `docker pause` or for a backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// The operation in progress on it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,

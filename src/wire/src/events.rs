@@ -37,6 +37,9 @@ text_enum! {
         /// A health check ends.
         /// State: `passed`, `failed`.
         ContainerHealth = "container.health",
+        /// The kernel has killed processes of a container for lack of memory.
+        /// State: their number.
+        ContainerOom = "container.oom",
         /// A container was removed.
         ContainerRemoved = "container.removed",
         /// A node stops or resumes sending connections of published ports to a container.

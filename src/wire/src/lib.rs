@@ -51,7 +51,7 @@ use utoipa::ToSchema;
 
 pub use alerts::{
     Acknowledge, AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence,
-    NewChannel, Notification, Silence, Status,
+    NewChannel, Notification, Silence, Status, Subject, SubjectKind, SubjectState,
 };
 pub use anonymous_volumes::{anonymous_mounts, is_anonymous_volume};
 pub use backup::{

@@ -107,11 +107,17 @@ fn the_example_shares_one_port_and_nothing_else_until_the_neighbour_is_removed()
     up(rome, &(example("rome") + private));
     let stranger = "  stranger: {image: busybox, command: [sleep, '999'], stop_signal: SIGKILL, networks: [other]}
 networks: {other: {}}\n";
-    let unexported = "  import:\n    unexported: {service: library/private, from: [rome]}\n";
+    let unexported = "  import:\n    unexported: {service: library/private, from: [rome]}
+    wrong: {service: library/search, from: [rome], http: {host: wrong.test, port: 9201, tls: false}}\n";
     up(paris, &(example("paris").replace("  import:\n", unexported) + stranger));
     wait_for_output(paris, "reader", "client", "wget -qO- http://search:9200/", FOUND);
     let through_route = "curl -s -H 'Host: search.paris.test' http://127.0.0.1/; :";
     paris.wait_until("the route leads to Rome", || paris.shell("a", through_route) == FOUND);
+    paris.wait_until("the wrong port is a problem", || {
+        let status = paris.fizz("a", &["status"]).output().unwrap().stdout;
+        String::from_utf8_lossy(&status)
+            .contains("needs port 9201, but rome exports only port 9200")
+    });
 
     let address_of = |name: &str| -> IpAddr {
         let answer =

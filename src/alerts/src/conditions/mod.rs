@@ -1,22 +1,48 @@
-//! The problems that exist now. Ordinary operations, such as rollouts, drains and upgrades, cause none.
+//! Gives every subject its state. Ordinary operations, such as rollouts, drains and upgrades, cause no problem.
 
 mod data;
 mod federation;
 mod nodes;
 mod notices;
+mod routes;
 mod services;
 
 use fizz_model::{Millis, WallTime};
 use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind, AlertSeverity, Certificate, CertificateState};
 
-use crate::{Condition, LocalFacts};
+use crate::{Assessment, Condition, Evidence, LocalFacts};
 pub use notices::notices;
+use services::ClusterIndex;
 
 /// How long a channel must fail before that fires. The failure of a node that was offline ends with any node's next message.
 const CHANNEL_PENDING_TIME: Millis = Millis::from_secs(120);
 
-/// All problems of the cluster, and those of this node that only it can see.
+/// The state of everything in the cluster, with the problems that only this node can see.
+#[must_use]
+pub fn assess(
+    view: &NodeView,
+    certificates: &[Certificate],
+    facts: &LocalFacts,
+    evidence: &Evidence,
+    now: WallTime,
+) -> Assessment {
+    let mut assessment = Assessment::default();
+    let index = ClusterIndex::new(view);
+    nodes::assess(view, &index.moving, &mut assessment);
+    assessment.own_problems(view.me, nodes::own_problems(view, facts, evidence));
+    assessment.problems(nodes::failed_upgrade(view));
+    services::assess(view, &index, evidence, now, &mut assessment);
+    routes::assess(view, evidence, &mut assessment);
+    assessment.problems(data::problems(view, now));
+    assessment.problems(notices(view));
+    federation::assess(view, evidence, now, &mut assessment);
+    assessment.problems(certificates.iter().filter_map(|it| certificate_problem(it, now)));
+    assessment.problems(failing_channels(view));
+    assessment
+}
+
+/// The problems that [`assess`] finds without any evidence.
 #[must_use]
 pub fn conditions(
     view: &NodeView,
@@ -24,16 +50,7 @@ pub fn conditions(
     facts: &LocalFacts,
     now: WallTime,
 ) -> Vec<Condition> {
-    let mut all = nodes::dead_nodes(view);
-    all.extend(nodes::own_problems(view, facts));
-    all.extend(nodes::failed_upgrade(view));
-    all.extend(services::problems(view, now));
-    all.extend(data::problems(view, now));
-    all.extend(notices(view));
-    all.extend(federation::problems(view, now));
-    all.extend(certificates.iter().filter_map(|it| certificate_problem(it, now)));
-    all.extend(failing_channels(view));
-    all
+    assess(view, certificates, facts, &Evidence::default(), now).take_conditions()
 }
 
 /// Sorts critical alerts first. Among those of one severity, nodes come first, as they may be the cause of the others.

@@ -1,33 +1,123 @@
-//! The problems of nodes.
+//! The states of nodes.
 
-use fizz_cluster::state::Availability;
+use std::collections::BTreeSet;
+
+use fizz_cluster::state::{Availability, ContainerRecord};
 use fizz_doctor::Severity;
-use fizz_model::CLOCK_ERROR_MAX;
+use fizz_model::{CLOCK_ERROR_MAX, Millis, NodeId, ServiceKey, WallTime};
 use fizz_node::{NodeView, RuntimeStatus, UpgradeBlocker, UpgradeStep};
 use fizz_wire::AlertKind;
 
-use crate::{Condition, LocalFacts};
+use crate::{
+    Assessment, Condition, Evidence, LocalFacts,
+    assessment::{Deadline, Verdict},
+    condition::{COPY_TIME_MAX, STEP_TIME_MAX},
+};
 
-pub(super) fn dead_nodes(view: &NodeView) -> Vec<Condition> {
-    let dead = view.state.members().filter(|(id, _)| view.is_dead(*id));
-    dead.map(|(id, record)| {
-        let name = &record.name;
-        let mut containers = view.state.containers().filter(|container| container.node == id);
-        let is_drained = record.settings.availability == Availability::Draining
-            && !containers.any(|container| container.state.is_up());
+/// How long a drain may seem blocked, as until the move of its data begins.
+const BLOCKED_TIME_MAX: Millis = Millis::from_secs(5);
+
+/// How long a node may take to upgrade, or for the next container to leave it.
+const MAINTENANCE_TIME_MAX: Millis = Millis::from_secs(3_600);
+
+/// `moving` has the services whose data is being moved.
+pub(super) fn assess(view: &NodeView, moving: &BTreeSet<&ServiceKey>, assessment: &mut Assessment) {
+    let upgrade_step = view.state.upgrade().map(|upgrade| view.upgrade_step(upgrade));
+    for (id, record) in view.state.members() {
+        let node = Member { view, id, name: record.name.as_str() };
+        let is_draining = record.settings.availability == Availability::Draining;
+        let verdict = if view.is_dead(id) {
+            node.dead().critical_if(!is_draining || !node.running().is_empty()).into()
+        } else if upgrade_step == Some(UpgradeStep::Node(id)) {
+            node.upgrading()
+        } else if view.unreachable_state(id).is_some() {
+            let deadline =
+                Deadline { limit: STEP_TIME_MAX, progress: <_>::default(), overdue: node.dead() };
+            Verdict::changing("it does not answer probes".to_owned(), deadline)
+        } else if is_draining {
+            node.draining(moving)
+        } else {
+            Verdict::Ok
+        };
+        assessment.node(format!("node:{}", node.name), verdict);
+    }
+}
+
+struct Member<'a> {
+    view: &'a NodeView,
+    id: NodeId,
+    name: &'a str,
+}
+
+impl Member<'_> {
+    fn problem(&self, kind: AlertKind, topic: &str, title: &str) -> Condition {
         Condition::new(
-            AlertKind::NodeDown,
-            format!("node:{name}"),
-            "reachability",
-            format!("node {name} is dead"),
+            kind,
+            format!("node:{}", self.name),
+            topic,
+            format!("node {} {title}", self.name),
         )
-        .critical_if(!is_drained)
-        .because(
+    }
+
+    fn running(&self) -> Vec<&ContainerRecord> {
+        let own = self.view.state.containers().filter(|it| it.node == self.id);
+        own.filter(|it| it.state.is_up()).map(AsRef::as_ref).collect()
+    }
+
+    fn dead(&self) -> Condition {
+        self.problem(AlertKind::NodeDown, "reachability", "is dead").because(
             "it does not answer probes: its machine, its network or its daemon is down",
-            format!("start it again; if it is gone for good, run `fizz node rm {name}`"),
+            format!("start it again; if it is gone for good, run `fizz node rm {}`", self.name),
         )
-    })
-    .collect()
+    }
+
+    fn upgrading(&self) -> Verdict {
+        let overdue = self
+            .problem(AlertKind::UpgradeFailed, "upgrade", "does not finish its upgrade")
+            .because(
+                format!("it has been its turn for {MAINTENANCE_TIME_MAX}"),
+                "fizz cluster upgrade status",
+            );
+        let deadline = Deadline { limit: MAINTENANCE_TIME_MAX, progress: <_>::default(), overdue };
+        Verdict::changing("it is being upgraded".to_owned(), deadline)
+    }
+
+    /// A drain is blocked once only containers are left that nothing will move.
+    fn draining(&self, moving: &BTreeSet<&ServiceKey>) -> Verdict {
+        let running = self.running();
+        let Some(first) = running.first() else { return Verdict::Ok };
+        let is_moving = running.iter().any(|it| moving.contains(&it.service));
+        let obstacles: Option<Vec<String>> = running.iter().map(|it| self.obstacle(it)).collect();
+        let (limit, cause) = match obstacles.filter(|_| !is_moving) {
+            Some(obstacles) => (BLOCKED_TIME_MAX, obstacles.join("; ")),
+            None if is_moving => (COPY_TIME_MAX, "its data is still being moved".to_owned()),
+            None => (MAINTENANCE_TIME_MAX, format!("{} has not left", first.name)),
+        };
+        let hint = format!(
+            "`fizz drain --stop {0}` stops what is left, and `fizz uncordon {0}` ends the drain",
+            self.name
+        );
+        let overdue =
+            self.problem(AlertKind::DrainBlocked, "drain", "can't be drained").because(cause, hint);
+        let progress = (WallTime::default(), running.len());
+        let left = match running.len() {
+            1 => "1 container is left".to_owned(),
+            count => format!("{count} containers are left"),
+        };
+        Verdict::changing(format!("draining: {left}"), Deadline { limit, progress, overdue })
+    }
+
+    /// Why a container will not leave by itself. Runs of jobs and of `fizz run` end.
+    fn obstacle(&self, container: &ContainerRecord) -> Option<String> {
+        let key = &container.service;
+        let spec = self.view.projects.get(&key.project)?.services.get(&key.service)?;
+        if container.one_off.is_some() || spec.deploy.mode.is_job() || container.is_terminating() {
+            return None;
+        }
+        let stays = self.view.ready.contains(key).then_some("no other node can run it");
+        let reason = self.view.stuck.get(key).map(AsRef::as_ref).or(stays)?;
+        Some(format!("{key} can't leave: {reason}"))
+    }
 }
 
 pub(super) fn failed_upgrade(view: &NodeView) -> Option<Condition> {
@@ -47,11 +137,14 @@ pub(super) fn failed_upgrade(view: &NodeView) -> Option<Condition> {
 }
 
 /// The problems of this node that other nodes can't see.
-pub(super) fn own_problems(view: &NodeView, facts: &LocalFacts) -> Vec<Condition> {
+pub(super) fn own_problems(
+    view: &NodeView,
+    facts: &LocalFacts,
+    evidence: &Evidence,
+) -> Vec<Condition> {
     let name = view.name_of(view.me);
-    let problem = |kind, topic: &str, title: &str| Condition {
-        observer: Some(view.me),
-        ..Condition::new(kind, format!("node:{name}"), topic, format!("node {name}: {title}"))
+    let problem = |kind, topic: &str, title: &str| {
+        Condition::new(kind, format!("node:{name}"), topic, format!("node {name}: {title}"))
     };
     let doctor = format!("fizz doctor --node {name}");
     let mut all = Vec::new();
@@ -80,6 +173,10 @@ pub(super) fn own_problems(view: &NodeView, facts: &LocalFacts) -> Vec<Condition
             "containers with secrets can't start there, and the node can't send notifications";
         let locked = problem(AlertKind::SecretsLocked, "secrets", "secrets are locked");
         all.push(locked.critical_if(true).because(cause, "fizz secret unlock"));
+    }
+    for (listener, cause) in &evidence.listeners {
+        let title = format!("{listener} does not listen");
+        all.push(problem(AlertKind::ListenerFailed, listener, &title).because(cause, &doctor));
     }
     if let Some((cause, hint)) = &facts.history_problem {
         all.push(

@@ -155,3 +155,28 @@ fn a_bad_url_is_explained_without_being_quoted() {
         Destination::new(ChannelKind::Slack, "\u{feff}http://[::1]:80/x\r\n".as_bytes(), &[]);
     assert_eq!(saved_on_windows.unwrap().host(), "[::1]:80");
 }
+
+#[test]
+fn a_heartbeat_for_an_unknown_check_has_failed() {
+    let check = |kind, body: &str| destination(kind).check_response(&Response::new(body.into()));
+    assert_eq!(check(ChannelKind::Heartbeat, "OK"), Ok(()));
+    assert_eq!(check(ChannelKind::Webhook, "OK (not found)"), Ok(()));
+    let rejection = check(ChannelKind::Heartbeat, "OK (not found)\n").unwrap_err();
+    assert!(rejection.reason.contains("does not know this check"), "{rejection:?}");
+}
+
+#[test]
+fn a_wrong_email_url_is_refused_without_being_quoted() {
+    for (url, error) in [
+        ("https://me:hidden@a.test?from=a@a.test&to=b@b.test", "of the form smtp://"),
+        ("smtp://me:hidden@a.test?from=a@a.test", "has the form"),
+        ("smtp://me:hidden@a.test?from=a@a.test&to=hidden", "`to` in the URL"),
+        ("smtp://me:hidden@a.test?from=a@a.test%0D%0AQUIT&to=b@b.test", "`from` in the URL"),
+        ("smtp://me:hidden@a.test?from=a@a.test&to=b@b.test&tls=off", "only over TLS"),
+        ("smtps://a.test?from=a@a.test&to=b@b.test&tls=off", "parameters are"),
+        ("smtp://me:12?hidden@a.test?from=a@a.test&to=b@b.test", "parameters are"),
+    ] {
+        let why = Destination::new(ChannelKind::Email, url.as_bytes(), &[]).err().unwrap();
+        assert!(why.contains(error) && !why.contains("hidden"), "{url}: {why}");
+    }
+}

@@ -282,3 +282,20 @@ fn a_new_version_ends_the_flapping_of_the_old_one() {
     cluster.run(2, &[]);
     assert_eq!(alerts(&cluster), []);
 }
+
+#[test]
+fn an_outage_that_ends_while_the_receiver_is_down_is_reported_once_afterwards() {
+    for hours in [0, 5] {
+        let mut cluster = Cluster::new();
+        cluster.rejected = [1, 2, 3].map(|id| (NodeId(id), None)).into();
+        cluster.run(60, &[crash()]);
+        cluster.run(60 + hours * 3600, &[]);
+        cluster.rejected.remove(&NodeId(1));
+        cluster.run(3600, &[]);
+        let [(_, _, message)] = &cluster.sent[..] else { panic!("{:?}", cluster.summary()) };
+        assert_eq!(message.firing[0].id, message.resolved[0].id);
+        let cause = &message.firing[0].cause;
+        assert!(cause.contains("from 2027-01-15T08:00:00Z to 2027-01-15T08:00:58Z"), "{cause}");
+        assert_eq!(cluster.state.channels().get(&channel()).unwrap().failure, None);
+    }
+}

@@ -26,7 +26,7 @@ use std::{
 use fizz_model::ContainerState;
 use fizz_node::{NodeView, Now, RuntimeStatus};
 use fizz_registry::Transferred;
-use fizz_wire::{Federation, HttpProxy, NodeIngress};
+use fizz_wire::{Federation, HttpProxy, NodeIngress, Subject, SubjectKind, SubjectState};
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram, info::Info},
@@ -193,7 +193,7 @@ impl Metrics {
         registry.register("runtime_up", help, self.runtime_up.clone());
         registry.register("containers", "Containers by state", self.containers.clone());
         registry.register("deployments", "Deployments", self.deployments.clone());
-        let help = "The number of services that have, and have not, reached their desired state";
+        let help = "The number of services whose state is, and is not, ok";
         registry.register("services", help, self.services.clone());
         registry.register("nodes", "Known nodes", self.nodes.clone());
         let help = "Requests to the API by route, method and status";
@@ -271,6 +271,19 @@ impl Metrics {
         self.federation.update(federation);
     }
 
+    /// Sets the states of all subjects.
+    pub(super) fn record_subjects(&self, subjects: &[Subject]) {
+        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        self.per_service.update_states(subjects);
+        for (ready, is_ok) in [("true", true), ("false", false)] {
+            let services = subjects.iter().filter(|it| it.kind == SubjectKind::Service);
+            let count = services.filter(|it| (it.state == SubjectState::Ok) == is_ok).count();
+            self.services
+                .get_or_create(&ReadyLabel { ready })
+                .set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+
     /// Counts a stream as open until the returned value is dropped.
     pub(super) fn count_open_stream(&self) -> OpenStream {
         self.streams.inc();
@@ -311,11 +324,6 @@ impl Metrics {
             let label = StateLabel { state: state.to_string() };
             self.containers.get_or_create(&label).set(gauge_value(count));
         }
-        let keys = || view.state.services().iter().map(|(key, _)| key);
-        let ready = keys().filter(|key| view.ready.contains(*key)).count();
-        let not_ready = keys().count() - ready;
-        self.services.get_or_create(&ReadyLabel { ready: "true" }).set(gauge_value(ready));
-        self.services.get_or_create(&ReadyLabel { ready: "false" }).set(gauge_value(not_ready));
     }
 }
 

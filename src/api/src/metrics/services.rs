@@ -8,7 +8,7 @@ use fizz_model::{
     spec::{DeployMode, ServiceSpec},
 };
 use fizz_node::NodeView;
-use fizz_wire::RolloutStage;
+use fizz_wire::{RolloutStage, Subject, SubjectKind, SubjectState};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -20,6 +20,7 @@ use crate::render;
 /// The metrics of services and containers. Each node has samples of all services, and of its own containers only.
 #[derive(Debug, Default)]
 pub(super) struct ServiceMetrics {
+    states: Family<SubjectLabel, Gauge>,
     ready: Family<ServiceLabel, Gauge>,
     stuck: Family<ServiceLabel, Gauge>,
     wanted: Family<ServiceLabel, Gauge>,
@@ -33,6 +34,13 @@ pub(super) struct ServiceMetrics {
 struct ServiceLabel {
     project: String,
     service: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct SubjectLabel {
+    project: String,
+    subject: String,
+    state: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -59,7 +67,10 @@ struct ReplicaCounts {
 
 impl ServiceMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register("service_ready", "Whether a service has converged", self.ready.clone());
+        let help = "1 for the state of a node, service or import as this node sees it: ok, changing, \
+                    stopped or problem";
+        registry.register("subject_state", help, self.states.clone());
+        registry.register("service_ready", "Whether a service's state is ok", self.ready.clone());
         let help = "Whether a service cannot become ready without manual intervention";
         registry.register("service_stuck", help, self.stuck.clone());
         let help = "Desired replicas of a service; absent for jobs and cron services";
@@ -84,6 +95,8 @@ impl ServiceMetrics {
         for family in self.service_gauges() {
             drop(family.get_or_create(&label));
         }
+        drop(self.ready.get_or_create(&label));
+        drop(self.states.get_or_create(&SubjectLabel::default()));
         let stage =
             StageLabel { project: project.clone(), service: service.clone(), stage: text.clone() };
         drop(self.rollout.get_or_create(&stage));
@@ -91,8 +104,24 @@ impl ServiceMetrics {
         drop(self.restarts.get_or_create(&container));
     }
 
-    fn service_gauges(&self) -> [&Family<ServiceLabel, Gauge>; 5] {
-        [&self.ready, &self.stuck, &self.wanted, &self.healthy, &self.updated]
+    fn service_gauges(&self) -> [&Family<ServiceLabel, Gauge>; 4] {
+        [&self.stuck, &self.wanted, &self.healthy, &self.updated]
+    }
+
+    pub(super) fn update_states(&self, subjects: &[Subject]) {
+        self.states.clear();
+        self.ready.clear();
+        for Subject { name, kind, project, state, .. } in subjects {
+            let project = project.clone().unwrap_or_default();
+            if let Some((_, service)) =
+                name.split_once('/').filter(|_| *kind == SubjectKind::Service)
+            {
+                let label = ServiceLabel { project: project.clone(), service: service.to_owned() };
+                self.ready.get_or_create(&label).set(i64::from(*state == SubjectState::Ok));
+            }
+            let label = SubjectLabel { project, subject: name.clone(), state: state.to_string() };
+            self.states.get_or_create(&label).set(1);
+        }
     }
 
     pub(super) fn update(&self, view: &NodeView) {
@@ -106,7 +135,6 @@ impl ServiceMetrics {
         for (key, record) in view.state.services().iter() {
             let label =
                 ServiceLabel { project: key.project.to_string(), service: key.service.to_string() };
-            self.ready.get_or_create(&label).set(i64::from(view.ready.contains(key)));
             self.stuck.get_or_create(&label).set(i64::from(view.stuck.contains_key(key)));
             let counts = replicas.remove(key).unwrap_or_default();
             if let Some(wanted) = wanted_replicas(record, render::spec_of(view, key), &counts) {

@@ -49,6 +49,7 @@ pub(crate) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Cont
             .unwrap_or_default(),
         image_id: record.image.as_ref().map(ToString::to_string),
         state: record.state.into(),
+        paused: record.is_paused(),
         operation: activity.as_ref().map(wire::Operation::from),
         activity: description.clone(),
         doing: description,

@@ -10,7 +10,7 @@ use fizz_alerts::{EVERYTHING, covers, notices, sort_by_urgency};
 use fizz_cluster::state::SilenceRecord;
 use fizz_model::{Millis, ServiceKey};
 use fizz_node::{NodeView, RecordRequest, Request};
-use fizz_wire::{self as wire, AlertKind};
+use fizz_wire::{self as wire, AlertKind, SubjectKind, SubjectState};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -34,7 +34,9 @@ const COMMENT_BYTES_MAX: usize = 500;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get(STATUS_PATH, read(Filtered), status)
-            .summary("Lists the problems of the whole cluster, each with its cause and what to do")
+            .summary(
+                "Lists the states of all nodes and services, and the problems with their causes",
+            )
             .response::<wire::Status>("200", "The status"),
         Route::get(SILENCES_PATH, read(Filtered), silences)
             .summary("Lists the silences that have not expired")
@@ -64,7 +66,7 @@ struct SilenceQuery {
 
 async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
     let view = app.backend.view();
-    // Only a node itself knows about its disks and its runtime.
+    // Only a node itself knows about its disks, its runtime, and the ports and requests of its containers.
     let (others, mut warnings) = fan_out::fetch_documents::<wire::Status>(
         &app,
         scope.members_to_ask(&view),
@@ -72,42 +74,46 @@ async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
         &HeaderMap::new(),
     )
     .await;
-    let (view, mut problems) = (app.backend.view(), app.backend.alerts.current());
-    if scope == Scope::Node {
-        let subject = format!("node:{}", view.name_of(view.me));
-        problems.retain(|alert| alert.subject == subject);
+    let view = app.backend.view();
+    let mut report = app.backend.alerts.report();
+    for (_, other) in others {
+        report.merge(other.problems, other.subjects);
     }
-    // The list is a few seconds old, and a client may just have acknowledged a notice.
-    problems
-        .retain(|alert| view.state.notices().get(&alert.id).is_none_or(|it| !it.is_acknowledged));
-    for alert in others.into_iter().flat_map(|(_, status)| status.problems) {
-        if problems.iter().all(|known| known.id != alert.id) {
-            problems.push(alert);
-        }
-    }
-    problems.retain(|alert| match &alert.project {
-        Some(project) => app.is_visible(project),
-        None => {
-            app.projects.is_all()
-                || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
-        }
+    report.problems.retain(|alert| {
+        // A client may just have acknowledged a notice.
+        let is_open = view.state.notices().get(&alert.id).is_none_or(|it| !it.is_acknowledged);
+        let concerns_all = [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind);
+        let is_visible = alert
+            .project
+            .as_ref()
+            .map_or(app.projects.is_all() || concerns_all, |it| app.is_visible(it));
+        is_open && is_visible
     });
-    sort_by_urgency(&mut problems);
+    sort_by_urgency(&mut report.problems);
+    let mut subjects = report.subjects();
+    let is_visible = |it: &wire::Subject| it.project.as_ref().is_none_or(|it| app.is_visible(it));
+    subjects.retain(is_visible);
     if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {
         warnings
             .push("this node has just started, and may not know the current state yet".to_owned());
     }
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    let services =
-        || view.state.services().iter().filter(|(key, _)| app.projects.includes(&key.project));
-    Json(wire::Status {
+    let services = || subjects.iter().filter(|it| it.kind == SubjectKind::Service);
+    let mut status = wire::Status {
         nodes: count(view.state.members().count()),
         nodes_up: count(view.state.members().filter(|(id, _)| !view.is_dead(*id)).count()),
         services: count(services().count()),
-        services_ready: count(services().filter(|(key, _)| view.ready.contains(key)).count()),
-        problems,
+        services_ready: count(services().filter(|it| it.state == SubjectState::Ok).count()),
         warnings,
-    })
+        ..wire::Status::default()
+    };
+    (status.problems, status.subjects) = match scope {
+        Scope::Cluster => (report.problems, subjects),
+        Scope::Node => report.into_firsthand(),
+    };
+    status.subjects.retain(is_visible);
+    status.headline = status.verdict();
+    Json(status)
 }
 
 async fn silences(State(app): State<App>) -> Json<Vec<wire::Silence>> {

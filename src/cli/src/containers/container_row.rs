@@ -2,10 +2,10 @@
 
 use fizz_model::{Millis, WallTime};
 use fizz_wire::{Container, ContainerState, NodeState, OperationKind, Port};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
-use super::{engine_id, is_running, operation};
+use super::{engine_id, is_lost, is_running, operation};
 use crate::{
     networking::ports::ports_text,
     output::{
@@ -26,16 +26,30 @@ const MOUNT_CHARS: usize = 15;
 /// The exit code that Docker shows for a container that could not be started.
 const NOT_STARTED_EXIT_CODE: i64 = 128;
 
-/// A row of `ps`. Its JSON form is that of the container.
-#[derive(Serialize)]
+/// A row of `ps`.
 pub(crate) struct ContainerRow {
-    #[serde(flatten)]
     pub(crate) container: Container,
-    #[serde(skip)]
     pub(crate) now: WallTime,
     /// Whether long values are printed in full.
-    #[serde(skip)]
     pub(crate) no_trunc: bool,
+}
+
+/// The JSON form is that of the container, but a `state` that is out of date moves to `last_state`.
+impl Serialize for ContainerRow {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut document = json!(self.container);
+        if let Some(state) = unproven_state(&self.container) {
+            document["last_state"] = std::mem::replace(&mut document["state"], state.into());
+        }
+        document.serialize(serializer)
+    }
+}
+
+/// `lost` or `unknown`, if nobody can see a container that had not ended.
+#[must_use]
+pub(crate) fn unproven_state(container: &Container) -> Option<&'static str> {
+    let is_lost = is_lost(container) && !container.state.has_ended();
+    is_lost.then_some("lost").or(is_unknown(container).then_some("unknown"))
 }
 
 /// The fields that a Go template in `--format` can use.
@@ -108,6 +122,7 @@ fn state(container: &Container) -> &'static str {
         _ if is_unknown(container) => "unknown",
         Some(OperationKind::Removing) => "removing",
         _ if container.node_state == Some(NodeState::Dead) => "dead",
+        _ if container.paused => "paused",
         _ if is_running(container) => "running",
         _ if container.state == ContainerState::Pending => "created",
         Some(OperationKind::Restarting) => "restarting",
@@ -117,7 +132,7 @@ fn state(container: &Container) -> &'static str {
 
 /// `healthy`, `unhealthy` or `starting`. Empty without a health check, and while the state is unknown.
 fn health(container: &Container) -> &str {
-    if is_unknown(container) {
+    if unproven_state(container).is_some() {
         return "";
     }
     match &container.state {
@@ -169,6 +184,7 @@ fn status(container: &Container, now: WallTime) -> String {
         container.exit_code.map(|exit_code| format!(" ({exit_code})")).unwrap_or_default();
     let reason = container.reason.as_ref().map(|reason| format!(": {}", truncate(reason, 60)));
     let mut text = match &container.state {
+        _ if container.paused => format!("Up {duration} (Paused)"),
         ContainerState::Running => format!("Up {duration}"),
         state @ (ContainerState::Healthy | ContainerState::Unhealthy) => {
             format!("Up {duration} ({state})")
@@ -232,6 +248,18 @@ mod tests {
     }
 
     #[test]
+    fn the_json_of_a_container_out_of_sight_does_not_call_it_healthy() {
+        let states = |overrides| {
+            let container = container("web", 1, "healthy", overrides);
+            let row = json!(ContainerRow { container, now: WallTime(0), no_trunc: false });
+            json!([row["state"], row["last_state"]])
+        };
+        assert_eq!(states(json!({"node_state": "dead"})), json!(["lost", "healthy"]));
+        assert_eq!(states(json!({"runtime_away": true})), json!(["unknown", "healthy"]));
+        assert_eq!(states(json!({})), json!(["healthy", null]));
+    }
+
+    #[test]
     fn a_command_of_several_lines_is_shown_on_one() {
         let row = row(container("web", 1, "running", json!({"command": "sh -c \"a\nb\""})));
         assert_eq!(row["Command"], r#""sh -c \"a\nb\"""#);
@@ -251,7 +279,8 @@ mod tests {
                 ["restarting", "", "3"],
             ),
             ("healthy", json!({"doing": "removing"}), ["removing", "healthy", "0"]),
-            ("running", json!({"node_state": "dead"}), ["dead", "", "0"]),
+            ("healthy", json!({"node_state": "dead"}), ["dead", "", "0"]),
+            ("running", json!({"paused": true}), ["paused", "", "0"]),
             ("healthy", json!({"runtime_away": true}), ["unknown", "", "0"]),
             ("stopped", json!({"runtime_away": true, "exit_code": 0}), ["exited", "", "0"]),
         ] {

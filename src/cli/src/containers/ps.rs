@@ -27,13 +27,15 @@ use crate::{
 };
 
 /// The values of `ps --status`: first Fizz's own states, then Docker's.
-const STATUSES: [&str; 12] = [
+const STATUSES: [&str; 14] = [
     "pending",
     "running",
     "healthy",
     "unhealthy",
     "stopped",
     "failed",
+    "lost",
+    "unknown",
     "created",
     "restarting",
     "removing",
@@ -252,7 +254,8 @@ fn has_status(container: &Container, status: &str) -> bool {
         "created" => *state == ContainerState::Pending,
         "restarting" => has_operation(OperationKind::Restarting),
         "removing" => has_operation(OperationKind::Removing),
-        other => state.as_str() == other,
+        "paused" => container.paused,
+        other => container_row::unproven_state(container).unwrap_or(state.as_str()) == other,
     }
 }
 

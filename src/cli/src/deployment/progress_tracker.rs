@@ -98,6 +98,7 @@ impl ProgressTracker {
             | EventKind::ServiceRollout
             | EventKind::ServiceRemoved
             | EventKind::ContainerHealth
+            | EventKind::ContainerOom
             | EventKind::IngressState
             | EventKind::HttpListener
             | EventKind::CertificateState

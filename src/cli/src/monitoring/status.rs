@@ -3,7 +3,7 @@
 use clap::Args;
 use fizz_client::Route;
 use fizz_model::WallTime;
-use fizz_wire::{Alert, AlertSeverity, Status};
+use fizz_wire::{Alert, AlertSeverity, Status, Subject, SubjectState};
 
 use crate::{
     error::CliError,
@@ -23,7 +23,7 @@ const EXIT_UNKNOWN: u8 = 3;
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit status: 0 for no problems, 1 for warnings, 2 for critical problems, 3 if the status is \
-                        unknown. Silenced problems do not count."
+                        unknown. Silenced problems, changes and stopped services do not count."
 )]
 pub(crate) struct StatusArgs {
     /// Print nothing, and only set the exit status
@@ -64,20 +64,34 @@ fn exit_status(status: &Status) -> Option<u8> {
 }
 
 fn status_text(status: &Status, colour: bool, now: WallTime) -> String {
-    let plural = |count: usize| if count == 1 { "" } else { "s" };
-    let verdict = match status.problems.len() {
-        0 if status.warnings.is_empty() => styled(colour, GREEN, "Everything is all right."),
-        0 => "No problems were found, but the status is incomplete.".to_owned(),
-        count => format!("{count} problem{}.", plural(count)),
+    let plural = |count: u32| if count == 1 { "" } else { "s" };
+    let is_all_right = status.problems.is_empty()
+        && status.warnings.is_empty()
+        && status.subjects_in(SubjectState::Changing).next().is_none();
+    let verdict = format!("{}.", status.verdict());
+    let verdict = if is_all_right { styled(colour, GREEN, &verdict) } else { verdict };
+    let stopped = match status.subjects_in(SubjectState::Stopped).count() {
+        0 => String::new(),
+        count => format!(", {count} stopped"),
     };
     let Status { nodes, nodes_up, services, services_ready, .. } = *status;
     let summary = format!(
-        "{verdict} {nodes_up} of {nodes} node{} up, {services_ready} of {services} service{} ready.",
-        plural(nodes as usize),
-        plural(services as usize)
+        "{verdict} {nodes_up} of {nodes} node{} up, {services_ready} of {services} service{} ready{stopped}.",
+        plural(nodes),
+        plural(services)
     );
     let problems = status.problems.iter().map(|alert| problem_text(alert, colour, now));
-    [summary].into_iter().chain(problems).collect::<Vec<_>>().join("\n\n")
+    let others =
+        status.subjects_in(SubjectState::Changing).chain(status.subjects_in(SubjectState::Stopped));
+    let others: Vec<String> = others.map(|subject| subject_text(subject, colour)).collect();
+    let others = (!others.is_empty()).then(|| others.join("\n"));
+    [summary].into_iter().chain(problems).chain(others).collect::<Vec<_>>().join("\n\n")
+}
+
+fn subject_text(subject: &Subject, colour: bool) -> String {
+    let state = styled(colour, FAINT, &format!("{:8}", subject.state));
+    let summary = subject.summary.replace(char::is_control, " ");
+    format!("{state}  {}: {summary}", subject.name.replace(':', " "))
 }
 
 fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {
@@ -98,6 +112,44 @@ fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_cluster_without_changes_and_problems_is_all_right() {
+        let subject = |name: &str, state, summary: &str| Subject {
+            name: name.into(),
+            state,
+            summary: summary.into(),
+            ..Subject::default()
+        };
+        let subjects = vec![subject("shop/db", SubjectState::Stopped, "it was stopped")];
+        let mut status = Status {
+            nodes: 1,
+            nodes_up: 1,
+            services: 2,
+            services_ready: 1,
+            subjects,
+            ..Status::default()
+        };
+        assert_eq!(
+            status_text(&status, false, WallTime(0)),
+            "Everything is all right. 1 of 1 node up, 1 of 2 services ready, 1 stopped.\n\n\
+             stopped   shop/db: it was stopped"
+        );
+        for (name, headline) in [
+            ("node:a", "node a is changing."),
+            ("b/b", "node a and b/b are changing."),
+            ("c/c", "node a, b/b and c/c are changing."),
+            ("d/d", "node a, b/b and 2 more are changing."),
+        ] {
+            status.subjects.push(subject(name, SubjectState::Changing, "starting"));
+            let text = status_text(&status, false, WallTime(0));
+            assert!(
+                text.starts_with(headline) && text.contains("\nchanging  node a: starting\n"),
+                "{text}"
+            );
+            assert_eq!(exit_status(&status), None);
+        }
+    }
 
     #[test]
     fn the_exit_status_is_that_of_the_worst_problem_that_is_not_silenced() {

@@ -189,6 +189,9 @@ fn docker_action(event: &Event) -> Option<&'static str> {
     if event.kind == EventKind::ContainerRemoved {
         return Some("destroy");
     }
+    if event.kind == EventKind::ContainerOom {
+        return Some("oom");
+    }
     match event.container_state()? {
         ContainerState::Pending => Some("create"),
         ContainerState::Running => Some("start"),

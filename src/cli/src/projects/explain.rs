@@ -7,7 +7,9 @@ use clap::Args;
 use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
-use fizz_wire::{ContainerExit, Cron, Explanation, NodeVerdict, ReplicaPlace};
+use fizz_wire::{
+    ContainerExit, Cron, Explanation, NodeVerdict, ReplicaPlace, Status, SubjectState,
+};
 use serde_json::json;
 
 use super::deployments;
@@ -74,6 +76,19 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         || format!("{service} is no longer deployed."),
         |it| explanation_text(&it, now),
     ))?;
+    // A daemon before 0.3 has no status, and the rest is useful without it.
+    let status =
+        invocation.client.get::<Status>(&Route::new(&["status"])).await.unwrap_or_default();
+    for alert in status.problems.iter().filter(|alert| alert.subject == service) {
+        output.line(&format!(
+            "\n{}: {}",
+            alert.title,
+            alert.cause.replace(char::is_control, " ")
+        ))?;
+    }
+    for change in status.subjects_in(SubjectState::Changing).filter(|it| it.name == service) {
+        output.line(&format!("\n{service}: {}", change.summary.replace(char::is_control, " ")))?;
+    }
     if !exits.is_empty() && 0 < count {
         output.line(&format!("\n{}", exits_text(&exits, count, now)))?;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fizz_alerts::{Destination, Message, Outbox, Rejection};
 use fizz_api::Cluster;
 use fizz_cluster::state::{ChannelFailure, SecretPath};
+use fizz_io::tls;
 use fizz_model::{ChannelName, Millis, WallTime};
 use fizz_node::{ChannelAction, ChannelRequest, NodeView, Request};
 use fizz_scheduler::Turn;
@@ -13,8 +14,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::{AlertManager, CHECK_INTERVAL, http_client};
-use crate::duty::Duty;
+use super::{AlertManager, CHECK_INTERVAL, http_client, smtp_client};
+use crate::{duty::Duty, tasks};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -157,8 +158,13 @@ impl AlertManager {
             firing: message.firing.clone(),
             resolved: message.resolved.clone(),
         };
+        if let Some(email) = destination.email(&notification) {
+            let roots = tasks::blocking(tls::system_roots).await.unwrap_or_default();
+            let result = smtp_client::send(email, &message.id, roots).await;
+            return result.map_err(|why| destination.email_rejection(&why));
+        }
         let request = destination.request(&notification, &message.id, self.clock.now().wall)?;
-        let response = http_client::send(request).await;
+        let response = http_client::send(request, destination.reads_successes()).await;
         destination
             .check_response(&response.map_err(|why| format!("{}: {why}", destination.host()))?)
     }

@@ -12,13 +12,19 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// It is shorter than a node's turn, so that a slow receiver does not get a message from two nodes.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) const NO_ROOTS: &str =
+    "this node has no trusted root certificates; install ca-certificates";
 
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// The error does not contain the request's path.
-pub(super) async fn send(request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, String> {
-    match timeout(REQUEST_TIMEOUT, exchange(request)).await {
+/// The error does not contain the request's path. A response with a 2xx status has a body only with `reads_successes`.
+pub(super) async fn send(
+    request: Request<Vec<u8>>,
+    reads_successes: bool,
+) -> Result<Response<Vec<u8>>, String> {
+    match timeout(REQUEST_TIMEOUT, exchange(request, reads_successes)).await {
         Ok(result) => result.map_err(|error| with_causes(&*error)),
         Err(_) => Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())),
     }
@@ -26,6 +32,7 @@ pub(super) async fn send(request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>,
 
 async fn exchange(
     request: Request<Vec<u8>>,
+    reads_successes: bool,
 ) -> Result<Response<Vec<u8>>, Box<dyn Error + Send + Sync>> {
     let (uri, mut request) =
         (request.uri().clone(), request.map(|body| Full::new(Bytes::from(body))));
@@ -37,15 +44,14 @@ async fn exchange(
     let proxies = if is_https { Matcher::from_env() } else { Matcher::builder().build() };
     let stream = connect(&uri, &proxies).await?;
     let response = if is_https {
-        let no_roots = "this node has no trusted root certificates; install ca-certificates";
         let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned())?;
-        let connector = tls::connector(crate::tasks::blocking(tls::system_roots).await?, no_roots)?;
+        let connector = tls::connector(crate::tasks::blocking(tls::system_roots).await?, NO_ROOTS)?;
         http_client::send(connector.connect(name, stream).await?, request).await?
     } else {
         http_client::send(stream, request).await?
     };
     let (parts, body) = response.into_parts();
-    if parts.status.is_success() {
+    if parts.status.is_success() && !reads_successes {
         return Ok(Response::from_parts(parts, vec![]));
     }
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;

@@ -2,6 +2,8 @@
 
 mod channels;
 mod http_client;
+mod ports;
+mod smtp_client;
 
 use std::{
     collections::BTreeMap,
@@ -9,12 +11,13 @@ use std::{
     time::Duration,
 };
 
-use fizz_alerts::{LocalFacts, Outbox, Tracker, Transition, conditions};
-use fizz_api::{self as api, EventLog};
+use fizz_alerts::{Assessment, Deadlines, LocalFacts, Outbox, Report, Tracker, Transition, assess};
+use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
 use fizz_io::tick;
 use fizz_model::{ChannelName, WallTime};
 use fizz_node::NodeView;
+use fizz_runtime::Runtime;
 use fizz_wire::{Alert, Event, EventKind};
 use futures_util::future::BoxFuture;
 use tokio::{sync::watch, time::sleep};
@@ -23,6 +26,7 @@ use tracing::info;
 use crate::{
     clock::Clock,
     duty,
+    evidence::SharedEvidence,
     host::disks::Disks,
     members::MemberContext,
     redaction::Redactor,
@@ -41,6 +45,7 @@ pub(crate) struct AlertMemory(Arc<Mutex<Memory>>);
 #[derive(Default)]
 struct Memory {
     tracker: Tracker,
+    deadlines: Deadlines,
     facts: LocalFacts,
     /// By the name of each channel and the time at which it was added.
     outboxes: BTreeMap<(ChannelName, WallTime), Outbox>,
@@ -49,7 +54,9 @@ struct Memory {
 /// Watches for problems, and sends notifications about them.
 pub(crate) struct AlertManager {
     pub(crate) memory: AlertMemory,
+    pub(crate) evidence: SharedEvidence,
     pub(crate) daemon: MemberContext,
+    pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) view: watch::Receiver<Arc<NodeView>>,
     pub(crate) vault: Arc<SharedVault>,
     pub(crate) log: Arc<EventLog>,
@@ -66,6 +73,8 @@ impl AlertManager {
                 sleep(tick::until_next(CHECK_INTERVAL)).await;
             }
         });
+        tasks.spawn("ports", Arc::clone(self).watch_ports());
+        tasks.spawn("requests", Arc::clone(self).watch_proxy());
         duty::spawn("notifications", Arc::clone(self), self.view.clone(), tasks);
     }
 
@@ -89,24 +98,58 @@ impl AlertManager {
         }
     }
 
+    async fn watch_proxy(self: Arc<Self>) {
+        let http = &self.daemon.http;
+        loop {
+            self.evidence.lock().record_listener("the HTTP proxy", http.listener_failure());
+            if let Some(routes) = http.request_counts().await {
+                self.evidence.lock().record_requests(
+                    &self.view(),
+                    routes,
+                    self.clock.now().monotonic,
+                );
+            }
+            sleep(tick::until_next(CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// The state of everything now. It also publishes the kills for lack of memory since the last call.
+    fn assess(&self, view: &NodeView, facts: &LocalFacts, now: WallTime) -> Assessment {
+        let mut evidence = self.evidence.lock();
+        evidence.record_gateway(self.daemon.federation.gateway());
+        for (id, count) in evidence.advance(view, now) {
+            let Some(container) = view.state.container(id) else { continue };
+            self.log.append(Event {
+                at_ms: now.0,
+                kind: EventKind::ContainerOom,
+                project: Some(container.service.project.to_string()),
+                service: Some(container.service.service.to_string()),
+                container: Some(id.to_string()),
+                runtime_id: container.runtime_id.as_ref().map(ToString::to_string),
+                name: Some(container.name.to_string()),
+                state: Some(count.to_string()),
+                ..Event::default()
+            });
+        }
+        assess(view, &api::certificates(view, now), facts, &evidence, now)
+    }
+
     /// Looks for problems, and publishes those that begin or end.
-    fn check(&self, view: &NodeView) {
+    fn check(&self, view: &NodeView) -> Report {
         let mut memory = self.memory();
         let now = self.clock.now();
-        let mut found =
-            conditions(view, &api::certificates(view, now.wall), &memory.facts, now.wall);
+        let mut assessment = self.assess(view, &memory.facts, now.wall);
+        memory.deadlines.enforce(&mut assessment, now.monotonic);
         let mut redactors = BTreeMap::new();
-        for condition in &mut found {
-            if let Some(project) =
-                condition.alert.project.as_ref().and_then(|name| name.parse().ok())
-            {
+        assessment.redact(|project, text| {
+            if let Ok(project) = project.parse() {
                 let redactor = redactors.entry(project).or_insert_with_key(|project| {
                     Redactor::for_project(view, &self.vault, project)
                 });
-                redactor.redact(&mut condition.alert.cause);
+                redactor.redact(text);
             }
-            condition.shorten();
-        }
+        });
+        let found = assessment.take_conditions();
         for transition in memory.tracker.observe(found, &view.state, now) {
             let (state, alert) = match transition {
                 Transition::Firing(alert) => ("firing", alert),
@@ -128,14 +171,17 @@ impl AlertManager {
                 ..Event::default()
             });
         }
+        assessment.into_report(memory.tracker.alerts(&view.state, now))
     }
 }
 
 impl api::Alerts for AlertManager {
     fn current(&self) -> Vec<Alert> {
-        let view = self.view();
-        self.check(&view);
-        self.memory().tracker.alerts(&view.state, self.clock.now())
+        self.report().problems
+    }
+
+    fn report(&self) -> Report {
+        self.check(&self.view())
     }
 
     fn test<'a>(&'a self, channel: &'a ChannelName) -> BoxFuture<'a, Result<(), String>> {

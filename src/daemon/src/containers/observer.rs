@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use fizz_model::{ContainerId, NodeId, RuntimeId};
 use fizz_node::{Event, NodeInventory};
-use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent};
+use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
 use futures_util::{StreamExt, stream::BoxStream};
 use tokio::{
     sync::mpsc,
@@ -15,6 +15,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::container_inspector::ContainerInspector;
+use crate::evidence::SharedEvidence;
 
 /// Events of a container within this time cause a single inspection.
 const DEBOUNCE: Duration = Duration::from_millis(15);
@@ -45,6 +46,8 @@ pub(crate) struct Observer {
     pub(crate) inspector: Arc<ContainerInspector>,
     /// Where events for the node are sent.
     pub(crate) events: mpsc::Sender<Event>,
+    /// Where kills for lack of memory are counted.
+    pub(crate) evidence: SharedEvidence,
 }
 
 /// Why the observer lost a connection.
@@ -103,7 +106,13 @@ impl Observer {
     ) -> Result<std::convert::Infallible, Disconnected> {
         let runtime = self.query_version().await?;
         let inventory = self.query_inventory().await?;
-        let mut stream = self.runtime.events(self.node);
+        let evidence = self.evidence.clone();
+        let count_kill = move |event: &Result<RuntimeEvent, RuntimeError>| {
+            if let Ok(RuntimeEvent { container, kind: RuntimeEventKind::OutOfMemory, .. }) = event {
+                evidence.lock().record_oom_kill(*container);
+            }
+        };
+        let mut stream = self.runtime.events(self.node).inspect(count_kill).boxed();
         let mut pending = BTreeMap::new();
         // A runtime counts as available only once it has listed its containers.
         let listed = self.list_containers(&mut stream, &mut pending).await?;

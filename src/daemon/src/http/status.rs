@@ -1,16 +1,55 @@
-//! Reports on this node's HTTP proxy, for the API and for `fizz doctor`.
+//! Reports on this node's HTTP proxy, for the API, for alerts and for `fizz doctor`.
 //!
 //! The *doctor* is the diagnostics of `fizz doctor`.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use fizz_alerts::RequestCounts;
 use fizz_api as api;
+use fizz_model::ServiceKey;
 use fizz_proxy::{DURATION_BOUNDS_MS, LogEntry, RouteStats};
-use fizz_wire as wire;
+use fizz_wire::{self as wire, HttpListenerState};
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
+use tokio::time::timeout;
 
 use super::{HttpController, ProxyState, listeners};
 use crate::tasks;
+
+/// A client may have given up on a request that took longer.
+const SLOW_REQUEST_MS: u64 = 1_000;
+
+/// How long the proxy may take to send its counters.
+const STATS_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl HttpController {
+    /// Why the proxy does not listen where it should. A port that a service publishes is left to that service.
+    pub(crate) fn listener_failure(&self) -> Option<String> {
+        let listeners = self.0.state().listeners;
+        let failed = listeners
+            .iter()
+            .filter(|it| [HttpListenerState::Taken, HttpListenerState::Failed].contains(&it.state));
+        let summaries: Vec<String> = failed.map(wire::HttpListener::summary).collect();
+        (!summaries.is_empty()).then(|| summaries.join("; "))
+    }
+
+    /// The counters of each route, with its service and its name. `None` if the proxy does not answer.
+    pub(crate) async fn request_counts(&self) -> Option<Vec<(ServiceKey, String, RequestCounts)>> {
+        if self.0.state().process.is_none() {
+            return Some(vec![]);
+        }
+        let routes = timeout(STATS_TIMEOUT, self.0.client.stats()).await.ok()?.ok()?.routes;
+        let fast_buckets = DURATION_BOUNDS_MS.partition_point(|bound| *bound <= SLOW_REQUEST_MS);
+        let counts = routes.into_iter().filter_map(|route| {
+            let (project, service) = route.service.split_once('/')?;
+            let key = ServiceKey { project: project.parse().ok()?, service: service.parse().ok()? };
+            let [.., client_errors, server_errors] = route.responses;
+            let total = route.responses.iter().sum();
+            let slow = route.duration_buckets.iter().skip(fast_buckets).sum();
+            Some((key, route.name, RequestCounts { total, server_errors, client_errors, slow }))
+        });
+        Some(counts.collect())
+    }
+}
 
 impl api::Http for HttpController {
     fn addresses(&self) -> Vec<SocketAddr> {

@@ -9,24 +9,33 @@ use fizz_doctor::Holder;
 use tokio::{net::TcpListener, time::sleep};
 use tracing::warn;
 
-use crate::host::port_holders;
+use crate::{evidence::SharedEvidence, host::port_holders};
 
 /// How long to wait before the next attempt to listen.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Listens at an address as soon as that is possible. `setting` is the configuration key of the address, for the log.
-pub(crate) async fn listen(address: SocketAddr, setting: &'static str) -> TcpListener {
+/// Listens at an address as soon as that is possible. `setting` is the configuration key of the address, for the log and the status.
+pub(crate) async fn listen(
+    address: SocketAddr,
+    setting: &'static str,
+    evidence: &SharedEvidence,
+) -> TcpListener {
     let mut last_error = None;
     loop {
         let error = match TcpListener::bind(address).await {
-            Ok(listener) => return listener,
+            Ok(listener) => {
+                evidence.lock().record_listener(setting, None);
+                return listener;
+            }
             Err(error) => error,
         };
         // Logged once, not for each attempt.
         if last_error != Some(error.kind()) {
+            let why = reason(address, &error);
+            evidence.lock().record_listener(setting, Some(format!("{address}: {why}")));
             warn!(
                 %address,
-                why = reason(address, &error),
+                why,
                 "can't listen on `{setting}`; retrying. It must be a free port on an address of this machine"
             );
             last_error = Some(error.kind());

@@ -111,7 +111,9 @@ impl Subscription {
                         tracing::debug!(%error, "can't delete an exited process; will retry");
                     }
                 }
-                RuntimeEventKind::Started | RuntimeEventKind::Changed => {}
+                RuntimeEventKind::Started
+                | RuntimeEventKind::OutOfMemory
+                | RuntimeEventKind::Changed => {}
             }
             let runtime_id = RuntimeId(id.into());
             return Ok(RuntimeEvent { runtime_id, container, kind });
@@ -132,13 +134,13 @@ impl Subscription {
 
 /// The id of an event's container, and the kind of the event. `None` if the event is not needed.
 fn parse_event(envelope: &Envelope) -> Option<(String, RuntimeEventKind)> {
-    use RuntimeEventKind::{Changed, Ended, Removed, Started};
+    use RuntimeEventKind::{Changed, Ended, OutOfMemory, Removed, Started};
     let event = &*envelope.event.as_ref()?.value;
     Some(match envelope.topic.as_str() {
         "/tasks/start" => (TaskStart::decode(event).ok()?.container_id, Started),
         "/tasks/resumed" => (TaskResumed::decode(event).ok()?.container_id, Started),
         "/tasks/paused" => (TaskPaused::decode(event).ok()?.container_id, Changed),
-        "/tasks/oom" => (TaskOom::decode(event).ok()?.container_id, Changed),
+        "/tasks/oom" => (TaskOom::decode(event).ok()?.container_id, OutOfMemory),
         "/containers/create" => (ContainerCreate::decode(event).ok()?.id, Changed),
         "/containers/delete" => (ContainerDelete::decode(event).ok()?.id, Removed),
         "/tasks/exit" => {

@@ -141,6 +141,8 @@ pub enum RuntimeEventKind {
     Ended,
     /// The container was removed.
     Removed,
+    /// The kernel has killed one of its processes for lack of memory. Podman does not report this.
+    OutOfMemory,
     /// Another change: paused, renamed, disconnected from a network.
     Changed,
 }

@@ -120,7 +120,8 @@ fn kind(action: &str) -> Option<RuntimeEventKind> {
         "die" => Some(RuntimeEventKind::Ended),
         // Podman says `remove`.
         "destroy" | "remove" => Some(RuntimeEventKind::Removed),
-        "create" | "pause" | "rename" | "update" | "oom" => Some(RuntimeEventKind::Changed),
+        "oom" => Some(RuntimeEventKind::OutOfMemory),
+        "create" | "pause" | "rename" | "update" => Some(RuntimeEventKind::Changed),
         // `kill` and `stop` are followed by `die`. `exec_start: true` and similar actions are health checks of Fizz.
         _ => None,
     }

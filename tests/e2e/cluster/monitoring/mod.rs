@@ -1,5 +1,6 @@
 //! The history, the status and notifications, with real daemons and containers.
 
+mod evidence;
 mod history;
 mod notifications;
 mod receiver;

@@ -25,6 +25,7 @@ export type Problem = Schemas["Problem"];
 export type Revision = Schemas["Revision"];
 export type Service = Schemas["Service"];
 export type Status = Schemas["Status"];
+export type Subject = Schemas["Subject"];
 export type Usage = Schemas["Usage"];
 export type UsageHistory = Schemas["UsageHistory"];
 export type VolumeBackedUp = Schemas["VolumeBackedUp"];

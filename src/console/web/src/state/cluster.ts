@@ -1,7 +1,18 @@
 // The lists that all views share, and the caller's rights.
 
-import { signal } from "@preact/signals";
-import type { Access, AccessRole, ApiEvent, ApiNode, Cluster, Container, Service, Status } from "../api/types";
+import { computed, signal } from "@preact/signals";
+import type {
+  Access,
+  AccessRole,
+  Alert,
+  ApiEvent,
+  ApiNode,
+  Cluster,
+  Container,
+  Service,
+  Status,
+  Subject,
+} from "../api/types";
 import { Resource, kinds } from "./resource";
 
 export const changesReplicas = kinds("container.state", "container.removed", "service.", "deployment.", "node.");
@@ -20,6 +31,17 @@ export const status = new Resource<Status>("/v1/status", {
   everyMs: 4000,
   pauseMs: 1000,
 });
+
+const subjects = computed(() => new Map(status.data.value?.subjects?.map((it) => [it.name, it])));
+
+export function subjectOf(name: string): Subject | undefined {
+  return subjects.value.get(name);
+}
+
+/** The most urgent problem of a subject. */
+export function problemOf(name: string): Alert | undefined {
+  return status.data.value?.problems.find((it) => it.subject === name);
+}
 
 /** Shows a container's new state without waiting for the list. */
 export function applyEvent(event: ApiEvent): void {

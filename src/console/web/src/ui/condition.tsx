@@ -1,7 +1,8 @@
 // The states of things. Each has a word and a shape, so that none depends on its colour.
 
 import type { JSX } from "preact";
-import type { ApiNode, Container, Service } from "../api/types";
+import type { Alert, ApiNode, Container, Service } from "../api/types";
+import { problemOf, subjectOf } from "../state/cluster";
 import { Icon } from "./icon";
 
 export type Tone = "good" | "busy" | "warning" | "bad" | "idle";
@@ -49,6 +50,8 @@ export function ofState(state: string): Condition {
 export function ofNode(node: ApiNode): Condition {
   if (node.state !== "alive") return ofState(node.state);
   if (node.runtime_problem) return { tone: "bad", label: "Runtime down" };
+  const problem = problemOf(`node:${node.name}`);
+  if (problem) return ofProblem(problem);
   return ofState(node.availability && node.availability !== "open" ? node.availability : node.state);
 }
 
@@ -58,6 +61,7 @@ export function ofContainer(container: Container): Condition {
   if (container.operation?.kind === "stopping" || container.operation?.kind === "removing") {
     return { tone: "busy", label: "Stopping" };
   }
+  if (container.paused) return { tone: "warning", label: "Paused" };
   if (container.state === "running" && container.checked) return { tone: "busy", label: "Starting" };
   return ofState(container.state);
 }
@@ -66,20 +70,53 @@ export function isJob(service: Service): boolean {
   return service.mode.endsWith("job") || Boolean(service.cron);
 }
 
+const PROBLEMS: Record<string, string> = {
+  service_down: "Down",
+  service_degraded: "Degraded",
+  service_restarting: "Restarting",
+  service_stuck: "Stuck",
+  rollout_failed: "Update failed",
+  job_failed: "Failed",
+  port_closed: "Port closed",
+  route_failing: "Requests fail",
+  out_of_memory: "Out of memory",
+  runtime_down: "Runtime down",
+  drain_blocked: "Drain blocked",
+};
+
+function ofProblem(alert: Alert): Condition {
+  return { tone: alert.severity === "critical" ? "bad" : "warning", label: PROBLEMS[alert.kind] ?? "Problem" };
+}
+
+function changeLabel(service: Service): string {
+  if (service.intent === "remove") return "Removing";
+  if (service.intent === "stop") return "Stopping";
+  if (service.stage === "canary") return "Canary";
+  if (service.stage === "returning") return "Rolling back";
+  return service.previous ? "Updating" : "Not ready";
+}
+
+/** The state is that of `fizz status`. Only its word is chosen here. */
 export function ofService(service: Service): Condition {
-  if (service.intent === "remove") return { tone: "busy", label: "Removing" };
-  if (service.intent === "stop") return { tone: "idle", label: "Stopped" };
-  if (service.stage === "canary") return { tone: "busy", label: "Canary" };
-  if (service.stage === "paused") return { tone: "warning", label: "Update paused" };
-  if (service.stage === "returning") return { tone: "warning", label: "Rolling back" };
-  if (service.stage === "going") return { tone: "busy", label: "Updating" };
-  if (service.ready) {
-    if (isJob(service)) return { tone: "good", label: service.cron ? "Scheduled" : "Completed" };
-    return service.replicas ? { tone: "good", label: "Ready" } : { tone: "idle", label: "No replicas" };
+  const name = `${service.project}/${service.name}`;
+  const problem = problemOf(name);
+  if (problem?.kind === "job_failed" && service.cron) return { ...ofProblem(problem), label: "Last run failed" };
+  if (problem) return ofProblem(problem);
+  switch (subjectOf(name)?.state) {
+    case "ok":
+      return { tone: "good", label: service.cron ? "Scheduled" : jobOrServiceLabel(service) };
+    case "stopped":
+      return { tone: "idle", label: service.replicas ? "Stopped" : "No replicas" };
+    case "changing":
+      return { tone: "busy", label: changeLabel(service) };
+    default:
+      return { tone: "idle", label: "Unknown" };
   }
-  if (!service.stuck && !service.failing) return { tone: "busy", label: "Not ready" };
-  if (isJob(service)) return { tone: "bad", label: "Failed" };
-  return service.healthy ? { tone: "warning", label: "Degraded" } : { tone: "bad", label: "Down" };
+}
+
+function jobOrServiceLabel(service: Service): string {
+  if (!service.running) return "Completed";
+  return isJob(service) ? "Running" : "Ready";
 }
 
 export function Badge({ tone, label }: Condition): JSX.Element {

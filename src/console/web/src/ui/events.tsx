@@ -35,6 +35,7 @@ const PHRASES: Record<string, [IconName, string]> = {
   "container.state healthy": ["good", "$ is healthy"],
   "container.state": ["idle", "$ is #"],
   "container.health": ["warning", "$ # a health check"],
+  "container.oom": ["warning", "$ ran out of memory"],
   "container.removed": ["idle", "$ was removed"],
   "node.state alive": ["good", "Node $ is up"],
   "node.state suspicious": ["warning", "Node $ is unreachable"],

@@ -1,7 +1,7 @@
 // Whether everything is all right, a picture of the cluster, and what happened last.
 
 import type { JSX } from "preact";
-import type { Status } from "../api/types";
+import type { Status, Subject } from "../api/types";
 import { nodes, status } from "../state/cluster";
 import { isNotable, useEvents } from "../state/history";
 import { EventRow } from "../ui/events";
@@ -11,33 +11,30 @@ import { Page, Section } from "../ui/page";
 import { Empty, Loaded, Warning } from "../ui/states";
 import { Links } from "./links";
 import { Placement } from "./placement";
-import { Problems } from "./problems";
+import { Problems, Subjects } from "./problems";
 
 const EVENTS_MAX = 6;
 
 function Summary({ status }: { status: Status }): JSX.Element {
-  const open = status.problems.filter((it) => !it.silenced_until_ms);
-  const isCritical = open.some((it) => it.severity === "critical");
-  const isCertain = !status.warnings.length;
-  const title = open.length
-    ? count(open.length, "problem")
-    : isCertain
-      ? "Everything is all right"
-      : "No known problems";
+  const inState = (state: string): Subject[] => status.subjects?.filter((it) => it.state === state) ?? [];
+  const [changing, stopped] = [inState("changing"), inState("stopped")];
+  const isCritical = status.problems.some((it) => it.severity === "critical" && !it.silenced_until_ms);
+  const isWell = !status.problems.length && !status.warnings.length;
   return (
     <>
       <div class="summary">
-        <Icon name={isCritical ? "bad" : open.length || !isCertain ? "warning" : "good"} />
-        <h2>{title}</h2>
+        <Icon name={isCritical ? "bad" : !isWell ? "warning" : changing.length ? "busy" : "good"} />
+        <h2>{status.headline}</h2>
         <p>
           {status.nodes_up} of {count(status.nodes, "node")} up · {status.services_ready} of{" "}
-          {count(status.services, "service")} ready
+          {count(status.services, "service")} ready{stopped.length > 0 && ` · ${stopped.length} stopped`}
         </p>
       </div>
       {status.warnings.map((warning) => (
         <Warning text={warning} />
       ))}
       <Problems problems={status.problems} />
+      <Subjects subjects={[...changing, ...stopped]} />
     </>
   );
 }

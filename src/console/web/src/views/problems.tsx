@@ -1,16 +1,45 @@
-// The problems of `fizz status`, each with its cause and the command that helps.
+// The problems of `fizz status`, each with its cause and the command that helps, and what is changing or stopped.
 
 import type { JSX } from "preact";
-import type { Alert } from "../api/types";
+import type { Alert, Subject } from "../api/types";
 import { projectPath } from "../state/location";
 import { sentence } from "../ui/format";
 import { Icon } from "../ui/icon";
 import { Command, Prose, When } from "../ui/text";
 
-function pathOf({ subject, project }: Alert): string | undefined {
+function pathOf(subject: string, project?: string | null): string | undefined {
   const views: Record<string, string> = { node: "/nodes", volume: "/data", certificate: "/routes" };
   if (subject.includes(":")) return views[subject.split(":")[0] ?? ""];
   return project ? projectPath(project, subject.split("/")[1]) : undefined;
+}
+
+const SUBJECTS_MAX = 10;
+
+/** Subjects that are changing or stopped. */
+export function Subjects({ subjects }: { subjects: Subject[] }): JSX.Element | null {
+  if (!subjects.length) return null;
+  return (
+    <ul class="card problems" aria-label="Changing or stopped">
+      {subjects.slice(0, SUBJECTS_MAX).map((subject) => (
+        <li key={subject.name}>
+          <Icon name={subject.state === "stopped" ? "idle" : "busy"} />
+          <div>
+            <a href={pathOf(subject.name, subject.project)}>{subject.name.replace(":", " ")}</a>{" "}
+            <small>{subject.state}</small>
+            <p>
+              <Prose text={subject.summary ?? ""} />
+            </p>
+          </div>
+        </li>
+      ))}
+      {subjects.length > SUBJECTS_MAX && (
+        <li>
+          <Icon name="idle" />
+          <a href="/projects">{subjects.length - SUBJECTS_MAX} more</a>
+        </li>
+      )}
+    </ul>
+  );
 }
 
 export function Problems({ problems }: { problems: Alert[] }): JSX.Element | null {
@@ -21,7 +50,7 @@ export function Problems({ problems }: { problems: Alert[] }): JSX.Element | nul
         <li key={problem.id}>
           <Icon name={problem.silenced_until_ms ? "idle" : problem.severity === "critical" ? "bad" : "warning"} />
           <div>
-            <a href={pathOf(problem)}>
+            <a href={pathOf(problem.subject, problem.project)}>
               <Prose text={problem.title} />
             </a>{" "}
             <small>

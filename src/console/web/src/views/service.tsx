@@ -29,7 +29,7 @@ function Rollout({ service }: { service: Service }): JSX.Element | null {
   if (!stage || stage === "done") return failed ? <Warning text={`The last update failed: ${failed.why}`} /> : null;
   const progress = `${updated} of ${count(replicas, "replica")}`;
   const texts = {
-    going: `Updating: ${progress} done.`,
+    going: `${service.previous ? "Updating" : "Starting"}: ${progress} done.`,
     canary: `The new version runs in ${progress}, and waits for your decision.`,
     paused: `The update is paused after ${progress}${failed ? `: ${failed.why}` : ""}.`,
     returning: `Rolling back${failed ? `: ${failed.why}` : ""}.`,
@@ -40,7 +40,9 @@ function Rollout({ service }: { service: Service }): JSX.Element | null {
         <span>
           <Prose text={texts[stage]} />
         </span>
-        {hasRole("deploy") && stage !== "returning" && <ActionButton action={rollout(service, "abort")} />}
+        {hasRole("deploy") && stage !== "returning" && service.previous && (
+          <ActionButton action={rollout(service, "abort")} />
+        )}
         {hasRole("deploy") && stage === "canary" && <ActionButton action={rollout(service, "promote")} primary />}
         {hasRole("deploy") && stage === "paused" && <ActionButton action={rollout(service, "resume")} primary />}
       </div>

@@ -19,6 +19,7 @@ use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 use tracing::{debug, info, warn};
 
 use super::tcp_listener;
+use crate::evidence::SharedEvidence;
 pub(crate) use certificate::{CertificateSource, Certificates};
 
 /// The largest number of connections of remote clients. Further ones are closed.
@@ -41,8 +42,9 @@ pub(crate) async fn run(
     address: SocketAddr,
     mut certificates: Certificates,
     clients: mpsc::Sender<RemoteClient>,
+    evidence: SharedEvidence,
 ) {
-    let listener = tcp_listener::listen(address, "api.listen").await;
+    let listener = tcp_listener::listen(address, "api.listen", &evidence).await;
     info!(%address, "serving the API to clients with access tokens");
     let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     let mut handshakes = JoinSet::new();

@@ -1,0 +1,104 @@
+//! The states of jobs and schedules.
+
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{
+    ContainerState, Millis, ScheduledTime, WallTime,
+    spec::{ConcurrencyPolicy, CronSpec, ServiceSpec},
+};
+use fizz_wire::AlertKind;
+
+use super::Service;
+use crate::{Condition, assessment::Verdict};
+
+/// After this many retries a job counts as failed, even if it may be retried again.
+const JOB_RETRIES_MAX: u32 = 3;
+
+/// A run that is not recorded this long after its time was missed. Nodes start it up to a minute late.
+const START_DELAY_MAX: Millis = Millis::from_secs(90);
+
+/// A run hangs once this many further ones are due, or one has been due for this long.
+const OVERTAKEN_RUNS_MAX: usize = 3;
+const OVERTAKEN_TIME_MAX: Millis = Millis::from_secs(3_600);
+
+impl Service<'_> {
+    pub(super) fn failed_job(&self, spec: &ServiceSpec) -> Option<Condition> {
+        if let Some(cause) = self.slow_start().filter(|_| self.stuck_reason().is_none()) {
+            return Some(
+                self.job_problem("does not start").because(cause, self.command("explain")),
+            );
+        }
+        let failed_run = match spec.x_fizz.cron {
+            // The slots of a schedule's runs are their times. A run that is retried has not succeeded yet.
+            Some(_) => self
+                .live
+                .iter()
+                .filter(|run| run.state.has_ended() || 0 < run.consecutive_restarts)
+                .max_by_key(|run| run.slot),
+            None => self.live.iter().find(|run| JOB_RETRIES_MAX <= run.consecutive_restarts),
+        };
+        let failed_run = failed_run
+            .filter(|run| run.state != ContainerState::Stopped && !run.stopped_on_request);
+        let describe = |run: &&ContainerRecord| {
+            format!("{}: {}", run.name, run.reason.as_deref().unwrap_or("it is being retried"))
+        };
+        let cause = self.stuck_reason().map(str::to_owned).or_else(|| failed_run.map(describe))?;
+        Some(self.job_problem("failed").because(cause, self.command("logs")))
+    }
+
+    fn job_problem(&self, title: &str) -> Condition {
+        self.problem(AlertKind::JobFailed, "job", title)
+    }
+
+    /// The state of a schedule, unless its last due run has started and none hangs.
+    pub(super) fn irregular_schedule(&self, cron: &CronSpec) -> Option<Verdict> {
+        let enabled = self.record.cron_start_time?;
+        let Some(run) =
+            self.live.iter().filter(|it| !it.state.has_ended()).min_by_key(|it| it.slot)
+        else {
+            return self.missed_run(cron, enabled).map(Verdict::from);
+        };
+        let started = ScheduledTime::from_slot(run.slot)?.max(enabled);
+        let last_end = self.last_end().map_or(enabled, ScheduledTime::from_time).max(enabled);
+        let hangs =
+            format!("{} has not ended since {}", self.name_and_node(run), run.created.utc());
+        let (since, cause) = match cron.concurrency {
+            ConcurrencyPolicy::Forbid => (started, format!("{hangs}, and blocks the next runs")),
+            ConcurrencyPolicy::Allow => {
+                (started.max(last_end), format!("{hangs}, and neither have the later runs"))
+            }
+            ConcurrencyPolicy::Replace => (
+                cron.schedule.next_after(&cron.time_zone, last_end)?,
+                "each run is replaced by the next one before it ends".to_owned(),
+            ),
+        };
+        let next = |after: &ScheduledTime| cron.schedule.next_after(&cron.time_zone, *after);
+        let due = std::iter::successors(next(&since), next).take_while(|it| it.time() <= self.now);
+        let due: Vec<ScheduledTime> = due.take(OVERTAKEN_RUNS_MAX).collect();
+        if due.len() == OVERTAKEN_RUNS_MAX || due.first()?.time() + OVERTAKEN_TIME_MAX < self.now {
+            let hint = format!("see `{}`, and set `x-fizz.job.timeout`", self.command("logs"));
+            return Some(self.job_problem("hangs").because(cause, hint).into());
+        }
+        (cron.concurrency == ConcurrencyPolicy::Forbid).then_some(Verdict::Changing(cause, None))
+    }
+
+    /// When a run last ended by itself.
+    fn last_end(&self) -> Option<WallTime> {
+        let runs = self.live.iter().chain(&self.lost);
+        runs.filter(|it| it.state.has_ended() && !it.is_withdrawn()).map(|it| it.state_since).max()
+    }
+
+    fn missed_run(&self, cron: &CronSpec, enabled: ScheduledTime) -> Option<Condition> {
+        let until =
+            ScheduledTime::from_time(WallTime(self.now.0.saturating_sub(START_DELAY_MAX.0)));
+        let due = cron.schedule.last_until(&cron.time_zone, until)?;
+        let runs = self.live.iter().chain(&self.lost);
+        // A run that was skipped for one that has succeeded since is no problem any more.
+        let covered = runs
+            .filter_map(|run| ScheduledTime::from_slot(run.slot))
+            .chain(self.last_end().map(ScheduledTime::from_time))
+            .fold(enabled, Ord::max);
+        let cause = format!("no node was able to start it at {}", due.time().utc());
+        let hint = "wait for the next run, or set `x-fizz.cron.missed: run_once` to catch up on missed ones";
+        (covered < due).then(|| self.job_problem("missed its last run").because(cause, hint))
+    }
+}

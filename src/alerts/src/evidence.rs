@@ -1,0 +1,221 @@
+//! What a node has observed of its containers, its proxy and its sockets. None of it is replicated.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
+};
+
+use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_model::{
+    ContainerId, Millis, MonotonicTime, ServiceKey, WallTime,
+    federation::ServiceHealth,
+    spec::{Protocol, ServiceSpec},
+};
+use fizz_node::NodeView;
+use fizz_wire::Gateway;
+
+/// The period whose requests are judged.
+pub(crate) const REQUEST_WINDOW: Millis = Millis::from_secs(60);
+
+/// How long kills for lack of memory are a problem after the last one.
+const KILLS_REPORTED: Millis = Millis::from_secs(10 * 60);
+
+/// This many consecutive published ports are a range, whose ports a program opens on demand.
+const RANGE_PORTS_MIN: usize = 5;
+
+/// What a node has observed.
+#[derive(Debug, Default)]
+pub struct Evidence {
+    pub(crate) ports: BTreeMap<(Run, u16), PortEvidence>,
+    /// The recent counts of each service and route, the newest last.
+    pub(crate) requests: BTreeMap<(ServiceKey, String), VecDeque<(MonotonicTime, RequestCounts)>>,
+    has_counted_requests: bool,
+    pub(crate) kills: BTreeMap<ContainerId, Kills>,
+    new_kills: BTreeMap<ContainerId, u32>,
+    /// Why the node does not listen, by what should.
+    pub(crate) listeners: BTreeMap<&'static str, String>,
+    pub(crate) gateway: Option<Gateway>,
+}
+
+/// One run of a container: its id, and the number of its restarts.
+pub type Run = (ContainerId, u32);
+
+/// What a connection to a container's port meets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortState {
+    /// It is accepted.
+    Open,
+    /// Nothing listens.
+    Closed,
+    /// The program listens only at this loopback address.
+    Loopback(IpAddr),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PortEvidence {
+    pub(crate) state: PortState,
+    pub(crate) was_open: bool,
+}
+
+/// The requests of a route since its proxy started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    /// All of them.
+    pub total: u64,
+    /// Those with a 5xx status.
+    pub server_errors: u64,
+    /// Those with a 4xx status, among them those whose client left.
+    pub client_errors: u64,
+    /// Those that took longer than a second.
+    pub slow: u64,
+}
+
+/// The kills of a container's processes for lack of memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Kills {
+    pub(crate) count: u32,
+    pub(crate) first: WallTime,
+    last: WallTime,
+}
+
+/// Why connections arrive at a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PortUse {
+    Published,
+    Exported,
+    Routed,
+}
+
+/// The TCP ports of a service to which Fizz sends connections.
+pub(crate) fn served_ports(spec: &ServiceSpec) -> BTreeMap<u16, PortUse> {
+    let published = spec.container.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+    let published = Vec::from_iter(published.map(|port| port.target).collect::<BTreeSet<_>>());
+    let single = published.chunk_by(|a, b| b - a == 1).filter(|run| run.len() < RANGE_PORTS_MIN);
+    let mut ports: BTreeMap<_, _> =
+        single.flatten().map(|port| (*port, PortUse::Published)).collect();
+    let exported = spec.x_fizz.export.iter().flat_map(|export| &export.ports);
+    ports.extend(exported.map(|port| (*port, PortUse::Exported)));
+    // A route with redirects may answer all its requests itself, and then its port means nothing.
+    let routes = spec.x_fizz.forwarding_routes().filter(|route| route.filters.redirects.is_empty());
+    ports.extend(routes.map(|route| (route.port, PortUse::Routed)));
+    ports
+}
+
+/// A replica on this node that should accept connections now.
+pub struct Server<'a> {
+    /// Its record.
+    pub container: &'a ContainerRecord,
+    /// Its service.
+    pub spec: &'a ServiceSpec,
+    /// Its ports.
+    pub ports: Vec<u16>,
+}
+
+/// The replicas on this node that should accept connections now.
+pub fn servers(view: &NodeView) -> impl Iterator<Item = Server<'_>> {
+    let own = view.state.containers().filter(|it| it.node == view.me && it.one_off.is_none());
+    own.filter(|it| it.is_serving() && !it.is_paused()).filter_map(|container| {
+        let key = &container.service;
+        let service = view.state.services().get(key)?;
+        let spec = view.projects.get(&key.project)?.services.get(&key.service)?;
+        // A program that is asked to stop closes its ports first.
+        let stays = service.desired_state == DesiredState::Run
+            && service.restart_requests <= container.handled_restart_requests
+            && !container.stopped_on_request;
+        let ports: Vec<u16> = served_ports(spec).into_keys().collect();
+        let is_server = !ports.is_empty() && !spec.deploy.mode.is_job();
+        (stays && is_server && container.matches_template(&service.template)).then_some(Server {
+            container,
+            spec,
+            ports,
+        })
+    })
+}
+
+impl Evidence {
+    /// Records the state of a port.
+    pub fn record_port(&mut self, run: Run, port: u16, state: PortState) {
+        let was_open = self.ports.get(&(run, port)).is_some_and(|it| it.was_open);
+        let was_open = was_open || state == PortState::Open;
+        self.ports.insert((run, port), PortEvidence { state, was_open });
+    }
+
+    /// Records the counters of all routes of this node's proxy, each with its service and its name.
+    pub fn record_requests(
+        &mut self,
+        view: &NodeView,
+        routes: impl IntoIterator<Item = (ServiceKey, String, RequestCounts)>,
+        now: MonotonicTime,
+    ) {
+        let mut before = std::mem::take(&mut self.requests);
+        let mut serving = None;
+        for (service, route, counts) in routes {
+            let is_serving =
+                serving.get_or_insert_with(|| serving_services(view)).contains(&service);
+            let key = (service, route);
+            let zero = || VecDeque::from([(now, RequestCounts::default())]);
+            let mut samples = match before.remove(&key) {
+                // Without a replica, the service's own state explains the failures.
+                _ if !is_serving => VecDeque::new(),
+                Some(old) if old.back().is_some_and(|(_, last)| last.total <= counts.total) => old,
+                // The proxy or the route is new.
+                _ if self.has_counted_requests => zero(),
+                _ => VecDeque::new(),
+            };
+            samples.push_back((now, counts));
+            while samples.get(1).is_some_and(|(at, _)| REQUEST_WINDOW <= now - *at) {
+                samples.pop_front();
+            }
+            self.requests.insert(key, samples);
+        }
+        self.has_counted_requests = true;
+    }
+
+    /// Records that the kernel has killed a process of a container for lack of memory.
+    pub fn record_oom_kill(&mut self, container: ContainerId) {
+        let count = self.new_kills.entry(container).or_default();
+        *count = count.saturating_add(1);
+    }
+
+    /// Records why a listener of this node has no socket, or that it has one.
+    pub fn record_listener(&mut self, name: &'static str, failure: Option<String>) {
+        match failure {
+            Some(failure) => self.listeners.insert(name, failure),
+            None => self.listeners.remove(name),
+        };
+    }
+
+    /// Records this node's links to other clusters, if it is a gateway.
+    pub fn record_gateway(&mut self, gateway: Option<Gateway>) {
+        self.gateway = gateway;
+    }
+
+    /// Forgets what is over. Returns the numbers of kills since the last call.
+    pub fn advance(&mut self, view: &NodeView, now: WallTime) -> BTreeMap<ContainerId, u32> {
+        self.ports.retain(|((id, restarts), _), _| {
+            view.state.container(*id).is_some_and(|it| it.restart_count == *restarts)
+        });
+        self.kills.retain(|_, kills| now < kills.last + KILLS_REPORTED);
+        for (id, count) in &self.new_kills {
+            let kills = self.kills.entry(*id).or_insert(Kills { count: 0, first: now, last: now });
+            kills.count = kills.count.saturating_add(*count);
+            kills.last = now;
+        }
+        std::mem::take(&mut self.new_kills)
+    }
+}
+
+/// The services and imports that should answer requests now.
+fn serving_services(view: &NodeView) -> BTreeSet<ServiceKey> {
+    let should_run = |key: &&ServiceKey| {
+        view.state.services().get(*key).is_some_and(|it| it.desired_state == DesiredState::Run)
+    };
+    let replicas = view.state.containers().filter(|it| it.one_off.is_none());
+    let serving = replicas.filter(|it| view.is_serving(it) && !it.is_paused());
+    let services: BTreeSet<&ServiceKey> = serving.map(|it| &it.service).collect();
+    let imports = view
+        .import_routes()
+        .into_iter()
+        .filter_map(|(key, route)| (route.source?.health == ServiceHealth::Healthy).then_some(key));
+    services.into_iter().filter(should_run).cloned().chain(imports).collect()
+}
