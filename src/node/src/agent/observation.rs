@@ -392,7 +392,7 @@ impl ContainerAgent {
             || record.stopped_on_request
             || desired_state.is_none_or(|desired_state| desired_state != DesiredState::Run);
         let is_expected = is_expected && exceeded_timeout.is_none();
-        let is_unexplained = !is_expected && !exit.oom_killed && record.state.is_up();
+        let is_unexplained = !is_expected && record.state.is_up();
         let outage =
             self.outage.filter(|_| is_unexplained && is_interrupted(store, &record, exit.code));
         if let Some(outage) = outage {

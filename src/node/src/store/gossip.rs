@@ -157,6 +157,7 @@ impl Store {
         self.projects.mark_dirty(projects);
         for id in containers {
             self.remote_container_changed(id, now);
+            self.inspect_if_own(id);
         }
         for key in keys {
             self.pending_output.extend(self.cluster.unwrap_key(key, &self.state));
@@ -166,6 +167,16 @@ impl Store {
         }
         self.node_cache.mark_dirty(nodes.iter().copied());
         if nodes.is_empty() { vec![] } else { self.members_changed(nodes, now) }
+    }
+
+    /// Asks the runtime about a container of this node whose record has come from another member. This node wrote it
+    /// before it lost its state, and the container may be gone.
+    fn inspect_if_own(&mut self, id: ContainerId) {
+        let own =
+            self.state.container(id).filter(|it| it.node == self.me && self.host.runtime.is_up());
+        let inspect =
+            own.and_then(|container| Some(Effect::Inspect(id, container.runtime_id.clone()?)));
+        self.pending_output.extend(inspect);
     }
 
     /// Reports a change of another node's container.
