@@ -111,6 +111,59 @@ async fn a_removed_backend_finishes_its_requests_and_is_left_without_connections
     }
 }
 
+/// Opens a tunnel to the backend, which echoes.
+async fn open_tunnel(proxy: &Proxy) -> TcpStream {
+    let request = "GET /upgrade HTTP/1.1\r\nhost: site.test\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
+    let mut stream = TcpStream::connect(proxy.http).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    assert!(read_head(&mut stream).await.starts_with("HTTP/1.1 101"));
+    stream
+}
+
+async fn assert_echoes(tunnel: &mut TcpStream) {
+    tunnel.write_u32(7).await.unwrap();
+    assert_eq!(in_time(tunnel.read_u32()).await.unwrap(), 7);
+}
+
+#[tokio::test]
+async fn a_tunnel_outlives_its_backends_route_but_not_its_node() {
+    let backend = Backend::start().await.address;
+    let mut proxy = Proxy::start([route(&[backend])]).await;
+    let mut tunnel = open_tunnel(&proxy).await;
+    proxy.routes.routes = vec![route(&[])];
+    proxy.routes.dead_ranges = vec!["10.100.4.0/24".to_owned()];
+    proxy.apply().await;
+    assert_echoes(&mut tunnel).await;
+
+    proxy.routes.routes = vec![route(&[backend])];
+    proxy.routes.dead_ranges.push(format!("{}/32", backend.ip()));
+    proxy.apply().await;
+    assert!(in_time(tunnel.read_u8()).await.is_err());
+
+    // The replica still answers, as if only its node's daemon were down.
+    let mut tunnel = open_tunnel(&proxy).await;
+    proxy.routes.dead_ranges.remove(0);
+    proxy.apply().await;
+    assert_echoes(&mut tunnel).await;
+}
+
+#[tokio::test]
+async fn a_response_from_a_node_that_dies_ends_with_an_error() {
+    for protocol in [BackendProtocol::Http, BackendProtocol::H2c] {
+        let backend = Backend::start().await.address;
+        let mut proxy = Proxy::start([Route { protocol, ..route(&[backend]) }]).await;
+        let (sender, body) = streamed();
+        sender.send(Frame::data("first".into())).await.unwrap();
+        let mut client = Client::http1(proxy.http).await;
+        let request = Request::builder().method("POST");
+        let mut response = client.send(request, "/echo", body).await.unwrap();
+        next_frame(response.body_mut()).await;
+        proxy.routes.dead_ranges = vec![format!("{}/32", backend.ip())];
+        proxy.apply().await;
+        assert!(in_time(response.into_body().collect()).await.is_err(), "{protocol:?}");
+    }
+}
+
 #[tokio::test]
 async fn each_connection_with_the_proxy_protocol_names_its_client() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -51,6 +51,8 @@ pub struct Routes {
     pub proxy_protocol: bool,
     /// The path at which the proxy itself answers the health checks of a load balancer, for all hosts.
     pub health_path: Option<String>,
+    /// The address ranges of the containers on dead nodes. When a range is added, the connections to it are closed.
+    pub dead_ranges: Vec<String>,
 }
 
 /// A route with its backends. [`HttpRoute`] explains the fields that both types have.

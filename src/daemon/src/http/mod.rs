@@ -148,7 +148,7 @@ impl HttpLoop {
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            let has_changed = last.as_ref().is_none_or(|last| !last.has_same_topology(&view));
+            let has_changed = last.as_ref().is_none_or(|last| !routes::are_same(last, &view));
             if has_changed {
                 self.routes =
                     routes::desired(&view, &self.inner.settings, *console.borrow_and_update());

@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use fizz_cluster::{
     state::{CONSOLE_SERVICE, DesiredState},
-    topology::{DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyView, deployed_routes},
+    topology::{
+        DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyView, assign_blocks,
+        deployed_routes, mesh_nodes,
+    },
 };
 use fizz_model::{
     HostName, NodeId, ServiceKey,
@@ -49,7 +52,26 @@ pub(super) fn desired(
         trusted_proxies: settings.trusted_proxies.iter().map(ToString::to_string).collect(),
         proxy_protocol: settings.proxy_protocol,
         health_path: settings.health_path.clone(),
+        dead_ranges: dead_ranges(view),
     }
+}
+
+/// Whether two views lead to the same routes. The topology does not tell dead nodes from unreachable ones.
+pub(super) fn are_same(view: &NodeView, other: &NodeView) -> bool {
+    let is_same = |node| view.is_dead(node) == other.is_dead(node);
+    view.has_same_topology(other) && view.unreachable().all(is_same)
+}
+
+/// The address blocks of the nodes that are dead, or were removed from the cluster. Backends have IPv4 addresses.
+fn dead_ranges(view: &NodeView) -> Vec<String> {
+    let Some(plan) = view.address_plan else { return vec![] };
+    let is_gone = |node: NodeId| view.is_dead(node) || view.state.has_left(node);
+    let blocks = assign_blocks(&plan, &mesh_nodes(&view.state));
+    let gone = view.state.nodes().iter().filter(|(id, _)| is_gone(**id));
+    let claimed = gone.filter_map(|(_, node)| node.mesh.as_ref()).flat_map(|it| it.claims.keys());
+    // A living node may have claimed the same block.
+    let lost = claimed.filter(|block| blocks.holder(**block).is_none_or(is_gone));
+    lost.map(ToString::to_string).collect()
 }
 
 fn console_route(host: &HostName, address: Option<SocketAddr>) -> Route {

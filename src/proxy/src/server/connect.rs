@@ -15,6 +15,7 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::TlsConnector;
 
 use super::{
+    backend_sockets::BackendSockets,
     proxy_protocol,
     transport::{self, Io},
     upload::Upload,
@@ -71,9 +72,11 @@ impl Connection {
         usage: Usage,
         client: (SocketAddr, SocketAddr),
         tls: &TlsConnector,
+        sockets: &BackendSockets,
     ) -> io::Result<Self> {
-        let mut stream = TcpStream::connect(endpoint.address).await?;
+        let stream = TcpStream::connect(endpoint.address).await?;
         tcp::configure(&stream, usage.silence_timeout())?;
+        let mut stream = sockets.add(stream, endpoint.address.ip());
         if endpoint.proxy_protocol {
             stream.write_all(&proxy_protocol::header(client.0, client.1)?).await?;
         }

@@ -198,7 +198,8 @@ impl Dispatch<'_> {
     ) -> Result<Connection, Error> {
         let source = SocketAddr::new(self.client, self.downstream.peer.port());
         let client = (source, self.downstream.local);
-        let open = Connection::open(upstream.endpoint, usage, client, &self.server.connector);
+        let Server { connector, backend_sockets, .. } = self.server;
+        let open = Connection::open(upstream.endpoint, usage, client, connector, backend_sockets);
         let limit = if attempt == Attempt::Last { RETRY_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         timeout(limit, open)
             .await

@@ -5,7 +5,8 @@
 //!    a request themselves (`rate_limit`, `redirect`, `cors`, `auth`).
 //! 3. `forward` asks the service for `forward_auth`, and rewrites the `headers`.
 //! 4. `dispatch` lets the `balancer` select an `upstream`, and sends the request on a pooled connection or a new one
-//!    (`connect`), or waits for one (`hold`). Both directions are streamed (`upload`, `response`, `compress`).
+//!    (`connect`, `backend_sockets`), or waits for one (`hold`). Both directions are streamed (`upload`, `response`,
+//!    `compress`).
 //! 5. `telemetry` counts and logs the request.
 
 mod error;
@@ -18,6 +19,7 @@ mod auth;
 mod headers;
 mod upload;
 mod proxy_protocol;
+mod backend_sockets;
 mod connect;
 mod upstream;
 mod balancer;

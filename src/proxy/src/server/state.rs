@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     auth::Authenticator,
+    backend_sockets::BackendSockets,
     router::Router,
     telemetry::{AccessLog, Record},
     tls::{self, CertificateStore},
@@ -30,6 +31,7 @@ pub(crate) struct Server {
     pub(super) certificates: Arc<Swap<CertificateStore>>,
     pub(super) acceptor: TlsAcceptor,
     pub(super) connector: TlsConnector,
+    pub(super) backend_sockets: BackendSockets,
     pub(super) authenticator: Authenticator,
     /// When the proxy began to drain.
     pub(super) draining_since: OnceLock<Instant>,
@@ -47,6 +49,7 @@ impl Server {
             acceptor: tls::acceptor(Arc::clone(&certificates)).map_err(io::Error::other)?,
             connector: tls::connector().map_err(io::Error::other)?,
             certificates,
+            backend_sockets: BackendSockets::default(),
             authenticator: Authenticator::new()?,
             draining_since: OnceLock::new(),
             drain_signals: (0..workers).map(|_| CancellationToken::new()).collect(),
@@ -59,7 +62,8 @@ impl Server {
         self.drain_signals.len()
     }
 
-    pub(crate) fn set_routes(&self, routes: Routes) {
+    pub(crate) fn set_routes(&self, mut routes: Routes) {
+        let dead_ranges = std::mem::take(&mut routes.dead_ranges);
         let previous =
             self.router.replace(Router::new(routes, &self.router.load(), self.workers()));
         let current = self.router.load();
@@ -68,6 +72,8 @@ impl Server {
                 upstream.retire();
             }
         }
+        // The requests that this interrupts are retried with the new routes.
+        self.backend_sockets.set_dead_ranges(&dead_ranges);
     }
 
     pub(crate) fn set_certificates(&self, certificates: Certificates) {

@@ -1,15 +1,22 @@
-//! HTTP routes to replicas on several nodes: no request fails while replicas, daemons and proxies are replaced.
+//! HTTP routes to replicas on several nodes: no request fails while replicas, daemons and proxies are replaced, and no
+//! connection outlives its replica's node.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering};
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 use super::{
-    NODES, deploy,
+    NODES, cluster, deploy,
     draining::{BUSY, expect_no_failures_while, responses_min},
     ingress::start_with_client,
     nat::restart_daemon,
     upgrade::{modified_program, wait_for_state},
 };
-use crate::{cluster::nodes::Nodes, harness::EngineKind};
+use crate::{cluster::nodes::Nodes, harness::EngineKind, network::in_netns};
 
 /// The service of [`BUSY`] with a route for all hosts, and without a published port. Each version listens at another
 /// port. With a replica on every node, none is moved if a busy machine takes long to start a daemon.
@@ -80,4 +87,53 @@ fn an_upgrade_replaces_the_proxies_without_a_failed_request() {
             });
         }
     });
+}
+
+/// A server on node `b` that switches protocols, and then sends a line every 200 ms.
+const CHAT: &str = r#"
+name: chat
+services:
+  web:
+    image: busybox
+    command:
+      - sh
+      - -c
+      - |
+        cat > /push <<'END'
+        while read line && [ $${#line} -gt 1 ]; do :; done
+        printf 'HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n'
+        while echo pushed; do sleep 0.2; done
+        END
+        exec nc -ll -p 80 -e sh /push
+    stop_signal: SIGKILL
+    x-fizz: {http: [{port: 80, tls: false}]}
+    deploy: {placement: {constraints: [node.hostname == b]}}
+"#;
+
+#[test]
+fn a_websocket_is_closed_once_its_replicas_node_is_dead() {
+    let nodes = cluster(2, EngineKind::from_env());
+    deploy(&nodes, "a", CHAT);
+    let (network, address) = (nodes.open_netns("a"), nodes.ip("a"));
+    let open = || {
+        let mut stream = in_netns(&network, || TcpStream::connect((address.as_str(), 80))).ok()?;
+        // Without word of the dead node, the proxy would wait for five minutes.
+        stream.set_read_timeout(Some(Duration::from_secs(150))).unwrap();
+        let request = "GET / HTTP/1.1\r\nhost: chat.test\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
+        stream.write_all(request.as_bytes()).ok()?;
+        let mut lines = BufReader::new(stream).lines();
+        lines.next()?.ok()?.contains(" 101 ").then_some(lines)
+    };
+    let mut pushed = None;
+    nodes.wait_until("a routes to b", || {
+        pushed = open();
+        pushed.is_some()
+    });
+    let mut pushed = pushed.unwrap();
+    assert!(pushed.any(|line| line.unwrap() == "pushed"));
+    nodes.lab("kill", &["b"]);
+    let error = pushed.find_map(Result::err);
+    assert!(error.is_none(), "{error:?}");
+    let states = nodes.member_states("a");
+    assert_eq!(states[1].1, "dead", "a suspicion closes nothing");
 }
