@@ -127,6 +127,12 @@ pub trait Cluster: Send + Sync {
         ticket: &'a str,
     ) -> BoxFuture<'a, Result<String, Refusal>>;
 
+    /// Tells this member that another one is at this address now, and waits until the two reach each other.
+    fn locate<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<wire::Located, Refusal>> {
+        let why = format!("this node is in no cluster, so it has no member at {address}");
+        Box::pin(std::future::ready(Err(Refusal::Conflict(why))))
+    }
+
     /// Lets the daemon restart: every connection to it ends.
     fn restart(&self);
 

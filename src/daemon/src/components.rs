@@ -83,8 +83,7 @@ pub(super) async fn assemble(
     let (datagrams, datagram_receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
     let (log, vault) = (Arc::new(EventLog::starting_at(now.wall)), Arc::clone(&data.vault));
     let inspector = Arc::new(ContainerInspector::new(config, runtime.clone(), view.clone()));
-    let admin =
-        Arc::new(ClusterHandle::new(config, data, view.clone(), requests.clone(), clock, tasks));
+    let admin = Arc::new(ClusterHandle::new(config, data, &view, &requests, &events, clock, tasks));
     let (http, http_loop) =
         HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
     let (context, start_checks) =

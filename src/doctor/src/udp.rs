@@ -171,6 +171,7 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
                     | NodeState::Left => "this node can't tell whether it is down or disconnected",
                 })
                 .fix(format!("check that {name} is up and `fizz daemon` is running there, then run `fizz doctor` on it"))
+                .fix(format!("if {name} has a new address, run `fizz join NEW_ADDRESS` on this node"))
                 .fix(format!("if it is gone permanently, run `fizz node rm {name}`"))
                 .fix(format!("if it is healthy, allow TCP and UDP port {port} between the two nodes")),
         ),
@@ -277,6 +278,7 @@ mod tests {
         });
         assert_eq!(down.summary, "b (192.0.2.2:7780) does not respond over UDP or TCP");
         assert_eq!((down.severity, down.findings.len()), (Severity::Warning, 1));
+        assert!(down.findings[0].cure[1].contains("`fizz join NEW_ADDRESS`"));
         let no_address = run_check(|peer| peer.address = None);
         assert_eq!(no_address.severity, Severity::Unchecked);
     }

@@ -65,6 +65,8 @@ pub enum Event {
     Underlay(Box<Underlay>),
     /// Probe these members now, for the checks of `fizz doctor`.
     ProbeMembers(Vec<NodeId>),
+    /// A member has proven on a stream that it is at this address now, after a user's `fizz join`.
+    MemberLocated(NodeId, SocketAddr),
     /// The machine at this address has a copy of the data directory of a node that runs elsewhere.
     DuplicateFound(NodeId, IpAddr),
     /// A container has begun or ceased to accept the connections to its published ports.
@@ -99,6 +101,7 @@ impl Event {
             | Self::SecretsLockKeyReceived(..)
             | Self::Underlay(_)
             | Self::ProbeMembers(_)
+            | Self::MemberLocated(..)
             | Self::DuplicateFound(..)
             | Self::IngressHealth(..)
             | Self::Ipv6SupportChanged(..)

@@ -220,9 +220,8 @@ impl Node {
             Event::SecretsLockKeyReceived(lock, key) => drop(self.accept_lock_key(lock, key)),
             // The underlay is the physical network that carries the WireGuard overlay network.
             Event::Underlay(underlay) => underlay_changed(store, *underlay),
-            Event::ProbeMembers(nodes) => {
-                return store.handle_gossip(Input::ProbeMembers(nodes), now);
-            }
+            Event::ProbeMembers(nodes) => return store.probe_members(nodes, now),
+            Event::MemberLocated(node, address) => return store.member_located(node, address, now),
             Event::DuplicateFound(node, address) => store.duplicate_found(node, address, now),
             // The load balancer of published ports has seen a container accept, refuse or ignore a connection.
             Event::IngressHealth(container, health) => {

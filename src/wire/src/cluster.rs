@@ -50,6 +50,23 @@ pub struct Joined {
     pub cluster: String,
 }
 
+/// A request that tells a member where another member is now.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Locate {
+    /// The address of the other member: `HOST:PORT`.
+    pub address: String,
+}
+
+/// The member that was found at an address.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Located {
+    /// Its name.
+    pub node: String,
+    /// Whether the two nodes reached each other before the request, which then changed nothing.
+    pub was_connected: bool,
+}
+
 /// The query of a request to leave the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -64,8 +64,8 @@ pub use certificates::{
     SetAcmeAccount,
 };
 pub use cluster::{
-    Cluster, CreateToken, Founded, Join, Joined, Labels, Leave, NewToken, RemoveNode, Rotated,
-    Token, TokenState,
+    Cluster, CreateToken, Founded, Join, Joined, Labels, Leave, Locate, Located, NewToken,
+    RemoveNode, Rotated, Token, TokenState,
 };
 pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImage};
 pub use compose_projects::{ComposeContainer, RestoreComposeContainer};

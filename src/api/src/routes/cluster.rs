@@ -22,10 +22,12 @@ use crate::{
     extract::{self, PathParams, QueryParams},
     problem::{ApiError, ApiResult},
     render,
+    rights::{ADMIN, RouteScope::Common, read},
+    table::Route,
 };
 
 /// The content type of age files, for which none is registered.
-pub(super) const AGE: &str = "application/octet-stream";
+const AGE: &str = "application/octet-stream";
 
 /// The maximum lifetime of a join token: ten years.
 const TOKEN_TTL_MS_MAX: u64 = 10 * 366 * 86_400_000;
@@ -34,7 +36,53 @@ const TOKEN_TTL_MS_MAX: u64 = 10 * 366 * 86_400_000;
 const LEAVE_TIMEOUT_MS: u64 = 5 * 60_000;
 const LEAVE_TIMEOUT_MS_MAX: u64 = 24 * 3_600_000;
 
-pub(super) async fn show(State(app): State<App>) -> Json<wire::Cluster> {
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/cluster", read(Common), show)
+            .summary("Shows the cluster as this node sees it")
+            .response::<wire::Cluster>("200", "The cluster"),
+        Route::post("/v1/cluster/init", ADMIN, init)
+            .summary("Creates a cluster with this node as its only member; the daemon restarts after the response")
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
+        Route::post("/v1/cluster/backup", ADMIN, backup)
+            .summary("Returns a backup of everything that users created, encrypted to the age keys in the request; once \
+                 decrypted, it contains all secrets in plain text")
+            .json_body::<wire::MakeBackup>()
+            .raw_response(AGE, "An age file with a `Backup`, as JSON"),
+        Route::post("/v1/cluster/restore", ADMIN, restore)
+            .summary("Creates a one-node cluster from a backup; the daemon restarts after the response")
+            .json_body::<wire::Backup>()
+            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
+        Route::post("/v1/cluster/join", ADMIN, join)
+            .summary("Joins a cluster through one of its members; the daemon restarts after the response")
+            .json_body::<wire::Join>()
+            .response::<wire::Joined>("200", "The cluster's name"),
+        Route::post("/v1/cluster/locate", ADMIN, locate)
+            .summary("Tells this member the new address of another one, and waits until they reach each other")
+            .json_body::<wire::Locate>()
+            .response::<wire::Located>("200", "The member at that address"),
+        Route::post("/v1/cluster/leave", ADMIN, leave)
+            .summary("Moves this node's containers to other nodes, and leaves the cluster; the daemon restarts after the response")
+            .query::<wire::Leave>()
+            .empty_response("204", "The node has left"),
+        Route::post("/v1/cluster/rotate", ADMIN, rotate)
+            .summary("Rotates the cluster's key")
+            .response::<wire::Rotated>("200", "The key's number"),
+        Route::get("/v1/tokens", ADMIN, tokens)
+            .summary("Lists join tokens, without their secrets")
+            .list_response::<wire::Token>("Tokens"),
+        Route::post("/v1/tokens", ADMIN, create_token)
+            .summary("Creates a join token")
+            .json_body::<wire::CreateToken>()
+            .response::<wire::NewToken>("201", "The token, which is shown only once"),
+        Route::delete("/v1/tokens/{id}", ADMIN, revoke_token)
+            .summary("Revokes a token")
+            .empty_response("204", "The token is revoked"),
+    ]
+}
+
+async fn show(State(app): State<App>) -> Json<wire::Cluster> {
     let problems = meta::readiness_problems(&app).await;
     let view = app.backend.view();
     let now = (app.backend.clock)().wall;
@@ -64,7 +112,7 @@ fn state_hash(view: &NodeView) -> String {
     hex::encode(view.state.content_hash().unwrap_or_default())
 }
 
-pub(super) async fn init(
+async fn init(
     State(app): State<App>,
     Extension(after_response): Extension<AfterResponse>,
 ) -> ApiResult<Response> {
@@ -72,7 +120,7 @@ pub(super) async fn init(
     respond_and_restart(&app, &after_response, created)
 }
 
-pub(super) async fn restore(
+async fn restore(
     State(app): State<App>,
     Extension(after_response): Extension<AfterResponse>,
     extract::Backup(backup): extract::Backup,
@@ -93,7 +141,7 @@ fn respond_and_restart(
     Ok(closing_response(Json(cluster)))
 }
 
-pub(super) async fn backup(
+async fn backup(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::MakeBackup>,
 ) -> ApiResult<Response> {
@@ -120,7 +168,7 @@ pub(super) fn age_recipients(texts: &[String]) -> Result<Vec<x25519::Recipient>,
     if problems.is_empty() { Ok(recipients) } else { Err(problems) }
 }
 
-pub(super) async fn join(
+async fn join(
     State(app): State<App>,
     Extension(after_response): Extension<AfterResponse>,
     extract::Json(join): extract::Json<wire::Join>,
@@ -129,6 +177,13 @@ pub(super) async fn join(
     let cluster = joined.map_err(ApiError::Cluster)?;
     restart_after_response(&app, &after_response);
     Ok(closing_response(Json(wire::Joined { cluster })))
+}
+
+async fn locate(
+    State(app): State<App>,
+    extract::Json(locate): extract::Json<wire::Locate>,
+) -> ApiResult<Json<wire::Located>> {
+    app.backend.cluster.locate(&locate.address).await.map(Json).map_err(ApiError::Cluster)
 }
 
 /// Lets the daemon restart once the response is sent or the client has disconnected.
@@ -142,7 +197,7 @@ fn closing_response(response: impl IntoResponse) -> Response {
     ([(header::CONNECTION, "close")], response).into_response()
 }
 
-pub(super) async fn leave(
+async fn leave(
     State(app): State<App>,
     QueryParams(query): QueryParams<wire::Leave>,
 ) -> ApiResult<Response> {
@@ -151,19 +206,19 @@ pub(super) async fn leave(
     Ok(closing_response(StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn rotate(State(app): State<App>) -> ApiResult<Json<wire::Rotated>> {
+async fn rotate(State(app): State<App>) -> ApiResult<Json<wire::Rotated>> {
     let epoch = app.backend.cluster.rotate().await.map_err(ApiError::Cluster)?;
     Ok(Json(wire::Rotated { key_epoch: epoch.number() }))
 }
 
-pub(super) async fn tokens(State(app): State<App>) -> Json<Vec<wire::Token>> {
+async fn tokens(State(app): State<App>) -> Json<Vec<wire::Token>> {
     let view = app.backend.view();
     let mut tokens = app.backend.cluster.tokens();
     tokens.sort_by_key(|token| (token.created, token.id));
     Json(tokens.iter().map(|token| render::token(&view, token)).collect())
 }
 
-pub(super) async fn create_token(
+async fn create_token(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::CreateToken>,
 ) -> ApiResult<(StatusCode, Json<wire::NewToken>)> {
@@ -177,7 +232,7 @@ pub(super) async fn create_token(
     Ok((StatusCode::CREATED, Json(token)))
 }
 
-pub(super) async fn revoke_token(
+async fn revoke_token(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> ApiResult<StatusCode> {

@@ -67,7 +67,7 @@ use super::{
 
 /// The table of all routes.
 pub(super) fn table() -> Vec<Route> {
-    let mut table = cluster();
+    let mut table = cluster::routes();
     table.extend(grants());
     table.extend(console::routes());
     table.extend(nodes());
@@ -92,47 +92,6 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(upgrade::routes());
     table.extend(meta());
     table
-}
-
-fn cluster() -> Vec<Route> {
-    vec![
-        Route::get("/v1/cluster", read(Common), cluster::show)
-            .summary("Shows the cluster as this node sees it")
-            .response::<wire::Cluster>("200", "The cluster"),
-        Route::post("/v1/cluster/init", ADMIN, cluster::init)
-            .summary("Creates a cluster with this node as its only member; the daemon restarts after the response")
-            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
-        Route::post("/v1/cluster/backup", ADMIN, cluster::backup)
-            .summary("Returns a backup of everything that users created, encrypted to the age keys in the request; once \
-                 decrypted, it contains all secrets in plain text")
-            .json_body::<wire::MakeBackup>()
-            .raw_response(cluster::AGE, "An age file with a `Backup`, as JSON"),
-        Route::post("/v1/cluster/restore", ADMIN, cluster::restore)
-            .summary("Creates a one-node cluster from a backup; the daemon restarts after the response")
-            .json_body::<wire::Backup>()
-            .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
-        Route::post("/v1/cluster/join", ADMIN, cluster::join)
-            .summary("Joins a cluster through one of its members; the daemon restarts after the response")
-            .json_body::<wire::Join>()
-            .response::<wire::Joined>("200", "The cluster's name"),
-        Route::post("/v1/cluster/leave", ADMIN, cluster::leave)
-            .summary("Moves this node's containers to other nodes, and leaves the cluster; the daemon restarts after the response")
-            .query::<wire::Leave>()
-            .empty_response("204", "The node has left"),
-        Route::post("/v1/cluster/rotate", ADMIN, cluster::rotate)
-            .summary("Rotates the cluster's key")
-            .response::<wire::Rotated>("200", "The key's number"),
-        Route::get("/v1/tokens", ADMIN, cluster::tokens)
-            .summary("Lists join tokens, without their secrets")
-            .list_response::<wire::Token>("Tokens"),
-        Route::post("/v1/tokens", ADMIN, cluster::create_token)
-            .summary("Creates a join token")
-            .json_body::<wire::CreateToken>()
-            .response::<wire::NewToken>("201", "The token, which is shown only once"),
-        Route::delete("/v1/tokens/{id}", ADMIN, cluster::revoke_token)
-            .summary("Revokes a token")
-            .empty_response("204", "The token is revoked"),
-    ]
 }
 
 /// Access tokens. A grant is the cluster's record of one.

@@ -159,6 +159,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
         | Event::SecretsLockKeyReceived(..)
         | Event::Underlay(_)
         | Event::ProbeMembers(_)
+        | Event::MemberLocated(..)
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..)

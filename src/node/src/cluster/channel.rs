@@ -5,7 +5,7 @@
 //! A node's *incarnation* grows with each start of its daemon.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -38,6 +38,10 @@ pub(super) struct Channel {
     pub(super) peers: Vec<AuthorizedSender>,
     /// The source address of each member's last packet.
     pub(crate) endpoints: BTreeMap<NodeId, SocketAddr>,
+    /// The address in each member's record.
+    recorded_addresses: BTreeMap<NodeId, SocketAddr>,
+    /// The members whose recorded address has changed since their last packet.
+    moved: BTreeSet<NodeId>,
     /// When each member's last packet arrived, and which addresses have replayed its datagrams.
     pub(crate) contacts: BTreeMap<NodeId, LastContact>,
     pub(crate) traffic: Traffic,
@@ -55,6 +59,8 @@ impl Channel {
             opener: PacketOpener::new(me),
             peers: vec![],
             endpoints: BTreeMap::new(),
+            recorded_addresses: BTreeMap::new(),
+            moved: BTreeSet::new(),
             contacts: BTreeMap::new(),
             traffic: Traffic::default(),
             key_guesses: BTreeMap::new(),
@@ -72,6 +78,8 @@ impl Channel {
             (Ok(index), None) => {
                 self.peers.remove(index);
                 self.endpoints.remove(&id);
+                self.recorded_addresses.remove(&id);
+                self.moved.remove(&id);
                 self.contacts.remove(&id);
                 self.key_guesses.remove(&id);
                 self.takeovers.forget(id);
@@ -79,6 +87,27 @@ impl Channel {
             }
             (Err(_), None) => {}
         }
+        if let Some(address) = record.and_then(|node| node.address)
+            && self.recorded_addresses.insert(id, address).is_some_and(|old| old != address)
+        {
+            self.moved.insert(id);
+        }
+    }
+
+    /// Records the current address of a member.
+    pub(super) fn set_endpoint(&mut self, id: NodeId, address: SocketAddr) {
+        if self.peers.binary_search_by_key(&id, |peer| peer.id).is_ok() {
+            self.endpoints.insert(id, address);
+            self.moved.remove(&id);
+        }
+    }
+
+    /// The new address in a member's record, if no packet has arrived since it changed. Two members that have both moved
+    /// learn their addresses only in this way, through a third. It does not replace the endpoint: behind a NAT, only
+    /// that works.
+    pub(super) fn unconfirmed_address(&self, id: NodeId) -> Option<SocketAddr> {
+        let recorded = self.recorded_addresses.get(self.moved.get(&id)?)?;
+        (self.endpoints.get(&id)? != recorded).then_some(*recorded)
     }
 
     /// The newest key that this node and a member both have, according to the member's record and its packets.
@@ -144,7 +173,7 @@ impl Channel {
         };
         self.contacts.entry(node).or_default().last_datagram = Some(now);
         // The member's address may change, and an authentic packet proves the current one.
-        self.endpoints.insert(node, from);
+        self.set_endpoint(node, from);
         if let Ok(packet) = Packet::decode(&bytes) {
             let is_old = self.opener.epoch_of(node) < Some(self.keys.newest());
             return Some((

@@ -220,18 +220,32 @@ impl Cluster {
         member.map(|member| member.gossip.handle(input, state, now)).unwrap_or_default()
     }
 
-    /// The effect that sends a packet to a member.
+    /// Sends the next packets for a member to this address.
+    pub(super) fn set_endpoint(&mut self, node: NodeId, address: SocketAddr) {
+        if let Some(member) = &mut self.0 {
+            member.channel.set_endpoint(node, address);
+        }
+    }
+
+    /// The effects that send a packet to a member.
     pub(super) fn send(
         &mut self,
         receiver: NodeId,
         packet: &Packet,
         once_durable: bool,
         state: &ClusterState,
-    ) -> Option<Effect> {
-        let member = self.0.as_mut()?;
-        let address = member.address_of(receiver, state)?;
-        let datagram = member.channel.seal(receiver, packet)?;
-        Some(Effect::Send { to: address, datagram, once_durable })
+    ) -> impl Iterator<Item = Effect> + use<> {
+        let effects = self.0.as_mut().map(|member| {
+            let addresses =
+                [member.address_of(receiver, state), member.channel.unconfirmed_address(receiver)];
+            // Each is sealed separately. A member that got one datagram twice would report a replay.
+            addresses.map(|address| {
+                let to = address?;
+                let datagram = member.channel.seal(receiver, packet)?;
+                Some(Effect::Send { to, datagram, once_durable })
+            })
+        });
+        effects.into_iter().flatten().flatten()
     }
 
     /// The effect that fetches the writes that this node lacks from a member. With `rejoin_as`, this node joins the

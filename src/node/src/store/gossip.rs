@@ -41,6 +41,18 @@ impl Store {
         opened.is_some_and(|(node, packet)| self.handle_gossip(Input::Packet(node, packet), now))
     }
 
+    /// Probes a member at its new address. Its answer makes the two find each other as after a partition. Returns
+    /// whether a reconcile pass is needed.
+    pub(crate) fn member_located(&mut self, node: NodeId, address: SocketAddr, now: Now) -> bool {
+        self.cluster.set_endpoint(node, address);
+        self.probe_members(vec![node], now)
+    }
+
+    /// Probes these members now. Returns whether a reconcile pass is needed.
+    pub(crate) fn probe_members(&mut self, nodes: Vec<NodeId>, now: Now) -> bool {
+        self.handle_gossip(Input::ProbeMembers(nodes), now)
+    }
+
     /// Reports that the machine at an address has a copy of the data directory of a running node.
     pub(crate) fn duplicate_found(&mut self, node: NodeId, at: IpAddr, now: Now) {
         let Some(name) = self.state.nodes().get(&node).map(|record| record.name.clone()) else {

@@ -4,6 +4,7 @@
 
 mod backup;
 mod leaving;
+mod locate;
 mod lock;
 mod binaries;
 mod requests;
@@ -22,7 +23,7 @@ use fizz_cluster::{
     topology::is_behind_nat,
 };
 use fizz_model::{ClusterId, NodeId};
-use fizz_node::{NodeView, Refusal, Request, Response};
+use fizz_node::{Event, NodeView, Refusal, Request, Response};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
@@ -57,6 +58,7 @@ pub(crate) struct ClusterHandle {
     credentials: Option<Credentials>,
     view: watch::Receiver<Arc<NodeView>>,
     requests: mpsc::Sender<PendingRequest>,
+    events: mpsc::Sender<Event>,
     clock: Clock,
     restart: CancellationToken,
     tasks: Tasks,
@@ -66,8 +68,9 @@ impl ClusterHandle {
     pub(crate) fn new(
         config: &Config,
         data: &DataDirectory,
-        view: watch::Receiver<Arc<NodeView>>,
-        requests: mpsc::Sender<PendingRequest>,
+        view: &watch::Receiver<Arc<NodeView>>,
+        requests: &mpsc::Sender<PendingRequest>,
+        events: &mpsc::Sender<Event>,
         clock: Clock,
         tasks: &Tasks,
     ) -> Self {
@@ -80,8 +83,9 @@ impl ClusterHandle {
             shares: Arc::default(),
             store: Arc::clone(&data.store),
             credentials: data.credentials.clone(),
-            view,
-            requests,
+            view: view.clone(),
+            requests: requests.clone(),
+            events: events.clone(),
             clock,
             restart: CancellationToken::new(),
             tasks: tasks.group(LEAVE_REQUESTS_MAX),

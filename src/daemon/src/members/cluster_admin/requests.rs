@@ -219,6 +219,10 @@ impl api::Cluster for ClusterHandle {
         Box::pin(self.join_cluster(address, token_or_secret))
     }
 
+    fn locate<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<wire::Located, Refusal>> {
+        Box::pin(self.locate_member(address))
+    }
+
     fn restart(&self) {
         self.restart.cancel();
     }

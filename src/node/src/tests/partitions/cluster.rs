@@ -16,15 +16,15 @@ use fizz_cluster::{
     swim::Config,
 };
 use fizz_model::{
-    ContainerState, NodeId, NodeState, ObservedContainer, Random, RuntimeId, RuntimeState,
-    WallTime, spec::HealthTest,
+    ContainerState, NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId,
+    RuntimeState, WallTime, spec::HealthTest,
 };
 use fizz_testing::{MILLI, Partitions, Queue, SECOND};
 use serde_json::{Value, json};
 
 use crate::{
     ClusterConfig, DataReport, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Node,
-    NodeInventory, NodeView, Now, Request, RequestId, tests::runtime,
+    NodeInventory, NodeView, Now, Request, RequestId, Underlay, tests::runtime,
 };
 
 /// The latency of a datagram, in milliseconds.
@@ -57,6 +57,7 @@ pub(super) struct Cluster {
 
 struct Machine {
     id: NodeId,
+    address: SocketAddr,
     node: Option<Node>,
     /// The state on its disk.
     state: ClusterState,
@@ -112,6 +113,7 @@ impl Cluster {
             }
             Machine {
                 id: id(index),
+                address: address(index),
                 node: None,
                 state,
                 keys: Keyring::new(Epoch(0), Key::new([7; 32])),
@@ -218,6 +220,27 @@ impl Cluster {
         let (id, run_id) = (original.id, original.run_id + self.machines[to].run_id);
         let copy = &mut self.machines[to];
         (copy.id, copy.state, copy.run_id) = (id, state, run_id);
+    }
+
+    /// Gives a machine a new address, and tells its daemon if that runs.
+    pub(super) fn change_address(&mut self, index: usize) {
+        let address = address(index + 100);
+        self.machines[index].address = address;
+        let underlay = Underlay {
+            address: Some(address),
+            key: PublicKey([0; 32]),
+            endpoints: vec![],
+            observed_endpoints: BTreeMap::new(),
+            peers_without_direct_path: BTreeSet::new(),
+            ingress_degraded: None,
+        };
+        self.handle_event(index, Event::Underlay(Box::new(underlay)));
+    }
+
+    /// Tells a node where another one is, as `fizz join` on a member does.
+    pub(super) fn locate(&mut self, index: usize, other: usize) {
+        let Machine { id, address, .. } = self.machines[other];
+        self.handle_event(index, Event::MemberLocated(id, address));
     }
 
     /// Adds a volume to a machine.
@@ -491,7 +514,8 @@ impl Cluster {
         let seed = index as u64 + 100 * u64::from(machine.run_id);
         let (labels, version) =
             (machine.labels.clone(), machine.encoding_version_max.advertised_version("0"));
-        let startup_record = NodeRecord { labels, version, ..record(index) };
+        let startup_record =
+            NodeRecord { labels, version, address: Some(machine.address), ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
         let node = Node::new(machine.id, startup_record, state, seed);
         let node = if std::mem::take(&mut machine.was_off) { node.after_reboot() } else { node };
@@ -548,12 +572,12 @@ impl Cluster {
                 }
             }
             Effect::Send { to, datagram, once_durable } => {
-                let receiver =
-                    (0..self.machines.len()).find(|other| address(*other) == to).unwrap();
+                let receiver = self.machines.iter().position(|other| other.address == to);
+                let Some(receiver) = receiver else { return };
                 if self.partitions.reaches(index, receiver) {
                     let commit_delay = if once_durable { self.commit_delay } else { 0 };
                     let Some(delay) = self.datagram_delay() else { return };
-                    let event = Event::Datagram(address(index), datagram);
+                    let event = Event::Datagram(self.machines[index].address, datagram);
                     self.schedule(commit_delay + LATENCY + delay, receiver, event);
                 }
             }

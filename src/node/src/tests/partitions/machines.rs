@@ -1,4 +1,4 @@
-//! Machines that are reinstalled or cloned.
+//! Machines that are reinstalled, cloned, or given new addresses.
 
 use fizz_cluster::state::{Admission, EncodingVersion, WriterId};
 use fizz_model::{NodeId, NodeState};
@@ -88,5 +88,40 @@ fn a_node_that_restarts_with_another_address_is_no_copy() {
         let expected = ("10.0.0.4:7780".to_owned(), NodeState::Alive, "n3".to_owned());
         assert_eq!(seen_by(&cluster, 0, node), expected, "after {downtime} ms");
         assert!(cluster.take_api_events().concat().is_empty() && cluster.has_converged());
+    }
+}
+
+#[test]
+fn after_all_addresses_change_each_node_needs_the_address_of_one_other() {
+    for (is_restarted, outage) in [(true, 60_000), (false, 60_000), (false, 1_000)] {
+        let mut cluster = Cluster::new(4);
+        cluster.advance(15_000);
+        for index in 0..4 {
+            if is_restarted {
+                cluster.power_off(index);
+            }
+            cluster.change_address(index);
+        }
+        if is_restarted {
+            (0..4).for_each(|index| cluster.boot(index));
+        }
+        cluster.advance(outage);
+        assert!(!cluster.has_converged());
+        for index in 0..3 {
+            cluster.locate(index, index + 1);
+            cluster.advance(2_000);
+        }
+        cluster.advance(20_000);
+        for (viewer, other) in (0..4).flat_map(|viewer| (0..4).map(move |other| (viewer, other))) {
+            if viewer != other {
+                let address = format!("10.0.0.{}:7780", other + 101);
+                assert_eq!(
+                    seen_by(&cluster, viewer, cluster.view(other).me),
+                    (address, NodeState::Alive, format!("n{other}")),
+                    "seen by {viewer} after {outage} ms; restarted: {is_restarted}"
+                );
+            }
+        }
+        assert!(cluster.has_converged());
     }
 }
