@@ -114,11 +114,12 @@ impl Laptop {
         2200 + 2 * self.number + u16::from(node == "node2")
     }
 
+    /// Creates a context for the machine, which is in no cluster.
     fn create(&self, name: &str, nodes: &str) {
         let socket = machine().socket();
         let socket = socket.display();
         self.run(&format!(
-            "context create {name} --ssh {nodes} --socket {socket} --ssh-config ssh.conf"
+            "context create {name} --ssh {nodes} --socket {socket} --ssh-config ssh.conf --cluster none"
         ));
     }
 
@@ -322,6 +323,15 @@ fn an_unreachable_node_is_skipped_and_reported() {
 }
 
 #[test]
+fn two_addresses_of_a_standalone_machine_are_compared_by_the_first_command() {
+    let laptop = Laptop::ready();
+    laptop.run("context update prod --cluster auto");
+    assert_contains_all(&laptop.run_for_stderr("ls"), &["node1 is in no cluster", "trying node2"]);
+    assert_eq!((laptop.run_for_stderr("ls").as_str(), laptop.logins()), ("", 2));
+    assert_contains_all(&laptop.run("context inspect"), &[r#""cluster": "none""#]);
+}
+
+#[test]
 fn missing_permission_and_a_missing_daemon_are_reported() {
     let laptop = Laptop::new();
     laptop.start_sshd("node1");
@@ -375,12 +385,18 @@ fn contexts_are_managed_without_a_daemon() {
         (none, "--context prdo ps", "context `prdo` does not exist; did you mean `prod`?"),
         (none, "context rm prod", "`prod` is the current context"),
         (none, "context create prod --ssh a", "context `prod` already exists"),
+        (none, "context update prdo --ssh a", "context `prdo` does not exist"),
+        (none, "context update prod --at a", "`--at` needs an access token"),
+        (none, "context create here --socket /run/x --cluster none", "`--cluster` applies only"),
         (none, "--host ssh://ops@node1 ps", "fizz context create NAME --ssh ssh://ops@node1"),
     ] {
         let (code, _, stderr) = fizz(variables, args);
         assert!(code == 1 && stderr.contains(expected), "{args}: no `{expected}` in {stderr}");
     }
+    stdout("context update prod --ssh ops@node3 --cluster 0123456789abcdef0123456789abcdef");
+    assert!(stdout("context ls").ends_with("prod *    ssh://ops@node3"));
     stdout("context rm --force prod");
+    assert!(!home.join("fizz/prod.cluster").exists());
     assert_eq!(stdout("context show"), "default");
     assert_broken_contexts_are_reported(&home, fizz(&[], "version --short").1.as_str(), |args| {
         fizz(&[], args)

@@ -10,6 +10,7 @@ create_cluster_with_shop() {
     local name
     step "add the first node" laptop fizz node add ops@one --package fizz.deb
     step "add the second node" laptop fizz node add ops@two
+    prints 'ssh://ops@one, ssh://ops@two' laptop fizz context ls
     step "create the base image" create_base_image
     step "deploy the shop" laptop env --chdir shop fizz up --wait
     request --data lamp http://one:8080/cgi-bin/items

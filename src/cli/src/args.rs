@@ -158,7 +158,7 @@ pub(super) enum Command<D: Args> {
     Config(crate::projects::config::ConfigArgs),
     /// Create a cluster with this node as its first member
     Init(cluster::InitArgs),
-    /// Join this node to a cluster
+    /// Join this node to a cluster, or tell a member the new address of another one
     Join(cluster::JoinArgs),
     /// Remove this node from its cluster
     Leave(cluster::LeaveArgs),

@@ -1,11 +1,15 @@
 //! `fizz context`. As in Docker, a context names a daemon and says how to reach it: by a socket, by SSH or by TLS.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use clap::{ArgGroup, Args, Subcommand};
 use fizz_client::context::{
     address::NodeAddress,
     choice::{DaemonChoice, tls_nodes},
+    cluster::ContextCluster,
     file::{
         Context, Contexts, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_address, check_destination,
         check_name, check_socket,
@@ -16,6 +20,7 @@ use fizz_client::context::{
     tls::read_access_token,
 };
 use fizz_io::atomic_file::write_atomically;
+use fizz_model::AccessToken;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -30,6 +35,8 @@ use crate::output::table::columns;
 pub(super) enum ContextCommand {
     /// Create a context
     Create(CreateArgs),
+    /// Change the nodes, the access token or the cluster of a context
+    Update(UpdateArgs),
     /// Set the current context; `default` is the local daemon
     Use(UseArgs),
     /// List contexts
@@ -67,6 +74,38 @@ pub(super) struct CreateArgs {
     /// SSH configuration file to use instead of your own
     #[arg(long, value_name = "FILE", requires = "ssh", value_hint = clap::ValueHint::FilePath)]
     ssh_config: Option<PathBuf>,
+    /// The cluster's id, or `none` for a machine in no cluster [default: auto, that of the first member that responds]
+    #[arg(long, value_name = "CLUSTER")]
+    cluster: Option<ContextCluster>,
+}
+
+/// `fizz context update`.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)
+    .args(["ssh", "at", "token_file", "socket", "ssh_config", "cluster"])))]
+pub(super) struct UpdateArgs {
+    /// Context name
+    #[arg(value_name = "CONTEXT")]
+    name: String,
+    /// Replace the nodes with these, which are reached over SSH
+    #[arg(long, value_name = "USER@HOST,...", value_delimiter = ',', value_parser = parser_from(check_destination))]
+    ssh: Vec<String>,
+    /// Replace the nodes with these, which are reached over TLS
+    #[arg(long, value_name = "HOST[:PORT],...", value_delimiter = ',', conflicts_with = "ssh",
+          value_parser = parser_from(check_address))]
+    at: Vec<String>,
+    /// File with a new access token; the context keeps a copy
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    token_file: Option<PathBuf>,
+    /// Path of the daemon's socket
+    #[arg(long, value_name = "PATH", value_parser = parser_from(check_socket))]
+    socket: Option<String>,
+    /// SSH configuration file to use instead of your own
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    ssh_config: Option<PathBuf>,
+    /// The cluster's id, `none` for a machine in no cluster, or `auto` for that of the next member that responds
+    #[arg(long, value_name = "CLUSTER")]
+    cluster: Option<ContextCluster>,
 }
 
 /// `fizz context use`.
@@ -137,19 +176,20 @@ pub(super) async fn context(
     let store = ContextStore::for_user();
     match command {
         ContextCommand::Create(args) => create(invocation, &store, args),
+        ContextCommand::Update(args) => update(invocation, &store, args).await,
         ContextCommand::Use(args) => use_context(invocation, &store, &args.name),
         ContextCommand::Ls(args) => ls(invocation, &store.read()?, &args),
         ContextCommand::Show(ShowArgs {}) => {
             let (choice, contexts) = (invocation.globals.daemon_choice()?, store.read()?);
             invocation.output.line(choice.context_name(contexts.current()))
         }
-        ContextCommand::Inspect(args) => inspect(invocation, &store.read()?, args.names),
+        ContextCommand::Inspect(args) => inspect(invocation, &store, args.names),
         ContextCommand::Rm(args) => rm(invocation, &store, &args).await,
     }
 }
 
 fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Result<(), CliError> {
-    let CreateArgs { name, ssh, at, token_file, socket, ssh_config } = args;
+    let CreateArgs { name, ssh, at, token_file, socket, ssh_config, cluster } = args;
     let token = token_file.as_deref().map(read_access_token).transpose()?;
     let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
     let context = Context {
@@ -160,13 +200,11 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
         ssh_config: ssh_config.map(absolute_path).transpose()?,
     };
     store.update(|contexts| {
+        check_options(&context, cluster.as_ref())?;
         contexts.add(&name, &context)?;
-        saved_token.iter().try_for_each(|(file, token)| {
-            let text = token.text();
-            write_atomically(file, text.as_bytes())
-                .map_err(|error| format!("can't write {}: {error}", file.display()))
-        })
+        saved_token.iter().try_for_each(|(file, token)| save_token(file, token))
     })?;
+    store.set_cluster(&name, &cluster.unwrap_or_default())?;
     invocation.output.line(&name)?;
     if let Some((file, _)) = saved_token {
         let file = file.display();
@@ -174,6 +212,116 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
     }
     invocation.output.note(&format!("Run `fizz context use {name}` to switch to this context"));
     Ok(())
+}
+
+async fn update(
+    invocation: &Invocation,
+    store: &ContextStore,
+    args: UpdateArgs,
+) -> Result<(), CliError> {
+    let UpdateArgs { name, ssh, at, token_file, socket, ssh_config, cluster } = args;
+    let token = token_file.as_deref().map(read_access_token).transpose()?;
+    let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
+    let given = Context {
+        ssh_nodes: ssh,
+        tls_nodes: at,
+        token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
+        socket,
+        ssh_config: ssh_config.map(absolute_path).transpose()?,
+    };
+    let (old, new) = store.update(|contexts| {
+        let old = contexts.find(&name)?;
+        let new = merge(old.clone(), given);
+        check_options(&new, cluster.as_ref())?;
+        if old.tls_nodes.is_empty() && !new.tls_nodes.is_empty() && new.token_file.is_none() {
+            return Err("`--at` needs an access token; add `--token-file FILE`".to_owned());
+        }
+        contexts.replace(&name, &new)?;
+        saved_token.iter().try_for_each(|(file, token)| save_token(file, token))?;
+        Ok((old, new))
+    })?;
+    if let Some(cluster) = cluster {
+        store.set_cluster(&name, &cluster)?;
+    } else if old.nodes() != new.nodes() && store.cluster(&name)? == ContextCluster::Standalone {
+        // The new nodes may not be that one machine.
+        store.set_cluster(&name, &ContextCluster::Unknown)?;
+    }
+    if let Some(file) =
+        store.token_file(&name).filter(|_| new.token_file.is_none() && old.token_file.is_some())
+    {
+        // The token may be in a file of the user's own instead.
+        drop(fs::remove_file(file));
+    }
+    let contexts = store.read()?;
+    let is_in_use = contexts.names().any(|name| contexts.find(name).as_ref() == Ok(&old));
+    if !old.ssh_nodes.is_empty() && !is_in_use {
+        SshEndpoint::new(&name, old, None)?.close(&invocation.output.notifier()).await?;
+    }
+    invocation.output.line(&name)
+}
+
+/// A context with the settings that are given. Nodes of one kind replace those of the other, and their settings.
+fn merge(mut context: Context, given: Context) -> Context {
+    if !given.ssh_nodes.is_empty() {
+        context =
+            Context { ssh_nodes: given.ssh_nodes, tls_nodes: vec![], token_file: None, ..context };
+    } else if !given.tls_nodes.is_empty() {
+        context = Context {
+            tls_nodes: given.tls_nodes,
+            token_file: context.token_file,
+            ..Context::default()
+        };
+    }
+    Context {
+        token_file: given.token_file.or(context.token_file),
+        socket: given.socket.or(context.socket),
+        ssh_config: given.ssh_config.or(context.ssh_config),
+        ..context
+    }
+}
+
+/// Refuses settings that would have no effect.
+fn check_options(context: &Context, cluster: Option<&ContextCluster>) -> Result<(), String> {
+    let is_ssh = !context.ssh_nodes.is_empty();
+    let is_tls = !context.tls_nodes.is_empty();
+    for (is_unused, option, needed) in [
+        (context.token_file.is_some() && !is_tls, "--token-file", "`--at`"),
+        (context.ssh_config.is_some() && !is_ssh, "--ssh-config", "`--ssh`"),
+        (context.socket.is_some() && is_tls, "--socket", "`--ssh`, or without nodes"),
+        (cluster.is_some() && !is_ssh && !is_tls, "--cluster", "`--ssh` or `--at`"),
+    ] {
+        if is_unused {
+            return Err(format!("`{option}` applies only to a context with {needed}"));
+        }
+    }
+    Ok(())
+}
+
+fn save_token(file: &Path, token: &AccessToken) -> Result<(), String> {
+    write_atomically(file, token.text().as_bytes())
+        .map_err(|error| format!("can't write {}: {error}", file.display()))
+}
+
+/// After `fizz leave` through a context: says what has become of it, and of the others that list its node.
+pub(crate) fn note_contexts_of_departed_node(invocation: &Invocation) {
+    let Ok(choice) = invocation.globals.daemon_choice() else { return };
+    let Ok(contexts) = ContextStore::for_user().read() else { return };
+    let used = choice.context_name(contexts.current());
+    let Ok(context) = contexts.find(used) else { return };
+    let (_, [node]) = context.nodes() else { return };
+    invocation.output.note(&format!("Context `{used}` is now for this node, not for the cluster."));
+    for name in contexts.names() {
+        let Ok(context) = contexts.find(name) else { continue };
+        let (option, nodes) = context.nodes();
+        let others: Vec<&str> = nodes.iter().filter(|it| *it != node).map(String::as_str).collect();
+        if nodes.contains(node) && !others.is_empty() {
+            invocation.output.note(&format!(
+                "Context `{name}` still lists {node}, and skips it. To remove it, run `fizz context update {name} \
+                 {option} {}`.",
+                others.join(",")
+            ));
+        }
+    }
 }
 
 /// The absolute path of a file that exists.
@@ -226,19 +374,24 @@ fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(),
 
 fn inspect(
     invocation: &Invocation,
-    contexts: &Contexts,
+    store: &ContextStore,
     mut names: Vec<String>,
 ) -> Result<(), CliError> {
+    let contexts = &store.read()?;
     let choice = invocation.globals.daemon_choice()?;
     if names.is_empty() {
         names.push(choice.context_name(contexts.current()).to_owned());
     }
     let mut descriptions = vec![];
     for name in names {
+        let mut description = describe(contexts, &choice, &name);
         if name != DEFAULT_CONTEXT {
-            contexts.find(&name).map_err(CliError::Usage)?;
+            let context = contexts.find(&name).map_err(CliError::Usage)?;
+            if !context.nodes().1.is_empty() {
+                description["cluster"] = json!(store.cluster(&name)?.to_string());
+            }
         }
-        descriptions.push(describe(contexts, &choice, &name));
+        descriptions.push(description);
     }
     invocation.output.json(&descriptions)
 }
@@ -263,6 +416,9 @@ async fn rm(invocation: &Invocation, store: &ContextStore, args: &RmArgs) -> Res
     for file in args.names.iter().filter_map(|name| store.token_file(name)) {
         // Only a context with a token has this file.
         drop(fs::remove_file(file));
+    }
+    for name in &args.names {
+        store.set_cluster(name, &ContextCluster::Unknown)?;
     }
     for (name, context) in removed {
         SshEndpoint::new(name, context, None)?.close(&invocation.output.notifier()).await?;

@@ -1,4 +1,5 @@
-//! `fizz context` with access tokens: the command line as a remote client, over TLS.
+//! `fizz context` with clusters: the command line as a remote client with an access token, and the cluster that a context
+//! remembers.
 
 use std::{
     fs,
@@ -49,8 +50,8 @@ impl<'a> Client<'a> {
     /// A shell script with a function `fizz` for this build, run in the user's home directory.
     fn script(&self, script: &str) -> String {
         format!(
-            "cd {}; unset FIZZ_HOST FIZZ_CONTEXT FIZZ_TOKEN_FILE; export HOME=$PWD XDG_CONFIG_HOME=$PWD/config; \
-             fizz() {{ timeout 300 {FIZZ} \"$@\"; }}\n{script}",
+            "cd {}; unset FIZZ_HOST FIZZ_CONTEXT FIZZ_TOKEN_FILE; export HOME=$PWD XDG_CONFIG_HOME=$PWD/config \
+             XDG_RUNTIME_DIR=/run; fizz() {{ timeout 300 {FIZZ} \"$@\"; }}\n{script}",
             self.home.0
         )
     }
@@ -179,6 +180,92 @@ fn a_pipeline_deploys_its_own_images_and_none_of_other_projects() {
     assert_contains_all(&fail("shop", "-f shop.yaml up -d"), &["belongs to another project"]);
     write("other.yaml", &SHOP.replace("shop", "other").replace("busybox", own));
     assert_contains_all(&fail("all", "-f other.yaml up -d"), &["another project's image"]);
+}
+
+/// Starts two SSH servers on each of the nodes `b` and `c`, which let the client log in as root. Those with the
+/// names `b-strict` and `c-strict` forbid forwarding.
+fn start_ssh_servers(client: &Client<'_>) {
+    client.run_script("for key in host user; do ssh-keygen -q -t ed25519 -N '' -f $key; done");
+    let home = &client.home.0;
+    let programs = Path::new(FIZZ).parent().unwrap().display();
+    let mut config = format!(
+        "User root\nIdentityFile {home}/user\nIdentitiesOnly yes\nUserKnownHostsFile {home}/known\n\
+         StrictHostKeyChecking accept-new\nServerAliveInterval 2\nConnectTimeout 5\n"
+    );
+    for node in ["b", "c"] {
+        // Each node has a `/run` of its own.
+        let socket = format!("/run/fizz-lab/{}/{node}/fizz.sock", client.nodes.name);
+        client
+            .nodes
+            .shell(node, &format!("mkdir -p /run/sshd /run/fizz; ln -s {socket} /run/fizz"));
+        for (suffix, port, forwarding) in [("", 22, "yes"), ("-strict", 23, "no")] {
+            let address = client.nodes.ip(node);
+            config.push_str(&format!("Host {node}{suffix}\nHostName {address}\nPort {port}\n"));
+            client.nodes.shell(
+                node,
+                &format!(
+                    "$(command -v sshd) -f /dev/null -p {port} -h {home}/host -o PidFile=none \
+                     -o AuthorizedKeysFile={home}/user.pub -o StrictModes=no -o AllowTcpForwarding={forwarding} \
+                     -o SetEnv=PATH={programs}:/usr/bin:/bin </dev/null >/dev/null 2>&1; \
+                     until ss -ltn | grep -q ':{port} '; do sleep 0.1; done"
+                ),
+            );
+        }
+    }
+    fs::write(format!("{home}/ssh.conf"), config).unwrap();
+}
+
+#[test]
+fn a_context_skips_a_node_that_has_left_its_cluster() {
+    let nodes = Nodes::cluster(3, "none");
+    let client = Client::new(&nodes);
+    start_ssh_servers(&client);
+    client.create_token("a", "ci", &["--role", "read"]);
+    let tls_nodes = format!("{},{}", api_address(&nodes, "b"), api_address(&nodes, "c"));
+    client.run(&format!("context create tls --token-file ci.token --at {tls_nodes}"));
+    for (name, ssh) in [
+        ("shared", "b,c"),
+        ("tunnel", "b-strict,c-strict"),
+        ("own", "b,c"),
+        ("unused", "root@b,root@c"),
+        ("only-b", "b"),
+    ] {
+        client.run(&format!("context create {name} --ssh {ssh} --ssh-config ssh.conf"));
+    }
+    let status = |context: &str| {
+        let is_shared = u8::from(context != "own");
+        client.run_script(&format!(
+            "export FIZZ_SSH_MULTIPLEX={is_shared}; fizz --context {context} cluster status 2>&1 || echo failed"
+        ))
+    };
+    let used = ["shared", "tunnel", "own", "tls"];
+    for context in used {
+        nodes.wait_until(&format!("{context} uses b"), || status(context).contains("Node      b"));
+    }
+
+    let left = client.run("--context only-b leave");
+    assert_contains_all(&left, &["run `fizz context update shared --ssh c`"]);
+    assert_contains_all(&status("only-b"), &["Node `b` is not in a cluster"]);
+    for context in used.into_iter().chain(["unused"]) {
+        assert_contains_all(&status(context), &["warning: ", "; trying ", "Node      c"]);
+    }
+
+    // The context of the standalone node follows it into its own cluster. The others do not, even without `c`.
+    client.run("--context only-b init");
+    assert_contains_all(&status("only-b"), &["Members   1 alive"]);
+    nodes.lab("kill", &["c"]);
+    for context in used.into_iter().chain(["unused"]) {
+        let output = status(context);
+        assert!(output.ends_with("failed") && !output.contains("Members"), "{context}: {output}");
+    }
+    client.run("context update shared --ssh b");
+    let other_cluster = [
+        "b is not in the cluster of context `shared`: it belongs to another one",
+        "--ssh USER@HOST,",
+    ];
+    assert_contains_all(&status("shared"), &other_cluster);
+    client.run("context update shared --cluster auto");
+    assert_contains_all(&status("shared"), &["Members   1 alive"]);
 }
 
 /// Follows the project's logs into a file. Returns once the first line has arrived.

@@ -28,7 +28,7 @@ use fizz_client::{
     token_file::{read_token, read_token_file},
 };
 use fizz_model::Millis;
-use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Node, Rotated};
+use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Locate, Located, Node, Rotated};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +41,7 @@ use crate::{
     cluster::{
         backup::BackupArgs, restore::RestoreArgs, tokens::parse_lifetime, upgrade::UpgradeArgs,
     },
+    context,
     deployment::data_plan,
 };
 
@@ -239,6 +240,22 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     client.require_single_node("join")?;
     let address = with_port(&args.address);
     let token = read_join_token(&args)?;
+    let own: Cluster = client.get(&Route::new(&["cluster"])).await?;
+    if own.id.is_some() {
+        let request = Locate { address: address.clone() };
+        let located = client.post::<Located>(&cluster_route("locate"), &request).await;
+        // A token asks for a change. If finding the member is none, the daemon refuses below as for any other member.
+        if token.is_none() || located.as_ref().is_ok_and(|located| !located.was_connected) {
+            invocation.output.note(&located_text(&own.node, &located?, &address));
+            return Ok(());
+        }
+    }
+    let token = token.ok_or_else(|| {
+        CliError::Usage(format!(
+            "a token is required to join; run `fizz token create` on a member, and pass the token with --token, \
+             --token-file, {TOKEN_VARIABLE} or `-` for standard input, or use --secret-file"
+        ))
+    })?;
     warn_of_bypassed_rules(invocation).await;
     let joined: Joined =
         client.post(&cluster_route("join"), &Join { address, ticket: token }).await?;
@@ -253,6 +270,17 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     Ok(())
 }
 
+fn located_text(own_name: &str, located: &Located, address: &str) -> String {
+    let Located { node, was_connected } = located;
+    match was_connected {
+        true => format!("Node `{own_name}` is already connected to `{node}`."),
+        false => format!(
+            "Node `{own_name}` found `{node}` at {address}.\nIf `fizz nodes` still lists nodes as dead, repeat the \
+             command with their new addresses."
+        ),
+    }
+}
+
 /// Adds the default port to an address without one. An IPv6 address gets brackets.
 fn with_port(address: &str) -> String {
     if address.parse::<Ipv6Addr>().is_ok() {
@@ -265,22 +293,17 @@ fn with_port(address: &str) -> String {
     if has_port { address.to_owned() } else { format!("{address}:{DEFAULT_PORT}") }
 }
 
-/// Reads the join token or the cluster's secret, from the source that the arguments name.
-fn read_join_token(args: &JoinArgs) -> Result<String, CliError> {
+/// Reads the join token or the cluster's secret, if the arguments or the environment have one.
+fn read_join_token(args: &JoinArgs) -> Result<Option<String>, CliError> {
     let file = args.token_file.as_ref().or(args.secret_file.as_ref());
     if let Some(path) = file {
-        return read_token_file(path);
+        return read_token_file(path).map(Some);
     }
     if args.stdin.is_some() || args.token.as_deref() == Some("-") {
-        return read_token(std::io::stdin(), "standard input");
+        return read_token(std::io::stdin(), "standard input").map(Some);
     }
     let variable = || std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
-    args.token.clone().or_else(variable).ok_or_else(|| {
-        CliError::Usage(format!(
-            "a token is required to join; run `fizz token create` on a member, and pass the token with --token, \
-             --token-file, {TOKEN_VARIABLE} or `-` for standard input, or use --secret-file"
-        ))
-    })
+    Ok(args.token.clone().or_else(variable))
 }
 
 /// `fizz leave`.
@@ -291,6 +314,7 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
     if old_cluster.id.is_some() {
         data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
     }
+    client.follow_node();
     let timeout = (!args.force).then_some(args.timeout.0);
     let route =
         cluster_route("leave").with_flag("force", args.force).with_optional("timeout_ms", timeout);
@@ -317,6 +341,7 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
         "Node `{}` left cluster `{}` and is now standalone.",
         cluster.node, old_cluster.name
     ));
+    context::note_contexts_of_departed_node(invocation);
     Ok(())
 }
 
@@ -327,7 +352,8 @@ fn moving_text(containers: u32) -> String {
     }
 }
 
-/// Waits until the daemon has restarted and `is_expected` accepts its cluster. Until then, requests may block or fail.
+/// Waits until the daemon has restarted and `is_expected` accepts its cluster, which the context is for from then on.
+/// Until then, requests may block or fail.
 async fn wait_for_restart(
     client: &Client,
     is_expected: impl Fn(&Cluster) -> bool,
@@ -336,7 +362,10 @@ async fn wait_for_restart(
     loop {
         let answer = client.get::<Cluster>(&Route::new(&["cluster"])).await;
         match answer {
-            Ok(cluster) if is_expected(&cluster) => return Ok(cluster),
+            Ok(cluster) if is_expected(&cluster) => {
+                client.remember_cluster(&cluster);
+                return Ok(cluster);
+            }
             Ok(_) | Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             Err(error) => return Err(error),
             Ok(cluster) => {
@@ -442,7 +471,8 @@ mod tests {
 
     #[test]
     fn a_token_has_exactly_one_source() {
-        assert_eq!(read_join_token(&parse_args("join a --token T").unwrap()).unwrap(), "T");
+        let token = read_join_token(&parse_args("join a --token T").unwrap()).unwrap();
+        assert_eq!(token.as_deref(), Some("T"));
         assert!(parse_args("join a -").unwrap().stdin.is_some());
         assert_eq!(parse_args("join a --token -").unwrap().token.as_deref(), Some("-"));
         for line in [

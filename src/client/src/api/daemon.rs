@@ -8,6 +8,7 @@ use hyper::HeaderMap;
 use crate::{
     context::{
         choice::{DaemonChoice, tls_nodes},
+        cluster_check::ClusterCheck,
         file::{DEFAULT_CONTEXT, DEFAULT_SOCKET},
         forward::SshEndpoint,
         local::{Stream, connect_socket},
@@ -52,7 +53,7 @@ impl Daemon {
         }
         if !context.tls_nodes.is_empty() {
             let endpoint = TlsEndpoint::new(&context.tls_nodes, context.token_file, notifier)?;
-            return Ok(Self::Tls(Arc::new(endpoint)));
+            return Ok(Self::Tls(Arc::new(endpoint.for_context(name))));
         }
         context.socket.map(|socket| Self::Local(socket.into())).ok_or_else(|| {
             Error::Usage(format!(
@@ -85,7 +86,12 @@ impl Daemon {
         Ok(match self {
             Self::Local(socket) => connect_socket(socket).await?,
             Self::Ssh(endpoint) => endpoint.connect().await?,
-            Self::Tls(endpoint) => Box::new(endpoint.connect().await?),
+            Self::Tls(endpoint) => match endpoint.connect().await {
+                Err(Error::Refused(problem)) => {
+                    return Err(Error::Refused(Box::new(self.adapt_hint(*problem))));
+                }
+                result => Box::new(result?),
+            },
             Self::Unknown(reason) => return Err(Error::Usage(reason.clone())),
         })
     }
@@ -130,9 +136,15 @@ impl Daemon {
 
     /// Records that a request failed, so that the next connection first checks that the daemon answers.
     pub(super) fn probe_before_next_use(&self) {
+        self.cluster_check().into_iter().for_each(ClusterCheck::expire);
+    }
+
+    /// The check of the node's cluster, if the daemon is that of a context with nodes.
+    pub(super) fn cluster_check(&self) -> Option<&ClusterCheck> {
         match self {
-            Self::Ssh(endpoint) => endpoint.probe_before_next_use(),
-            Self::Local(_) | Self::Tls(_) | Self::Unknown(_) => {}
+            Self::Ssh(endpoint) => Some(&endpoint.check),
+            Self::Tls(endpoint) => endpoint.check.as_ref(),
+            Self::Local(_) | Self::Unknown(_) => None,
         }
     }
 

@@ -27,7 +27,7 @@ pub use stream::Lines;
 use fizz_wire::{self as wire, ProblemKind};
 
 use crate::{
-    context::choice::DaemonChoice,
+    context::{choice::DaemonChoice, cluster::ContextCluster},
     error::Error,
     notice::{Notice, Notifier},
 };
@@ -105,6 +105,20 @@ impl Client {
              `fizz context create NODE {options}`",
             nodes.join(", "),
         )))
+    }
+
+    /// Stays with the context's node whatever its cluster, for a request that changes that.
+    pub fn follow_node(&self) {
+        if let Some(check) = self.daemon.cluster_check() {
+            check.follow_node();
+        }
+    }
+
+    /// Makes the context remember its node's cluster, after a request has changed that.
+    pub fn remember_cluster(&self, cluster: &wire::Cluster) {
+        if let Some(check) = self.daemon.cluster_check() {
+            check.remember(ContextCluster::of_node(cluster.id.as_deref()));
+        }
     }
 
     /// The error with which the daemon refuses the access token, if that is why a connection ended.

@@ -3,8 +3,8 @@
 //! The user's own `ssh` logs in, with the keys, agents, jump hosts and prompts of the user's configuration. It stays in
 //! the background as the control master (ssh_config(5), `ControlMaster`), and exits after ten idle minutes. The first
 //! command logs in under a lock, for which others wait. So a hundred commands at once need one login. If a node does
-//! not answer, the next one is tried. If its `sshd` forbids forwarding, commands use a [tunnel](super::stdio) through the
-//! same login.
+//! not answer or is not in the context's cluster, the next one is tried. If its `sshd` forbids forwarding, commands use a
+//! [tunnel](super::stdio) through the same login.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -15,20 +15,20 @@ use std::{
     },
     path::{Path, PathBuf},
     process::Stdio,
-    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
+use hyper::HeaderMap;
 use nix::{sys::signal::Signal, unistd::geteuid};
 use serde::{Deserialize, Serialize};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
     process::Command,
     time::{sleep, timeout},
 };
 
 use super::{
+    cluster_check::{ClusterCheck, Rejection},
     control_files::{ConnectionFiles, SocketState, explain_unresponsive_daemon},
     file::Context,
     ssh::{CANNOT_RUN, login_failed, login_options},
@@ -42,11 +42,8 @@ use crate::{
 /// The environment variable whose value 0 makes each command log in itself.
 const MULTIPLEX_VARIABLE: &str = "FIZZ_SSH_MULTIPLEX";
 
-/// The request that probes whether a daemon answers.
-const PROBE_REQUEST: &[u8] = b"GET /v1/version HTTP/1.1\r\nHost: fizz\r\nConnection: close\r\n\r\n";
-
-/// The timeout of a probe. After it the daemon counts as busy but alive, as `ssh` disconnects from a dead node sooner.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a tunnel through a new login may take to open.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout of a command to the control master.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,8 +80,6 @@ pub(super) struct ControlMaster {
     files: ConnectionFiles,
     /// Gets warnings about nodes that do not answer. Without it no user can answer prompts, so no login is tried.
     notifier: Option<Notifier>,
-    /// Whether the daemon has answered, and no request has failed since.
-    is_verified: AtomicBool,
 }
 
 /// The result of a login, for the commands that waited for it.
@@ -113,18 +108,13 @@ impl ControlMaster {
             return Ok(None);
         }
         let (name, files) = (name.to_owned(), connection_files(context)?);
-        Ok(Some(Self {
-            name,
-            context: context.clone(),
-            files,
-            notifier,
-            is_verified: false.into(),
-        }))
+        Ok(Some(Self { name, context: context.clone(), files, notifier }))
     }
 
-    /// Opens a connection to the daemon. Logs in, if no login exists.
-    pub(super) async fn connect(&self) -> Result<Access, Error> {
-        if self.is_verified.load(Ordering::Relaxed)
+    /// Opens a connection to a daemon of the context's cluster. Logs in, if no login to one exists.
+    pub(super) async fn connect(&self, check: &ClusterCheck) -> Result<Access, Error> {
+        if let Some(LoginResult::Node(node)) = self.login_result()
+            && check.is_valid_for(&node)
             && let Ok(stream) = self.open_socket().await
         {
             return Ok(Access::Socket(stream));
@@ -136,7 +126,9 @@ impl ControlMaster {
             {
                 return Ok(Access::Tunnel(node));
             }
-            if !self.is_responsive().await {
+            // While another command logs in, the node is not known yet.
+            let node = self.node().unwrap_or_else(|| self.context.ssh_nodes.join(" or "));
+            if let Err(rejection) = self.probe(&node, check).await {
                 let Some(notifier) = &self.notifier else {
                     return Err(Error::Failed(format!("not logged in to `{}`", self.name)));
                 };
@@ -147,16 +139,19 @@ impl ControlMaster {
                     return Err(Error::Daemon { message, hint });
                 }
                 let is_tunnel = matches!(read_login_result(&lock), Some(LoginResult::Tunnel(_)));
-                if self.socket_id() != previous_id || (is_tunnel && has_waited) {
+                let has_answered = !matches!(rejection, Rejection::Silent);
+                if self.socket_id() != previous_id || (has_waited && (is_tunnel || has_answered)) {
                     // Another command has logged in in the meantime.
                     continue;
                 }
-                if let LoginResult::Tunnel(node) = self.log_in(notifier, lock).await? {
+                let rejected = has_answered.then(|| (node.as_str(), rejection.into_error(&node)));
+                if let LoginResult::Tunnel(node) =
+                    self.log_in(notifier, lock, check, rejected).await?
+                {
                     return Ok(Access::Tunnel(node));
                 }
             }
             if let Ok(stream) = self.open_socket().await {
-                self.is_verified.store(true, Ordering::Relaxed);
                 return Ok(Access::Socket(stream));
             }
         }
@@ -164,11 +159,6 @@ impl ControlMaster {
             message: format!("the SSH connection for context `{}` keeps closing", self.name),
             hint: format!("check its log: {}", self.files.log.display()),
         })
-    }
-
-    /// Records that a request failed, so that the next connection probes the daemon first.
-    pub(super) fn probe_before_next_use(&self) {
-        self.is_verified.store(false, Ordering::Relaxed);
     }
 
     /// The path of the control master's socket.
@@ -212,17 +202,10 @@ impl ControlMaster {
         }
     }
 
-    /// Whether a daemon answers at the forwarded socket.
-    async fn is_responsive(&self) -> bool {
-        let Ok(mut stream) = self.open_socket().await else { return false };
-        let probe = async {
-            stream.write_all(PROBE_REQUEST).await?;
-            stream.read_u8().await
-        };
-        match timeout(PROBE_TIMEOUT, probe).await {
-            Ok(result) => result.is_ok(),
-            Err(_) => true,
-        }
+    /// Checks that a daemon of the context's cluster answers at the forwarded socket.
+    async fn probe(&self, node: &str, check: &ClusterCheck) -> Result<(), Rejection> {
+        let stream = self.open_socket().await.map_err(|_| Rejection::Silent)?;
+        check.verify(node, stream, HeaderMap::new()).await
     }
 
     /// Identifies the forwarded socket by its inode and its time of change. Each login creates a new socket.
@@ -254,14 +237,29 @@ impl ControlMaster {
         Ok((file, true))
     }
 
-    /// Logs in to the first node where a daemon answers.
-    async fn log_in(&self, notifier: &Notifier, lock: File) -> Result<LoginResult, Error> {
+    /// Logs in to the first node where a daemon of the context's cluster answers. `rejected` is the node of the last
+    /// login and its error, if its daemon has answered. That error is reported without another login.
+    async fn log_in(
+        &self,
+        notifier: &Notifier,
+        lock: File,
+        check: &ClusterCheck,
+        rejected: Option<(&str, Error)>,
+    ) -> Result<LoginResult, Error> {
         // An interrupted login has no result.
         write_login_result(&lock, None)?;
         self.end_control_master().await;
-        let mut nodes = self.context.ssh_nodes.iter().peekable();
+        let (first, mut known_error) = rejected.unzip();
+        let others = self.context.ssh_nodes.iter().map(String::as_str);
+        let nodes: Vec<&str> =
+            first.into_iter().chain(others.filter(|it| first != Some(*it))).collect();
+        let mut nodes = nodes.into_iter().peekable();
         while let Some(node) = nodes.next() {
-            match self.log_in_to(node).await {
+            let result = match known_error.take() {
+                Some(error) => Err(error),
+                None => self.log_in_to(node, check).await,
+            };
+            match result {
                 Ok(result) => return write_login_result(&lock, Some(&result)).map(|()| result),
                 Err(Error::Daemon { message, hint }) => match nodes.peek() {
                     Some(next) => {
@@ -305,18 +303,39 @@ impl ControlMaster {
     }
 
     /// Logs in to a node, and finds a way to its daemon.
-    async fn log_in_to(&self, node: &str) -> Result<LoginResult, Error> {
+    async fn log_in_to(&self, node: &str, check: &ClusterCheck) -> Result<LoginResult, Error> {
         self.start(node).await?;
-        let socket = self.context.socket();
-        let is_forwarded = self.run_ssh(self.files.forward_args(socket)).await == Some(0);
-        if is_forwarded && self.is_responsive().await {
-            return Ok(LoginResult::Node(node.to_owned()));
+        let error = match self.reach_daemon(node, check).await {
+            Ok(result) => return Ok(result),
+            Err(Rejection::Silent) => self.explain_silence(node).await,
+            Err(rejection) => rejection.into_error(node),
+        };
+        self.end_control_master().await;
+        Err(error)
+    }
+
+    async fn reach_daemon(
+        &self,
+        node: &str,
+        check: &ClusterCheck,
+    ) -> Result<LoginResult, Rejection> {
+        if self.run_ssh(self.files.forward_args(self.context.socket())).await == Some(0) {
+            match self.probe(node, check).await {
+                Err(Rejection::Silent) => {}
+                result => return result.map(|()| LoginResult::Node(node.to_owned())),
+            }
         }
         // A refusal by `sshd` and a daemon that is not running look the same so far.
         let tunnel = Tunnel::open(&self.context, node, Some(self.control_path()));
-        if matches!(timeout(PROBE_TIMEOUT, tunnel).await, Ok(Ok(_))) {
-            return Ok(LoginResult::Tunnel(node.to_owned()));
-        }
+        let Ok(Ok(tunnel)) = timeout(TUNNEL_TIMEOUT, tunnel).await else {
+            return Err(Rejection::Silent);
+        };
+        tunnel.verify(check).await.map(|()| LoginResult::Tunnel(node.to_owned()))
+    }
+
+    /// The error for a node where the login has succeeded, but no daemon answers.
+    async fn explain_silence(&self, node: &str) -> Error {
+        let socket = self.context.socket();
         let test_socket =
             async |flag: &str| match self.run_ssh(self.files.test_args(flag, socket)).await {
                 Some(0) => Some(true),
@@ -325,9 +344,8 @@ impl ControlMaster {
             };
         let state =
             SocketState { exists: test_socket("-S").await, is_writable: test_socket("-w").await };
-        self.end_control_master().await;
         let (message, hint) = explain_unresponsive_daemon(node, socket, state);
-        Err(Error::Daemon { message, hint })
+        Error::Daemon { message, hint }
     }
 
     /// Ends the control master, and removes the files that it left. A control master that was killed leaves files, too.

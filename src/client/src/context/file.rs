@@ -55,6 +55,14 @@ impl Context {
     pub fn socket(&self) -> &str {
         self.socket.as_deref().unwrap_or(DEFAULT_SOCKET)
     }
+
+    /// The option of `fizz context` for its nodes, and the nodes. There are none if the daemon is on this machine.
+    pub fn nodes(&self) -> (&'static str, &[String]) {
+        match self.tls_nodes.is_empty() {
+            true => ("--ssh", &self.ssh_nodes),
+            false => ("--at", &self.tls_nodes),
+        }
+    }
 }
 
 /// All contexts of a user.
@@ -166,25 +174,33 @@ impl Contexts {
                 "context `{name}` already exists; remove it with `fizz context rm {name}`, or choose another name"
             ));
         }
-        let mut keys = serde_json::Map::new();
-        for (key, nodes) in [("ssh", &context.ssh_nodes), ("at", &context.tls_nodes)] {
-            if !nodes.is_empty() {
-                keys.insert(key.into(), json!(nodes));
-            }
-        }
-        for (key, value) in [
-            ("token_file", &context.token_file),
-            ("socket", &context.socket),
-            ("ssh_config", &context.ssh_config),
-        ] {
-            keys.extend(value.iter().map(|value| (key.to_owned(), json!(value))));
-        }
         let contexts = self.root.entry("contexts".into()).or_insert_with(|| to_entry(&json!({})));
         if contexts.node.value == Value::Null {
             *contexts = to_entry(&json!({}));
         }
         let entries = contexts.node.as_map_mut().ok_or("`contexts` is not a mapping")?;
-        entries.insert(name.to_owned(), to_entry(&Json::Object(keys)));
+        entries.insert(name.to_owned(), to_entry(&json!({})));
+        self.replace(name, context)
+    }
+
+    /// Replaces the settings of a context. Keys that this release does not know are kept.
+    pub fn replace(&mut self, name: &str, context: &Context) -> Result<(), String> {
+        self.find(name)?;
+        let entries = self.root.get_mut("contexts").and_then(|entry| entry.node.as_map_mut());
+        let keys = entries.and_then(|entries| entries.get_mut(name)?.node.as_map_mut());
+        let keys = keys.ok_or_else(|| format!("context `{name}` is not a mapping"))?;
+        for (key, value) in [
+            ("ssh", json!(context.ssh_nodes)),
+            ("at", json!(context.tls_nodes)),
+            ("token_file", json!(context.token_file)),
+            ("socket", json!(context.socket)),
+            ("ssh_config", json!(context.ssh_config)),
+        ] {
+            match value.is_null() || value == json!([]) {
+                true => keys.remove(key),
+                false => keys.insert(key.into(), to_entry(&value)),
+            };
+        }
         Ok(())
     }
 
@@ -383,6 +399,9 @@ mod tests {
         assert_eq!(contexts.describe("ci")["key_file"], "/ci.key");
         contexts.add("prod", &prod()).unwrap();
         contexts.remove("prod").unwrap();
+        contexts.replace("ci", &prod()).unwrap();
+        assert_eq!(contexts.find("ci"), Ok(prod()));
+        contexts.replace("ci", &Context::default()).unwrap();
         assert_eq!(contexts.to_yaml(), text);
     }
 

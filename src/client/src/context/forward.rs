@@ -6,11 +6,14 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::{
+    cluster::ContextCluster,
+    cluster_check::ClusterCheck,
     control_master::{Access, ControlMaster},
     file::Context,
     local::Stream,
     ssh::ssh_command,
     stdio::Tunnel,
+    store::ContextStore,
 };
 use crate::{
     error::Error,
@@ -26,6 +29,7 @@ pub struct SshEndpoint {
     /// Gets warnings about nodes that do not answer. Without it no user can answer prompts, so no login is tried.
     notifier: Option<Notifier>,
     master: Option<ControlMaster>,
+    pub(crate) check: ClusterCheck,
     /// The lock is held while a tunnel is opened, so that concurrent requests wait for the same one.
     tunnel: Mutex<Option<Arc<Tunnel>>>,
 }
@@ -34,19 +38,46 @@ impl SshEndpoint {
     /// The daemon of a context.
     pub fn new(name: &str, context: Context, notifier: Option<Notifier>) -> Result<Self, Error> {
         let master = ControlMaster::for_context(name, &context, notifier.clone())?;
-        Ok(Self { name: name.to_owned(), context, notifier, master, tunnel: Mutex::default() })
+        let nodes = context.ssh_nodes.clone();
+        let check = ClusterCheck::new(name, nodes, ContextStore::for_user(), notifier.clone());
+        Ok(Self {
+            name: name.to_owned(),
+            context,
+            notifier,
+            master,
+            check,
+            tunnel: Mutex::default(),
+        })
     }
 
     /// Opens a connection to the daemon. Logs in, if no login exists.
     pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, Error> {
+        self.connect_to_any_node().await.map_err(|error| self.suggest_other_nodes(error))
+    }
+
+    /// Extends the hint for a context that knows only one node of its cluster.
+    fn suggest_other_nodes(&self, mut error: Error) -> Error {
+        let name = &self.name;
+        if let (Error::Daemon { hint, .. }, [_]) = (&mut error, self.nodes())
+            && matches!(ContextStore::for_user().cluster(name), Ok(ContextCluster::Id(_)))
+        {
+            hint.push_str(&format!(
+                "; to use other nodes of the cluster, run `fizz context update {name} --ssh USER@HOST,...`"
+            ));
+        }
+        error
+    }
+
+    async fn connect_to_any_node(&self) -> Result<Box<dyn Stream>, Error> {
         let known = self.tunnel.lock().await.clone();
         if let Some(tunnel) = &known
+            && tunnel.verify(&self.check).await.is_ok()
             && let Some(stream) = tunnel.connect().await
         {
             return Ok(Box::new(stream));
         }
         let shared_node = match &self.master {
-            Some(master) => match master.connect().await? {
+            Some(master) => match master.connect(&self.check).await? {
                 Access::Socket(stream) => return Ok(Box::new(stream)),
                 Access::Tunnel(node) => Some(node),
             },
@@ -66,7 +97,8 @@ impl SshEndpoint {
         Ok(Box::new(stream))
     }
 
-    /// Opens a tunnel to the first node where a daemon answers. That of the shared login is tried first.
+    /// Opens a tunnel to the first node where a daemon of the context's cluster answers. That of the shared login is
+    /// tried first.
     async fn open_tunnel(&self, shared_node: Option<String>) -> Result<Tunnel, Error> {
         let mut nodes: Vec<&String> = shared_node.iter().collect();
         if self.notifier.is_some() {
@@ -75,8 +107,7 @@ impl SshEndpoint {
         let mut nodes = nodes.into_iter().peekable();
         while let Some(node) = nodes.next() {
             let master = self.master.as_ref().filter(|_| shared_node.as_ref() == Some(node));
-            let control = master.map(ControlMaster::control_path);
-            match (Tunnel::open(&self.context, node, control).await, nodes.peek(), &self.notifier) {
+            match (self.open_tunnel_to(node, master).await, nodes.peek(), &self.notifier) {
                 (Err(Error::Daemon { message, .. }), Some(next), Some(notifier)) => {
                     notifier.notify(Notice::Warning(&format!("{message}; trying {next}")));
                 }
@@ -86,9 +117,19 @@ impl SshEndpoint {
         Err(Error::Failed(format!("not logged in to `{}`", self.name)))
     }
 
-    /// Records that a request failed, so that the next connection probes the daemon first.
-    pub(crate) fn probe_before_next_use(&self) {
-        self.master.iter().for_each(ControlMaster::probe_before_next_use);
+    async fn open_tunnel_to(
+        &self,
+        node: &str,
+        master: Option<&ControlMaster>,
+    ) -> Result<Tunnel, Error> {
+        let control = master.map(ControlMaster::control_path);
+        let tunnel = Tunnel::open(&self.context, node, control).await?;
+        let Err(rejection) = tunnel.verify(&self.check).await else { return Ok(tunnel) };
+        // The next command shares a login to another node.
+        if let Some((master, notifier)) = master.zip(self.notifier.as_ref()) {
+            master.close(notifier).await?;
+        }
+        Err(rejection.into_error(node))
     }
 
     /// All nodes of the context.

@@ -4,6 +4,8 @@
 pub mod address;
 mod certificate;
 pub mod choice;
+pub mod cluster;
+pub(crate) mod cluster_check;
 #[cfg(unix)]
 mod control_files;
 #[cfg_attr(not(unix), path = "no_control_master.rs")]

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tokio::io::Empty;
 
-use super::file::Context;
+use super::{cluster_check::ClusterCheck, file::Context};
 use crate::{error::Error, notice::Notifier};
 
 #[expect(dead_code, reason = "only a control master returns one")]
@@ -25,7 +25,7 @@ impl ControlMaster {
         Ok(None)
     }
 
-    pub(super) async fn connect(&self) -> Result<Access, Error> {
+    pub(super) async fn connect(&self, _: &ClusterCheck) -> Result<Access, Error> {
         match *self {}
     }
 
@@ -38,10 +38,6 @@ impl ControlMaster {
     }
 
     pub(super) async fn end_control_master(&self) {
-        match *self {}
-    }
-
-    pub(super) fn probe_before_next_use(&self) {
         match *self {}
     }
 

@@ -9,7 +9,7 @@ use std::{convert::Infallible, path::Path, process::Stdio, time::Duration};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full, Limited};
 use hyper::{
-    Request, Response, StatusCode,
+    HeaderMap, Request, Response, StatusCode,
     body::Incoming,
     client::conn::http2::{self, SendRequest},
     rt::Executor,
@@ -27,6 +27,7 @@ use tokio::{
 };
 
 use super::{
+    cluster_check::{ClusterCheck, Rejection},
     file::Context,
     local::connect_socket,
     ssh::{self, CANNOT_RUN, SSH_FAILED},
@@ -116,6 +117,15 @@ impl Tunnel {
     /// Opens a connection to the daemon. `None` if `ssh` has ended, or the daemon does not accept it.
     pub(super) async fn connect(&self) -> Option<TokioIo<Upgraded>> {
         connect(self.sender.clone()).await.ok()?.ok()
+    }
+
+    /// Checks that the daemon is in the context's cluster, unless that was just done.
+    pub(super) async fn verify(&self, check: &ClusterCheck) -> Result<(), Rejection> {
+        if check.is_valid_for(&self.node) {
+            return Ok(());
+        }
+        let stream = self.connect().await.ok_or(Rejection::Silent)?;
+        check.verify(&self.node, stream, HeaderMap::new()).await
     }
 }
 

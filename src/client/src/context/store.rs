@@ -10,7 +10,7 @@ use std::{
 
 use fizz_io::atomic_file::write_atomically;
 
-use super::file::Contexts;
+use super::{cluster::ContextCluster, file::Contexts};
 use crate::error::Error;
 
 /// The file with a user's contexts.
@@ -26,6 +26,11 @@ impl ContextStore {
         Self { path: contexts_path(fizz_io::platform::variable) }
     }
 
+    #[cfg(test)]
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { path: Some(path) }
+    }
+
     /// Reads the contexts. A missing file counts as empty.
     pub fn read(&self) -> Result<Contexts, Error> {
         let Some(path) = &self.path else { return parse(Path::new(""), b"") };
@@ -39,6 +44,40 @@ impl ContextStore {
     /// The file with the access token of a context, in the same directory.
     pub fn token_file(&self, name: &str) -> Option<PathBuf> {
         self.path.as_ref().map(|path| path.with_file_name(format!("{name}.token")))
+    }
+
+    /// The cluster that a context is for.
+    pub fn cluster(&self, name: &str) -> Result<ContextCluster, Error> {
+        let Some(path) = self.cluster_file(name) else { return Ok(ContextCluster::Unknown) };
+        match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().map_err(|reason| {
+                Error::Usage(format!(
+                    "{}: {reason} with `fizz context update {name} --cluster`",
+                    path.display()
+                ))
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ContextCluster::Unknown),
+            Err(error) => Err(Error::io(format!("can't read {}", path.display()))(error)),
+        }
+    }
+
+    /// Sets the cluster that a context is for.
+    pub fn set_cluster(&self, name: &str, cluster: &ContextCluster) -> Result<(), Error> {
+        let Some(path) = self.cluster_file(name) else { return Ok(()) };
+        let result = match cluster {
+            ContextCluster::Unknown if !path.exists() => Ok(()),
+            ContextCluster::Unknown => fs::remove_file(&path),
+            ContextCluster::Standalone | ContextCluster::Id(_) => {
+                fs::create_dir_all(path.parent().unwrap_or(&path))
+                    .and_then(|()| write_atomically(&path, format!("{cluster}\n").as_bytes()))
+            }
+        };
+        result.map_err(Error::io(format!("can't write {}", path.display())))
+    }
+
+    /// Any command may learn the cluster. It has a file of its own, as rewriting the contexts drops their comments.
+    fn cluster_file(&self, name: &str) -> Option<PathBuf> {
+        self.path.as_ref().map(|path| path.with_file_name(format!("{name}.cluster")))
     }
 
     /// Changes the contexts under a lock, so that concurrent commands lose no change.
@@ -104,7 +143,7 @@ mod tests {
     #[test]
     fn concurrent_changes_are_all_kept() {
         let directory = std::env::temp_dir().join(format!("fizz-contexts-{}", std::process::id()));
-        let store = ContextStore { path: Some(directory.join("fizz/contexts.yaml")) };
+        let store = ContextStore::at(directory.join("fizz/contexts.yaml"));
         assert_eq!(store.read().unwrap().names().count(), 0);
         let names: Vec<String> = (0..20).map(|number| format!("c{number:02}")).collect();
         let context = Context { ssh_nodes: vec!["node1".into()], ..Context::default() };

@@ -1,7 +1,7 @@
 //! Connections to a daemon on another machine by TLS, with an access token.
 //!
-//! Each request opens its own connection, to the node that answered last. If that node does not answer, the next one is
-//! tried.
+//! Each request opens its own connection, to the node that answered last. If that node does not answer or is not in the
+//! context's cluster, the next one is tried.
 
 use std::{
     borrow::Cow,
@@ -31,7 +31,13 @@ use tokio_rustls::{
     rustls::{self, ClientConfig},
 };
 
-use super::{address::NodeAddress, certificate, choice::TOKEN_FILE_VARIABLE};
+use super::{
+    address::NodeAddress,
+    certificate,
+    choice::TOKEN_FILE_VARIABLE,
+    cluster_check::{ClusterCheck, Rejection},
+    store::ContextStore,
+};
 use crate::{
     error::Error,
     notice::{Notice, Notifier},
@@ -64,6 +70,8 @@ pub(crate) struct TlsEndpoint {
     config: Arc<ClientConfig>,
     /// Gets warnings about nodes that do not answer.
     notifier: Option<Notifier>,
+    /// Only a context remembers a cluster.
+    pub(crate) check: Option<ClusterCheck>,
 }
 
 impl TlsEndpoint {
@@ -94,27 +102,66 @@ impl TlsEndpoint {
         let mut authorization = authorization.map_err(|error| tls_error(&error))?;
         authorization.set_sensitive(true);
         let (current, has_answered) = (AtomicUsize::new(0), AtomicBool::new(false));
-        Ok(Self { nodes, current, has_answered, token_file, authorization, config, notifier })
+        Ok(Self {
+            nodes,
+            current,
+            has_answered,
+            token_file,
+            authorization,
+            config,
+            notifier,
+            check: None,
+        })
+    }
+
+    /// Uses only nodes of this context's cluster. A certificate of the user's own says nothing about that.
+    pub(crate) fn for_context(self, name: &str) -> Self {
+        let store = ContextStore::for_user();
+        let check = ClusterCheck::new(name, self.nodes(), store, self.notifier.clone());
+        Self { check: Some(check), ..self }
     }
 
     /// Opens a connection to the first node that answers, beginning with the current one.
     pub(crate) async fn connect(&self) -> Result<TlsStream<TcpStream>, Error> {
         let mut tried = 1;
+        // If all nodes fail, a refusal of the token says more than a node that is down.
+        let mut refusal = None;
         loop {
             let index = self.current.load(Ordering::Relaxed);
-            let (message, hint) = match self.connect_to(self.node(index)?).await {
+            let node = self.node(index)?;
+            let error = match self.connect_if_verified(node).await {
                 Ok(stream) => {
                     self.has_answered.store(true, Ordering::Relaxed);
                     return Ok(stream);
                 }
-                Err(failure) => failure,
+                Err(Rejection::Refused(problem)) => {
+                    refusal = Some(Error::Refused(problem.clone()));
+                    Rejection::Refused(problem).into_error(&node.to_string())
+                }
+                Err(rejection) => rejection.into_error(&node.to_string()),
             };
+            let Error::Daemon { message, .. } = &error else { return Err(error) };
             if tried == self.nodes.len() {
-                return Err(Error::Daemon { message, hint });
+                return Err(refusal.unwrap_or(error));
             }
             tried += 1;
-            self.advance_from(index, &message);
+            self.advance_from(index, message);
         }
+    }
+
+    async fn connect_if_verified(
+        &self,
+        node: &NodeAddress,
+    ) -> Result<TlsStream<TcpStream>, Rejection> {
+        let unusable = |(message, hint)| Rejection::Unusable(Error::Daemon { message, hint });
+        let address = node.to_string();
+        if let Some(check) = self.check.as_ref().filter(|check| !check.is_valid_for(&address)) {
+            let stream = self.connect_to(node).await.map_err(unusable)?;
+            let mut headers = HeaderMap::new();
+            self.authorize(&mut headers);
+            check.verify(&address, stream, headers).await?;
+        }
+        self.connect_to(node).await.map_err(unusable)
     }
 
     /// Makes the next node the current one, as the current one is not ready. `reason` is for the warning.

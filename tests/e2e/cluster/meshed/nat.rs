@@ -11,8 +11,11 @@ use std::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{cluster, deploy};
-use crate::{cluster::nodes::Nodes, harness::EngineKind};
+use super::{NODES, cluster, deploy};
+use crate::{
+    cluster::nodes::Nodes,
+    harness::{EngineKind, text},
+};
 
 const PROJECT: &str = r#"
 name: nat
@@ -292,6 +295,43 @@ fn a_node_whose_address_changes_is_found_at_the_new_one() {
     assert!(
         nodes.exec_in_service("a", "web", &format!("ping -c 3 -i 0.1 -W 2 {address}")).is_some()
     );
+}
+
+#[test]
+fn after_all_addresses_change_the_nodes_are_joined_again() {
+    let nodes = cluster(3, EngineKind::from_env());
+    NODES.iter().for_each(|node| listen_at_all_addresses(&nodes, node));
+    deploy(&nodes, "a", PROJECT);
+    let new_address = |node: &str| {
+        let old_address = nodes.ip(node);
+        let (network, host) = old_address.rsplit_once('.').unwrap();
+        format!("{network}.{}", 200 + host.parse::<u8>().unwrap())
+    };
+    // Each node loses its old address before any has a new one, or they would follow each other.
+    for node in NODES {
+        nodes.shell(node, &format!("ip addr del {}/24 dev eth0", nodes.ip(node)));
+    }
+    for node in NODES {
+        nodes.shell(node, &format!("ip addr add {}/24 dev eth0", new_address(node)));
+    }
+    // The other daemons keep running, and remember where their last packets came from.
+    restart_daemon(&nodes, "b");
+    nodes.wait_for_members("a", &[("a", "alive"), ("b", "dead"), ("c", "dead")]);
+    let doctor = nodes.fizz("a", &["doctor"]).output().unwrap();
+    assert!(text(&doctor.stdout).contains("run `fizz join NEW_ADDRESS`"), "{doctor:?}");
+    let error = nodes.expect_error("a", &["join", &new_address("a")]);
+    assert!(error.contains("is this node; specify the address of another member"), "{error}");
+
+    let found = nodes.run_for_stderr("a", &["join", &new_address("b")]);
+    assert!(found.starts_with("Node `a` found `b` at "), "{found}");
+    let token = nodes.run("b", &["token", "create"]);
+    nodes.run("c", &["join", &new_address("b"), "--token", &token]);
+    for node in NODES {
+        nodes.wait_for_members(node, &NODES.map(|member| (member, "alive")));
+    }
+    expect_all_replicas_reachable(&nodes);
+    let repeated = nodes.run_for_stderr("a", &["join", &new_address("b")]);
+    assert_eq!(repeated, "Node `a` is already connected to `b`.");
 }
 
 #[test]

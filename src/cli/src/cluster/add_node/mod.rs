@@ -14,6 +14,7 @@ use fizz_client::{
     Route,
     context::{
         choice::DaemonChoice,
+        cluster::ContextCluster,
         file::{Context, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_destination, check_name},
         shell::RemoteShell,
         store::ContextStore,
@@ -184,6 +185,41 @@ impl Adder<'_> {
         };
         self.step(Step::CheckMesh, self.check_mesh(machine)).await?;
         self.invocation.output.note(&outcome);
+        if self.cluster.is_some() {
+            self.add_to_context(&own.node)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the machine to the context in use, so that commands work while its other nodes are down.
+    fn add_to_context(&self, node: &str) -> Result<(), CliError> {
+        let store = ContextStore::for_user();
+        let contexts = store.read()?;
+        let choice = self.invocation.globals.daemon_choice()?;
+        let name = choice.context_name(contexts.current());
+        let Ok(context) = contexts.find(name) else { return Ok(()) };
+        let destination = &self.args.destination;
+        let (option, nodes) = context.nodes();
+        if nodes.is_empty() || nodes.contains(destination) {
+            return Ok(());
+        }
+        let is_reached_alike = context.tls_nodes.is_empty()
+            && context.ssh_config == self.ssh_config
+            && context.socket() == DEFAULT_SOCKET;
+        if !is_reached_alike {
+            self.invocation.output.note(&format!(
+                "Context `{name}` connects to its nodes in another way, so `{node}` was not added to it. To add it, run \
+                 `fizz context update {name} {option} {},HOST`.",
+                nodes.join(",")
+            ));
+            return Ok(());
+        }
+        store.update(|contexts| {
+            let mut context = contexts.find(name)?;
+            context.ssh_nodes.push(destination.clone());
+            contexts.replace(name, &context)
+        })?;
+        self.invocation.output.note(&format!("Added {destination} to context `{name}`."));
         Ok(())
     }
 
@@ -273,9 +309,16 @@ impl Adder<'_> {
         let context =
             Context { ssh_nodes, ssh_config: self.ssh_config.clone(), ..Context::default() };
         let base = if check_name(&own.node).is_ok() { &own.node } else { "fizz" };
-        let name = ContextStore::for_user().update(|contexts| {
-            let existing =
-                contexts.names().find(|name| contexts.find(name).as_ref() == Ok(&context));
+        let cluster = ContextCluster::of_node(machine.cluster().await?.id.as_deref());
+        let store = ContextStore::for_user();
+        let name = store.update(|contexts| {
+            // The context of an earlier run may have more nodes by now.
+            let existing = contexts.names().find(|name| {
+                let Ok(other) = contexts.find(name) else { return false };
+                other == context
+                    || other.ssh_nodes.contains(&self.args.destination)
+                        && store.cluster(name).is_ok_and(|it| it == cluster)
+            });
             let name = match existing.map(str::to_owned) {
                 Some(name) => name,
                 None => {
@@ -288,6 +331,7 @@ impl Adder<'_> {
             };
             contexts.set_current(&name).map(|()| name)
         })?;
+        store.set_cluster(&name, &cluster)?;
         Ok(format!(
             "Node `{}` is a member of cluster `{}`, and `{name}` is now your current context.\nDeploy with `fizz up`, \
              or add another machine with `fizz node add USER@HOST`.",
