@@ -39,6 +39,8 @@ DEEP=(
     cluster::replica_data::
     # It waits for a node to be declared dead. Unit tests have the lines of `down`, and the observer removes copies, too.
     cluster::lost_data::a_removed_standby_copy
+    # These wait for nodes to be declared dead. The tests of the proxy and of fizz_node have the rules.
+    cluster::meshed::http::a_websocket cluster::meshed::nat::after_all_addresses
     # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
     # The simulator's other scenarios converge in the same way, with fewer nodes and more faults.
