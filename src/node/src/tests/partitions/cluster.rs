@@ -222,19 +222,22 @@ impl Cluster {
         (copy.id, copy.state, copy.run_id) = (id, state, run_id);
     }
 
-    /// Gives a machine a new address, and tells its daemon if that runs.
-    pub(super) fn change_address(&mut self, index: usize) {
-        let address = address(index + 100);
-        self.machines[index].address = address;
-        let underlay = Underlay {
-            address: Some(address),
-            key: PublicKey([0; 32]),
-            endpoints: vec![],
-            observed_endpoints: BTreeMap::new(),
-            peers_without_direct_path: BTreeSet::new(),
-            ingress_degraded: None,
-        };
-        self.handle_event(index, Event::Underlay(Box::new(underlay)));
+    /// Gives all machines new addresses at once, and then tells the daemons that run.
+    pub(super) fn change_all_addresses(&mut self) {
+        for (index, machine) in self.machines.iter_mut().enumerate() {
+            machine.address = address(index + 100);
+        }
+        for index in 0..self.machines.len() {
+            let underlay = Underlay {
+                address: Some(self.machines[index].address),
+                key: PublicKey([0; 32]),
+                endpoints: vec![],
+                observed_endpoints: BTreeMap::new(),
+                peers_without_direct_path: BTreeSet::new(),
+                ingress_degraded: None,
+            };
+            self.handle_event(index, Event::Underlay(Box::new(underlay)));
+        }
     }
 
     /// Tells a node where another one is, as `fizz join` on a member does.

@@ -96,12 +96,10 @@ fn after_all_addresses_change_each_node_needs_the_address_of_one_other() {
     for (is_restarted, outage) in [(true, 60_000), (false, 60_000), (false, 1_000)] {
         let mut cluster = Cluster::new(4);
         cluster.advance(15_000);
-        for index in 0..4 {
-            if is_restarted {
-                cluster.power_off(index);
-            }
-            cluster.change_address(index);
+        if is_restarted {
+            (0..4).for_each(|index| cluster.power_off(index));
         }
+        cluster.change_all_addresses();
         if is_restarted {
             (0..4).for_each(|index| cluster.boot(index));
         }
