@@ -2,7 +2,7 @@
 //! that makes all decisions. The other components read its *view*, a snapshot of its state. *Members* are the nodes of
 //! the cluster.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{fs, net::SocketAddr, path::Path, sync::Arc};
 
 use fizz_api::{self as api, DaemonHandle, EventLog, Metrics, PendingRequest, Sealer};
 use fizz_cluster::{access::Authority, state::ClusterState};
@@ -315,7 +315,7 @@ fn create_node(
         state.with_encoding_version_max(encoding_version_max),
         OsRng.next_u64(),
     );
-    let node = if is_first_start_since_boot(&config.run_dir) { node.after_reboot() } else { node };
+    let node = if has_rebooted(config) { node.after_reboot() } else { node };
     let Some(credentials) = &data.credentials else { return Ok(node) };
     let incarnation = data.store.next_incarnation(now.wall)?;
     let mesh = mesh_controller.map(|controller| controller.config(advertised));
@@ -323,10 +323,14 @@ fn create_node(
     Ok(node.with_cluster(ClusterConfig { keys, incarnation, config, mesh }, now))
 }
 
-/// Leaves a mark in a directory that a reboot empties, and returns whether there was none.
-fn is_first_start_since_boot(run_dir: &std::path::Path) -> bool {
-    let mark = run_dir.join("started");
-    std::fs::create_dir_all(run_dir).and_then(|()| std::fs::File::create_new(mark)).is_ok()
+/// Leaves a mark on the disk, and one in a directory that a reboot empties. Returns whether only the first one was there.
+/// After an upgrade from a release without these marks, there is none.
+fn has_rebooted(config: &Config) -> bool {
+    let is_new_in = |dir: &Path| {
+        fs::create_dir_all(dir).and_then(|()| fs::File::create_new(dir.join("started"))).is_ok()
+    };
+    let is_first_start = is_new_in(&config.data_dir);
+    is_new_in(&config.run_dir) && !is_first_start
 }
 
 /// Opens the sockets for other members, if this node is in a cluster.

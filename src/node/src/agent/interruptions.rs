@@ -2,10 +2,7 @@
 //! `restart: "no"`, just as they would on another node if this one stayed down.
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_model::{
-    ContainerEvent, ContainerId,
-    spec::{DependencyCondition, RestartCondition},
-};
+use fizz_model::{ContainerEvent, ContainerId, spec::RestartCondition};
 
 use super::{ContainerAgent, Outage};
 use crate::{Now, store::Store};
@@ -34,18 +31,8 @@ impl ContainerAgent {
 /// Whether a container that ended with this status during an outage has ended because of it.
 pub(super) fn is_interrupted(store: &Store, container: &ContainerRecord, status: i64) -> bool {
     let key = &container.service;
-    let service = store.state.services().get(key);
-    let Some((service, parsed)) = service.zip(store.projects.get(&key.project)) else {
-        return false;
-    };
-    let awaits_completion = |dependent| {
-        let dependency =
-            parsed.spec.services.get(dependent).and_then(|it| it.depends_on.get(&key.service));
-        dependency.is_some_and(|it| it.condition == DependencyCondition::Completed)
-    };
-    let has_completed =
-        status == 0 && parsed.dependents_of(&key.service).iter().any(awaits_completion);
-    service.desired_state == DesiredState::Run
+    let has_completed = status == 0 && store.projects.is_awaited_to_complete(key);
+    store.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
         && container.one_off.is_none()
         && !container.stopped_on_request
         && !container.is_terminating()

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use fizz_model::{ContainerEvent, ContainerId, ServiceKey, WallTime};
 
-use super::{ContainerAgent, Outage, interruptions::start_again_later};
+use super::{
+    ContainerAgent, Outage,
+    interruptions::{is_interrupted, start_again_later},
+};
 use crate::{EventSubject, Now, RuntimeStatus, store::Store};
 
 impl ContainerAgent {
@@ -30,7 +33,10 @@ impl ContainerAgent {
                 (local_container.alive, local_container.health_monitor) = (false, None);
                 local_container.started_at = WallTime(0);
             }
-            start_again_later(store, id, now);
+            // A migration may complete unseen, and must not run twice.
+            if store.state.container(id).is_some_and(|it| is_interrupted(store, it, 0)) {
+                start_again_later(store, id, now);
+            }
             store.transition(id, ContainerEvent::Failed, Some(reason.clone()), now);
         }
         store.work_queue.enqueue_all();

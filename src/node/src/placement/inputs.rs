@@ -181,8 +181,8 @@ pub(crate) fn job_runs(
     reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
 }
 
-/// Whether a replica that is no job, such as the migration of a Compose file, has completed on a node that is dead now. It
-/// does not run again for that.
+/// Whether a replica that is no job but is meant to complete, such as the migration of a Compose file, has done so on a
+/// node that is dead now. It does not run again for that.
 pub(crate) fn has_completed_on_dead_node(store: &Store, container: &ContainerRecord) -> bool {
     if !container.has_completed()
         || container.node == store.me
@@ -198,6 +198,7 @@ pub(crate) fn has_completed_on_dead_node(store: &Store, container: &ContainerRec
             && container.one_off.is_none()
             && container.slot.0 <= service.replicas
             && !(spec.deploy.mode.is_job() || spec.deploy.mode.is_global())
+            && store.projects.is_awaited_to_complete(key)
             && !reconcile::runs_or_will_run(container, service, spec)
             && !store.state.has_left(container.node)
             && !others.any(|it| it.one_off.is_none() && it.slot == container.slot)

@@ -19,7 +19,7 @@ use std::{
 use fizz_cluster::state::{ClusterState, ContainerRecord};
 use fizz_model::{
     ProjectName, ServiceKey, ServiceName, TemplateHash,
-    spec::{ContainerSpec, ProjectSpec, ServiceSpec},
+    spec::{ContainerSpec, DependencyCondition, ProjectSpec, ServiceSpec},
 };
 use fizz_reconcile as reconcile;
 use fizz_scheduler::{
@@ -319,6 +319,15 @@ impl Projects {
         let record_and_spec = service.zip(self.spec_of(&container.service));
         record_and_spec
             .is_some_and(|(service, spec)| reconcile::is_finished(container, service, spec))
+    }
+
+    /// Whether another service waits for this one to complete, as for a migration.
+    pub(super) fn is_awaited_to_complete(&self, key: &ServiceKey) -> bool {
+        let Some(parsed) = self.parsed.get(&key.project) else { return false };
+        let dependents = parsed.dependents_of(&key.service).iter();
+        let mut dependencies = dependents
+            .filter_map(|name| parsed.spec.services.get(name)?.depends_on.get(&key.service));
+        dependencies.any(|it| it.condition == DependencyCondition::Completed)
     }
 
     /// Whether a container belongs to a job, which runs to completion.

@@ -138,11 +138,17 @@ impl VolumeManager {
         let swapped = swap_all(&view, &volumes, names).await;
         drop(volumes);
         if let Err(why) = swapped {
+            let kept = task.volumes_with_files.iter().map(|name| leftover_data_name(name, time));
+            let kept: Vec<String> = kept.collect();
+            // A failure lets a person start the services, so all current data must be known to be in its place.
+            for name in &kept {
+                if self.daemon.volumes.lock(name).await.has_content().await != Ok(false) {
+                    warn!(why, kept = name, "a revert has failed halfway; trying again");
+                    return None;
+                }
+            }
             // An empty one would be taken for the newest copy, and for a sign that the revert has begun.
-            self.remove_empty(
-                task.volumes_with_files.iter().map(|name| leftover_data_name(name, time)),
-            )
-            .await;
+            self.remove_empty(kept.into_iter()).await;
             return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
         }
         let finished = VolumeRequest::Finished(task.clone(), Ok(self.clock.now().wall));

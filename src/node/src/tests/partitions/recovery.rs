@@ -75,3 +75,17 @@ fn replicas_that_a_power_cut_has_piled_up_spread_out_after_five_minutes() {
         assert_eq!(cluster.running(), [0, 1, 2], "{}", cluster.describe());
     }
 }
+
+#[test]
+fn a_server_that_has_exited_fails_over_like_any_other() {
+    let mut cluster = Cluster::new(3);
+    cluster.advance(15_000);
+    cluster.up(0, json!({"web": service(json!({}))}));
+    cluster.advance(6_000);
+    let node = cluster.running()[0];
+    cluster.complete_containers(node);
+    cluster.advance(2_000);
+    cluster.power_off(node);
+    cluster.advance(60_000);
+    assert_eq!(cluster.running().len(), 1, "{}", cluster.describe());
+}
