@@ -397,6 +397,7 @@ fn event_name(event: &Event) -> &'static str {
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::DataReported(..)
+        | Event::MemberLocated(..)
         | Event::Ipv6SupportChanged(..) => "other",
     }
 }
