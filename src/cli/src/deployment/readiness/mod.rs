@@ -180,8 +180,8 @@ fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> 
     }
 }
 
-/// Whether a replica of a long-running service is failing or between two runs. The service may still be reported as
-/// ready, because its containers are read after it.
+/// Whether a replica of a long-running service is failing or between two runs, or that of a job has failed. The service may
+/// still be reported as ready, because its containers are read after it.
 fn lacks_replica(snapshot: &Snapshot, service: &Service) -> bool {
     let is_working = |container: &&Container| match container.state {
         ContainerState::Running | ContainerState::Healthy | ContainerState::Other(_) => true,
@@ -195,10 +195,10 @@ fn lacks_replica(snapshot: &Snapshot, service: &Service) -> bool {
         .containers_of(&service.name)
         .filter(|container| is_current(service, container))
         .partition(is_working);
+    let is_long_running = matches!(service.mode, ServiceMode::Replicated | ServiceMode::Global);
     service.intent == ServiceIntent::Run
         && service.cron.is_none()
-        && matches!(service.mode, ServiceMode::Replicated | ServiceMode::Global)
-        && !others.is_empty()
+        && others.iter().any(|it| is_long_running || it.state == ContainerState::Failed)
         && !has_enough(service, working.len())
 }
 

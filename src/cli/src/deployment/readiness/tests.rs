@@ -152,7 +152,8 @@ fn a_service_whose_container_has_ended_since_it_was_ready_is_not_stable() {
         let replaced = vec![ended.clone(), container("web", 2, "healthy", json!({}))];
         assert_eq!(statuses(json!({"ready": true}), replaced), done, "{state}");
         let job = json!({"ready": true, "mode": "replicated-job"});
-        assert_eq!(statuses(job, vec![ended]), done, "{state}");
+        let expected = if state == "failed" { &waiting } else { &done };
+        assert_eq!(&statuses(job, vec![ended]), expected, "{state}");
     }
 }
 
