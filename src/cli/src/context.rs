@@ -188,17 +188,42 @@ pub(super) async fn context(
     }
 }
 
+/// The options of `create` and `update` that say how to reach a daemon.
+struct ConnectionOptions {
+    ssh: Vec<String>,
+    at: Vec<String>,
+    token_file: Option<PathBuf>,
+    socket: Option<String>,
+    ssh_config: Option<PathBuf>,
+}
+
+/// An access token, and the file in which its context keeps it.
+type SavedToken = (PathBuf, AccessToken);
+
+impl ConnectionOptions {
+    /// The context of this name, and the token that is still to be saved for it.
+    fn into_context(
+        self,
+        store: &ContextStore,
+        name: &str,
+    ) -> Result<(Context, Option<SavedToken>), CliError> {
+        let token = self.token_file.as_deref().map(read_access_token).transpose()?;
+        let saved_token = token.and_then(|token| Some((store.token_file(name)?, token)));
+        let context = Context {
+            ssh_nodes: self.ssh,
+            tls_nodes: self.at,
+            token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
+            socket: self.socket,
+            ssh_config: self.ssh_config.map(absolute_path).transpose()?,
+        };
+        Ok((context, saved_token))
+    }
+}
+
 fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Result<(), CliError> {
     let CreateArgs { name, ssh, at, token_file, socket, ssh_config, cluster } = args;
-    let token = token_file.as_deref().map(read_access_token).transpose()?;
-    let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
-    let context = Context {
-        ssh_nodes: ssh,
-        tls_nodes: at,
-        token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
-        socket,
-        ssh_config: ssh_config.map(absolute_path).transpose()?,
-    };
+    let options = ConnectionOptions { ssh, at, token_file, socket, ssh_config };
+    let (context, saved_token) = options.into_context(store, &name)?;
     store.update(|contexts| {
         check_options(&context, cluster.as_ref())?;
         contexts.add(&name, &context)?;
@@ -220,15 +245,8 @@ async fn update(
     args: UpdateArgs,
 ) -> Result<(), CliError> {
     let UpdateArgs { name, ssh, at, token_file, socket, ssh_config, cluster } = args;
-    let token = token_file.as_deref().map(read_access_token).transpose()?;
-    let saved_token = token.and_then(|token| Some((store.token_file(&name)?, token)));
-    let given = Context {
-        ssh_nodes: ssh,
-        tls_nodes: at,
-        token_file: saved_token.as_ref().map(|(file, _)| file.display().to_string()),
-        socket,
-        ssh_config: ssh_config.map(absolute_path).transpose()?,
-    };
+    let options = ConnectionOptions { ssh, at, token_file, socket, ssh_config };
+    let (given, saved_token) = options.into_context(store, &name)?;
     let (old, new) = store.update(|contexts| {
         let old = contexts.find(&name)?;
         let new = merge(old.clone(), given);
