@@ -47,6 +47,7 @@ const PURE_FILES: &[&str] = &[
     "src/daemon/src/containers/executor/request.rs",
     "src/daemon/src/federation/gateway_config.rs",
     "src/daemon/src/http/routes.rs",
+    "src/network/src/firewall/bridged.rs",
     "src/network/src/firewall/imports.rs",
     "src/network/src/firewall/rules.rs",
     "src/network/src/ingress/desired_maps.rs",

@@ -12,6 +12,7 @@ use fizz_runtime::Runtime;
 use fizz_storage::VolumeStore;
 use rand_core::{OsRng, RngCore};
 use tokio::sync::{mpsc, watch};
+use tracing::warn;
 
 use super::{
     alerts::{AlertManager, AlertMemory},
@@ -34,6 +35,7 @@ use super::{
 };
 use crate::{
     containers::{
+        bridged_hosts::BridgedHosts,
         container_inspector::ContainerInspector,
         container_runtime::runtime,
         executor::{Executor, ExecutorContext},
@@ -180,8 +182,7 @@ fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
     })
 }
 
-/// Starts to watch this node's data, to order certificates, to keep copies of images, to remove unused ones, and to
-/// return free memory. A new binary that an upgrade runs as a test (a trial) does none of that.
+/// Starts the work that no request waits for. A new binary that an upgrade runs as a test (a trial) does none of it.
 fn start_background_tasks(
     config: &Config,
     shared: &ExecutorContext,
@@ -198,6 +199,8 @@ fn start_background_tasks(
     let (registry, copies) = (images.registry().clone(), usize::from(config.images.copies));
     let copies = ImageCopies { registry, copies, fetching: <_>::default() };
     duty::spawn("image copies", Arc::new(copies), views.clone(), tasks);
+    let hosts = BridgedHosts { runtime: Arc::clone(&shared.runtime) };
+    duty::spawn("bridged hosts", Arc::new(hosts), views.clone(), tasks);
     let (runtime, pull_times) = (Arc::clone(&shared.runtime), Arc::clone(&shared.pull_times));
     let collector = ImageCollector { images, runtime, pull_times, views, keep: config.images.keep };
     tasks.spawn("image gc", collector.run());
@@ -326,11 +329,19 @@ fn create_node(
 /// Leaves a mark on the disk, and one in a directory that a reboot empties. Returns whether only the first one was there.
 /// After an upgrade from a release without these marks, there is none.
 fn has_rebooted(config: &Config) -> bool {
-    let is_new_in = |dir: &Path| {
-        fs::create_dir_all(dir).and_then(|()| fs::File::create_new(dir.join("started"))).is_ok()
+    // `None` if that can't be told.
+    let had_mark = |dir: &Path| {
+        let path = dir.join("started");
+        let had_mark = path.try_exists();
+        let written = fs::create_dir_all(dir).and_then(|()| fs::write(&path, ""));
+        if let Err(error) = written {
+            warn!(path = %path.display(), %error, "can't leave the mark by which a reboot is recognised");
+            // The mark would be missing after a mere restart of the daemon, too.
+            return had_mark.ok().filter(|had_mark| *had_mark);
+        }
+        had_mark.ok()
     };
-    let is_first_start = is_new_in(&config.data_dir);
-    is_new_in(&config.run_dir) && !is_first_start
+    (had_mark(&config.data_dir), had_mark(&config.run_dir)) == (Some(true), Some(false))
 }
 
 /// Opens the sockets for other members, if this node is in a cluster.

@@ -10,6 +10,7 @@
 
 mod addresses;
 mod blocks;
+mod bridged;
 mod federation;
 mod http;
 mod ingress;
@@ -26,6 +27,7 @@ pub mod zone;
 
 pub use addresses::{RESOLVER, allocate, capacity, gateway};
 pub use blocks::{BlockClaim, Blocks};
+pub use bridged::{HostEntries, bridged_addresses};
 pub use federation::{Endpoint, FederationView, ImportRoute, deployed_exports, deployed_imports};
 pub use http::{DeployedRoute, HttpBackends, TemplateSpecs, deployed_routes, port_publisher};
 pub use ingress::PublishedPort;

@@ -61,6 +61,8 @@ pub struct Isolation {
     pub gateways: BTreeSet<Ipv4Addr>,
     /// The addresses of the nodes in the mesh.
     pub node_addresses: BTreeSet<Ipv6Addr>,
+    /// The sources and destinations of connections from this node's containers on the runtime's networks into the mesh.
+    pub bridged_connections: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
 }
 
 /// The precedence of a container among several with the same static address. The greatest gets it.
@@ -220,6 +222,7 @@ impl<'a> TopologyView<'a> {
         isolation.static_addresses = self.static_addresses.clone();
         isolation.static_addresses.retain(|network, _| local_networks.contains(network));
         isolation.networks = addresses_by_network;
+        isolation.bridged_connections = self.bridged_connections();
         isolation
     }
 

@@ -3,6 +3,7 @@
 //! The table `fizz` belongs to this node alone, and is replaced as a whole in one transaction of the kernel. So it is
 //! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
+mod bridged;
 mod forwarding;
 mod host_firewalls;
 mod imports;

@@ -16,7 +16,10 @@ use fizz_cluster::topology::{
 use fizz_model::NodeId;
 use ipnet::IpNet;
 
-use super::imports::{self, ImportRule};
+use super::{
+    bridged,
+    imports::{self, ImportRule},
+};
 use crate::dns;
 
 /// The input of the rules.
@@ -131,6 +134,7 @@ impl Rules {
         let (members4, members6) = (members(true), members(false));
         let (refuse_imports, accept_imports) =
             (imports::refusal(&self.imports), imports::acceptance());
+        let (accept_bridged, _) = bridged::rules(&self.isolation.bridged_connections, self.gateway);
         format!(
             r#"  set bridges {{ type ifname; {bridges} }}
   set members4 {{ type ipv4_addr; {members4} }}
@@ -139,7 +143,7 @@ impl Rules {
     type filter hook forward priority filter; policy accept;
     oifname != {container_link} oifname != "{mesh}" iifname != {container_link} iifname != "{mesh}" return
     ct state established,related accept
-{refuse_imports}    oifname {container_link} ct status dnat accept
+{refuse_imports}{accept_bridged}    oifname {container_link} ct status dnat accept
     oifname {container_link} ip daddr vmap @local4
     oifname {container_link} ip6 daddr vmap @local6
     oifname {container_link} drop
@@ -223,6 +227,7 @@ impl Rules {
         let udp_ports = elements(self.published_udp.iter().map(ToString::to_string));
         let (imports_for_others, imports_for_host) = imports::redirections(&self.imports);
         let masquerade_ports = self.masquerade_ports();
+        let (_, snat_bridged) = bridged::rules(&self.isolation.bridged_connections, self.gateway);
         let (container_link, mesh) = (self.any_container_link(), &self.mesh);
         let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
         // Packets that must be answered through this node get its gateway address as their source.
@@ -250,7 +255,7 @@ impl Rules {
   }}
   chain bridge_masquerade {{
     type nat hook postrouting priority srcnat - 1; policy accept;
-    iifname @bridges oifname != @bridges oifname != {container_link} oifname != "{mesh}" udp sport @udp_ports masquerade to :{masquerade_ports}
+{snat_bridged}    iifname @bridges oifname != @bridges oifname != {container_link} oifname != "{mesh}" udp sport @udp_ports masquerade to :{masquerade_ports}
   }}
   chain postrouting {{
     type nat hook postrouting priority srcnat; policy accept;

@@ -1,7 +1,10 @@
 //! Whether a deployment can have overlay networks, which span the nodes. They need the *mesh* of WireGuard tunnels
 //! between all nodes.
 
-use crate::store::Store;
+use fizz_cluster::state::{ContainerRecord, Template};
+use fizz_model::{ServiceKey, TemplateHash, spec::ServiceSpec};
+
+use crate::{Now, projects::definition::overlay_template_hash, store::Store};
 
 /// Whether networks can span the nodes, because all nodes are in the mesh.
 pub(super) fn can_use_overlay(store: &Store) -> bool {
@@ -22,4 +25,42 @@ pub(super) fn overlay_unavailable_reason(store: &Store) -> Option<String> {
         "node `{}` is not in the mesh yet: check its log, and whether its `network.driver` is `bridge`",
         node_without_mesh.name
     ))
+}
+
+/// The hash that an earlier template gets when a service returns to it. A project never leaves the overlay, so containers
+/// on the runtime's networks must not count as up to date, while those that differ only by having moved must.
+pub(super) fn hash_for_rollback(
+    store: &Store,
+    key: &ServiceKey,
+    template: &Template,
+    spec: &ServiceSpec,
+) -> TemplateHash {
+    if !store.state.uses_overlay(&key.project) || spec.deploy.mode.is_job() {
+        return template.hash;
+    }
+    let moved = overlay_template_hash(template.hash, spec);
+    let has_address = |container: &ContainerRecord| {
+        store.state.ip_allocations().any(|allocation| allocation.container == container.id)
+    };
+    let has_bridged_container = |hash: TemplateHash| {
+        let mut created = store.containers.of_service(key).filter(|it| it.runtime_id.is_some());
+        created.any(|it| it.one_off.is_none() && it.template_hash == hash && !has_address(it))
+    };
+    let is_current = store.state.services().get(key).is_some_and(|it| it.template.hash == moved);
+    let is_better =
+        (is_current || has_bridged_container(template.hash)) && !has_bridged_container(moved);
+    if is_better { moved } else { template.hash }
+}
+
+/// Applies [`hash_for_rollback`] after a rollout has failed or was aborted. If the move to the overlay was its only change,
+/// the old containers stay, as new ones would fail again.
+pub(super) fn keep_rolled_back_service_in_overlay(store: &mut Store, key: &ServiceKey, now: Now) {
+    let Some(record) = store.state.services().get(key) else { return };
+    let Some(spec) = store.projects.spec_of_template(key, record.template.hash) else { return };
+    let hash = hash_for_rollback(store, key, &record.template, spec);
+    let has_failed =
+        record.rollout.last_failure.as_ref().is_some_and(|(failed, _)| *failed == hash);
+    if hash != record.template.hash && !has_failed {
+        store.update_service_status(key, now, |record| record.template.hash = hash);
+    }
 }

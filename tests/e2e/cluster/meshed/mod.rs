@@ -2,6 +2,7 @@
 //! that `FIZZ_E2E_RUNTIME` names.
 
 mod address_families;
+mod bridged;
 mod capture;
 mod disconnected_node;
 mod draining;
