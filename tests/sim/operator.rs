@@ -39,7 +39,8 @@ impl Simulation {
         self.deploy_with_data(Some(EVERY));
         for step in 1..=STEPS {
             self.advance_with_volumes(3 * SECOND);
-            let Some(owner) = self.machines.iter().position(is_writing) else { break };
+            let owner = self.machines.iter().position(is_writing);
+            let Some(owner) = owner.filter(|_| self.failure.is_none()) else { break };
             match self.random.below(7) {
                 0 => self.stop_for_maintenance(owner),
                 1 => self.drain_owner(owner),
@@ -101,8 +102,7 @@ impl Simulation {
             it.machines[owner].containers.is_empty() && it.machines.iter().any(is_writing)
         });
         let volumes = self.volumes();
-        volumes.ledger.safe_count =
-            volumes.ledger.safe_count.max(volumes.latest.len().saturating_sub(1));
+        volumes.ledger.safe_count = volumes.ledger.safe_count.max(volumes.disks[owner].write_count);
         self.counters.count("drains");
         self.cut_machine_power(owner);
         self.advance_randomly(60 * SECOND);

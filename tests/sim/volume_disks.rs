@@ -32,6 +32,8 @@ pub(crate) struct DataDisk {
     pub(crate) kept: BTreeMap<String, Content>,
     /// All that was ever set aside. A revert may have used it since.
     pub(crate) set_aside: BTreeMap<String, Content>,
+    /// The number of all writes after the last one on this machine.
+    pub(crate) write_count: usize,
     /// The tasks of the daemon's current run, each with its start and its end. One that has succeeded ends never.
     jobs: BTreeMap<VolumeTask, (Micros, Micros)>,
     /// The run of the daemon, and whether it was told that the machine has the volume.
@@ -61,6 +63,8 @@ pub(crate) struct Volumes {
     pub(crate) has_standby: bool,
     /// The standby copies that were installed, each with the time of that.
     restored: Vec<(Content, Micros)>,
+    /// The source of the last move, with its content. It takes the data back if the move seems to have failed.
+    handed_over: Option<(usize, Content)>,
     /// What the operator's steps add to the checks.
     pub(crate) ledger: Ledger,
 }
@@ -94,7 +98,10 @@ impl Simulation {
         let is_restored =
             |(content, at): &(Content, Micros)| *content == volume && last_write <= *at;
         if volume != volumes.latest {
-            let accepted = match volumes.restored.iter().any(is_restored) {
+            let source = volumes.handed_over.as_ref().filter(|_| volumes.has_standby);
+            let is_taken_back =
+                source.is_some_and(|(from, content)| *from == index && *content == volume);
+            let accepted = match is_taken_back || volumes.restored.iter().any(is_restored) {
                 true => {
                     self.counters.count("failovers");
                     volumes.ledger.fail_over(&volumes.latest, &volume)
@@ -116,6 +123,7 @@ impl Simulation {
         let written = volumes.ledger.write(&self.machines[index], &volume, self.queue.now);
         volumes.latest.push(self.queue.now);
         live.extend([VOLUME, PATH].map(|name| (name.to_owned(), volumes.latest.clone())));
+        volumes.disks[index].write_count = volumes.latest.len();
         written.unwrap_or_else(|problem| self.fail(format!("n{index}: {problem}")));
     }
 
@@ -216,6 +224,9 @@ impl Simulation {
                         ));
                     }
                     self.send_copy(index, to, volume, time)?;
+                    let volumes = self.volumes();
+                    volumes.handed_over =
+                        volumes.disks[index].live.get(volume).map(|it| (index, it.clone()));
                 }
                 VolumeAction::Refresh { to, .. } => self.send_copy(index, to, volume, time)?,
                 VolumeAction::Install { copy } => self.install(index, volume, copy)?,

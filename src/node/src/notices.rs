@@ -18,13 +18,24 @@ const NOTICES_MAX: usize = 1024;
 /// How long an acknowledged notice is remembered.
 pub(crate) const ACKNOWLEDGED_KEPT: Millis = Millis::from_secs(90 * 24 * 3_600);
 
-/// Records a notice, unless the same one exists or a member could not read it.
-pub(crate) fn raise(store: &mut Store, notice: NoticeRecord, now: Now) {
+fn id_of(notice: &NoticeRecord) -> String {
     let topic = match &notice.kind {
         NoticeKind::WritesLost { copy, .. } => format!("writes after {}", copy.0),
         NoticeKind::StartedEmpty { service, .. } => format!("{service} empty at {}", notice.at.0),
     };
-    let id = format!("volume:{} {topic}", notice.data);
+    format!("volume:{} {topic}", notice.data)
+}
+
+/// Replaces a notice that has turned out to be wrong. It must be acknowledged again.
+pub(crate) fn correct(store: &mut Store, notice: NoticeRecord, now: Now) {
+    let id = id_of(&notice);
+    let notice = NoticeRecord { is_acknowledged: false, ..notice };
+    store.write(Change::Notice(id, Some(Arc::new(notice))), now);
+}
+
+/// Records a notice, unless the same one exists or a member could not read it.
+pub(crate) fn raise(store: &mut Store, notice: NoticeRecord, now: Now) {
+    let id = id_of(&notice);
     if !store.can_write(NOTICES) || store.state.notices().get(&id).is_some() {
         return;
     }

@@ -4,9 +4,7 @@
 //! [outdated](StandbyCopy::is_outdated). The services are singletons, and a holder takes over only when it could start
 //! one, so the old owner has stopped them by then. `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
-use fizz_cluster::state::{
-    DataCondition, MovePhase, NoticeKind, NoticeRecord, StandbyCopy, VolumeRecord,
-};
+use fizz_cluster::state::{MovePhase, StandbyCopy, VolumeRecord};
 use fizz_model::{Millis, WallTime};
 
 use super::{
@@ -15,16 +13,13 @@ use super::{
         VolumeGroup, advertises, check_destination, in_next_term, is_any_lost, records_of,
         update_volumes, volume_group, write_volumes,
     },
+    lost_writes::raise_lost_writes,
     standby_specs::standby_specs,
     standby_status::record_own_obstacle,
 };
 use crate::{
-    Now, VolumeAction, VolumeTask,
-    agent::ContainerAgent,
-    data::records::data_key,
-    notices::{self, ACKNOWLEDGED_KEPT},
-    placement::inputs::is_owner_alive,
-    store::Store,
+    Now, VolumeAction, VolumeTask, agent::ContainerAgent, data::records::data_key,
+    placement::inputs::is_owner_alive, store::Store,
 };
 
 /// How long data must be lost before a copy takes over. A disk may be mounted a moment after the daemon has started,
@@ -161,59 +156,6 @@ pub(super) fn adopt_standby_copy(
         raise_lost_writes(store, volume, now);
     }
     Ok(())
-}
-
-/// Raises the notice of a failover to this node that lost writes. The previous owner's record may show that only when
-/// that node returns. Without such a record, it ran a release that had no notices.
-pub(super) fn report_lost_writes(store: &mut Store, volume: &str, now: Now) {
-    let is_due = store.state.volume(volume).is_some_and(|record| {
-        let previous = record.previous_owner;
-        record.is_usable_on(store.me)
-            && now.wall < record.since + ACKNOWLEDGED_KEPT
-            && previous.is_some_and(|node| store.state.standby_record(volume, node).is_some())
-    });
-    if is_due {
-        raise_lost_writes(store, volume, now);
-    }
-}
-
-fn raise_lost_writes(store: &mut Store, volume: &str, now: Now) {
-    let Some(record) = store.state.volume(volume) else { return };
-    let lost = store.state.writes_lost_after(record).zip(record.previous_owner);
-    let data = store.state.data_named(volume).next();
-    let Some(((copy, node), (_, data))) = lost.zip(data) else { return };
-    let is_kept = |name: &&String| {
-        let condition = store.state.data(name, node).map(|data| data.condition);
-        store.state.volume(name).is_some_and(|volume| volume.has_files)
-            && !matches!(condition, Some(DataCondition::Lost(_)))
-    };
-    let mut kept: Vec<String> = record.group.iter().filter(is_kept).cloned().collect();
-    if !kept.iter().any(|name| name == volume) {
-        kept.clear();
-    }
-    let notice = NoticeRecord {
-        project: data.project.clone(),
-        data: volume.to_owned(),
-        node,
-        at: record.since,
-        kind: NoticeKind::WritesLost { copy, kept },
-        is_acknowledged: false,
-    };
-    notices::raise(store, notice, now);
-}
-
-/// The time after which this node names data that another node owns now. It is the one that the notice of the failover
-/// has announced, even if the data has moved on since.
-pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -> WallTime {
-    let Some(own) = store.state.standby_record(name, store.me) else { return record.since };
-    let notices = store.state.notices().iter().map(|(_, notice)| notice);
-    let announced = notices.filter(|notice| match &notice.kind {
-        NoticeKind::WritesLost { kept, .. } => {
-            notice.node == store.me && own.cutoff < notice.at && kept.iter().any(|it| it == name)
-        }
-        NoticeKind::StartedEmpty { .. } => false,
-    });
-    announced.map(|notice| notice.at).min().unwrap_or(record.since)
 }
 
 /// Whether no node that this one can't reach still runs a singleton.

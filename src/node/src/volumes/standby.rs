@@ -8,11 +8,12 @@ use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
 
 use super::{
     VolumeController,
-    failover::{fail_over_lost_data, report_lost_writes},
+    failover::fail_over_lost_data,
     group::{
         VolumeGroup, advertises, check_destination, global_user_of, is_any_lost, is_any_reverting,
         next_term, records_for, update_volumes, volume_group, volumes_with_files, write_volumes,
     },
+    lost_writes::{report_lost_writes, report_overruled_move},
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
     standby_status::{Rejections, record_stops, record_unready_holders},
 };
@@ -46,6 +47,7 @@ impl VolumeController {
         for volume in &volumes {
             record_stops(store, agent, volume, now);
             report_lost_writes(store, volume, now);
+            report_overruled_move(store, volume, now);
         }
         if !self.tasks.take_due_standby_check(now.monotonic) {
             return;

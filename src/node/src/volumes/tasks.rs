@@ -9,11 +9,12 @@ use fizz_model::{NodeId, WallTime, copied_data_name, is_path};
 
 use super::{
     VolumeController,
-    failover::{adopt_standby_copy, set_aside_time},
+    failover::adopt_standby_copy,
     group::{
         advertises, global_user_of, is_any_reverting, own_containers_of, volume_group,
         volumes_with_files,
     },
+    lost_writes::set_aside_time,
     moves::{
         fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
         update_moves,

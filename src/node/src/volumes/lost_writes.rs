@@ -1,0 +1,105 @@
+//! The notices about writes that a failover has lost: their period, and the copy that has them.
+
+use fizz_cluster::state::{DataCondition, MovePhase, NoticeKind, NoticeRecord, VolumeRecord};
+use fizz_model::{NodeId, WallTime};
+
+use super::group::advertises;
+use crate::{
+    Now,
+    notices::{self, ACKNOWLEDGED_KEPT},
+    store::Store,
+};
+
+/// Raises the notice of a failover to this node that lost writes. The previous owner's record may show that only when
+/// that node returns. Without such a record, it ran a release that had no notices.
+pub(super) fn report_lost_writes(store: &mut Store, volume: &str, now: Now) {
+    let is_due = store.state.volume(volume).is_some_and(|record| {
+        let previous = record.previous_owner;
+        record.is_usable_on(store.me)
+            && now.wall < record.since + ACKNOWLEDGED_KEPT
+            && previous.is_some_and(|node| store.state.standby_record(volume, node).is_some())
+    });
+    if is_due {
+        raise_lost_writes(store, volume, now);
+    }
+}
+
+/// Reports the data of a move that reached this node while it was cut off. The majority did not learn that the move had
+/// ended, and has continued without it, so only this node knows that it has the newest writes.
+pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
+    let record = store.state.volume(volume).filter(|record| record.owner != store.me);
+    let own = store
+        .state
+        .standby_record(volume, store.me)
+        .filter(|_| advertises(store, store.me, volume));
+    let Some((record, own)) = record.zip(own) else { return };
+    // The record begins when the data becomes usable here.
+    let taken_back = record.last_move.as_ref().filter(|moved| {
+        matches!(moved.phase, MovePhase::Failed(_))
+            && (record.previous_owner, moved.to) == (Some(store.me), store.me)
+            && record.failover_copy_time.is_none()
+            && moved.started <= own.cutoff
+    });
+    if let Some(moved) = taken_back {
+        return raise_notice(store, volume, store.me, moved.stopped.unwrap_or(moved.started), now);
+    }
+    // The source of the move has set its data aside under another name than the notice has.
+    let misdirected = store.state.notices().iter().find(|(_, notice)| match &notice.kind {
+        NoticeKind::WritesLost { copy, .. } => {
+            notice.data == volume
+                && notice.node != store.me
+                && *copy < own.cutoff
+                && own.cutoff < notice.at
+        }
+        NoticeKind::StartedEmpty { .. } => false,
+    });
+    if let Some((_, notice)) = misdirected {
+        let notice = NoticeRecord { node: store.me, ..NoticeRecord::clone(notice) };
+        notices::correct(store, notice, now);
+    }
+}
+
+pub(super) fn raise_lost_writes(store: &mut Store, volume: &str, now: Now) {
+    let Some(record) = store.state.volume(volume) else { return };
+    if let Some((copy, node)) = store.state.writes_lost_after(record).zip(record.previous_owner) {
+        raise_notice(store, volume, node, copy, now);
+    }
+}
+
+/// Raises the notice that a node has writes after the time `copy`, which the current owner lacks.
+fn raise_notice(store: &mut Store, volume: &str, node: NodeId, copy: WallTime, now: Now) {
+    let data = store.state.data_named(volume).next();
+    let Some((record, (_, data))) = store.state.volume(volume).zip(data) else { return };
+    let is_kept = |name: &&String| {
+        let condition = store.state.data(name, node).map(|data| data.condition);
+        store.state.volume(name).is_some_and(|volume| volume.has_files)
+            && !matches!(condition, Some(DataCondition::Lost(_)))
+    };
+    let mut kept: Vec<String> = record.group.iter().filter(is_kept).cloned().collect();
+    if !kept.iter().any(|name| name == volume) {
+        kept.clear();
+    }
+    let notice = NoticeRecord {
+        project: data.project.clone(),
+        data: volume.to_owned(),
+        node,
+        at: record.since,
+        kind: NoticeKind::WritesLost { copy, kept },
+        is_acknowledged: false,
+    };
+    notices::raise(store, notice, now);
+}
+
+/// The time after which this node names data that another node owns now. It is the one that the notice of the failover
+/// has announced, even if the data has moved on since.
+pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -> WallTime {
+    let Some(own) = store.state.standby_record(name, store.me) else { return record.since };
+    let notices = store.state.notices().iter().map(|(_, notice)| notice);
+    let announced = notices.filter(|notice| match &notice.kind {
+        NoticeKind::WritesLost { kept, .. } => {
+            notice.node == store.me && own.cutoff < notice.at && kept.iter().any(|it| it == name)
+        }
+        NoticeKind::StartedEmpty { .. } => false,
+    });
+    announced.map(|notice| notice.at).min().unwrap_or(record.since)
+}
