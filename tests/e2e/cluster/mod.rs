@@ -168,7 +168,7 @@ fn a_refused_join_names_the_reason_and_the_next_step() {
 
     nodes.run_with_input("b", &["join", &address, "-"], &valid);
     let repeated = join(&address, &valid);
-    assert_eq!(repeated, "this node is already in the cluster `fizz`; run `fizz leave` first");
+    assert_eq!(repeated, "this node is already in the cluster `fizz`, and is connected to `a`");
     nodes.run("c", &["leave", "--force"]);
     assert_eq!(
         nodes.expect_error("c", &["join", &address, "--token", &valid]),

@@ -7,6 +7,9 @@ use fizz_node::NodeView;
 
 const REPLACEMENT: &str = "another project";
 
+/// What precedes the owner of a port or of a name in the scheduler's messages.
+const OWNER_PREFIXES: [&str; 2] = [" is taken by ", " is taken by a container of "];
+
 /// The projects that a client may not see.
 pub(super) struct OtherProjects<'a> {
     pub(super) view: Arc<NodeView>,
@@ -27,15 +30,16 @@ impl OtherProjects<'_> {
             let quoted = hidden.strip_suffix("project `").zip(rest.strip_prefix('`'));
             match quoted.filter(|_| word.parse().is_ok_and(|name| !self.visible.includes(&name))) {
                 Some((before, rest)) => hidden = [before, REPLACEMENT, rest].concat(),
-                None if self.is_foreign(word) => hidden.extend([REPLACEMENT, rest]),
+                None if self.is_foreign(word, &hidden) => hidden.extend([REPLACEMENT, rest]),
                 None => hidden.push_str(part),
             }
         }
         hidden
     }
 
-    /// Whether a word names a service or a replica of another project, and none of the client's.
-    fn is_foreign(&self, word: &str) -> bool {
+    /// Whether a word names a service or a replica of another project, and none of the client's. A stored message may name
+    /// one that is gone, which only the text `before` the word gives away.
+    fn is_foreign(&self, word: &str, before: &str) -> bool {
         let numbered = word.rsplit_once('-').filter(|(_, slot)| slot.parse::<u32>().is_ok());
         let readings: Vec<(&str, &str)> = match (word.split_once('/'), numbered) {
             (Some(key), _) => vec![key],
@@ -45,11 +49,40 @@ impl OtherProjects<'_> {
             }
             (None, None) => return false,
         };
+        if OWNER_PREFIXES.iter().any(|prefix| before.ends_with(prefix)) {
+            let is_visible = |name: &str| name.parse().is_ok_and(|it| self.visible.includes(&it));
+            if !readings.is_empty() && !readings.iter().any(|(project, _)| is_visible(project)) {
+                return true;
+            }
+        }
         let owners = readings.into_iter().filter_map(|(project, service)| {
             let project: ProjectName = project.parse().ok()?;
             let mut services = self.view.projects.get(&project)?.route_targets();
             services.any(|spec| spec.name.as_str() == service).then_some(project)
         });
         owners.map(|project| !self.visible.includes(&project)).min().unwrap_or(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::nodes::tests::view;
+
+    #[test]
+    fn the_owner_of_a_port_or_name_stays_hidden_after_its_removal() {
+        let visible = "blog".parse().unwrap();
+        let others = OtherProjects { view: Arc::new(view(&[])), visible: &visible };
+        for (owner, shown) in [
+            ("vault-db-1", "another project"),
+            ("a container of vault/db", "a container of another project"),
+            ("blog-web-1", "blog-web-1"),
+            ("container proxy", "container proxy"),
+        ] {
+            assert_eq!(
+                others.hide_in(&format!("it is taken by {owner}")),
+                format!("it is taken by {shown}")
+            );
+        }
     }
 }

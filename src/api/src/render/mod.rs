@@ -6,7 +6,7 @@ mod containers;
 mod data;
 mod federation;
 mod http;
-mod nodes;
+pub(crate) mod nodes;
 mod plan;
 pub(super) mod protection;
 mod resources;

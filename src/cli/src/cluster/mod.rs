@@ -244,10 +244,20 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     if own.id.is_some() {
         let request = Locate { address: address.clone() };
         let located = client.post::<Located>(&cluster_route("locate"), &request).await;
-        // A token asks for a change. If finding the member is none, the daemon refuses below as for any other member.
-        if token.is_none() || located.as_ref().is_ok_and(|located| !located.was_connected) {
-            invocation.output.note(&located_text(&own.node, &located?, &address));
-            return Ok(());
+        match located {
+            // A daemon before 0.4 can't look for members, and refuses below.
+            Err(error) if error.is_not_found() && token.is_some() => {}
+            // A token asks for a change.
+            Ok(Located { node, was_connected: true }) if token.is_some() => {
+                return Err(CliError::Failed(format!(
+                    "this node is already in the cluster `{}`, and is connected to `{node}`",
+                    own.name
+                )));
+            }
+            located => {
+                invocation.output.note(&located_text(&own.node, &located?, &address));
+                return Ok(());
+            }
         }
     }
     let token = token.ok_or_else(|| {

@@ -315,9 +315,13 @@ impl Adder<'_> {
             // The context of an earlier run may have more nodes by now.
             let existing = contexts.names().find(|name| {
                 let Ok(other) = contexts.find(name) else { return false };
-                other == context
-                    || other.ssh_nodes.contains(&self.args.destination)
-                        && store.cluster(name).is_ok_and(|it| it == cluster)
+                match store.cluster(name) {
+                    Ok(ContextCluster::Unknown | ContextCluster::Standalone) => other == context,
+                    Ok(known) => {
+                        known == cluster && other.ssh_nodes.contains(&self.args.destination)
+                    }
+                    Err(_) => false,
+                }
             });
             let name = match existing.map(str::to_owned) {
                 Some(name) => name,
