@@ -44,7 +44,7 @@ def script(failure: Outcome, settings: Settings) -> str:
         lines += [f"    --step {shlex.quote(str(step))}", *(f"    #   {action}" for action in actions)]
     words = [sys.argv[0], settings.fizz, "--database", settings.engine, "--seeds", plan.seed]
     words += ["--setup", assignments(plan.setup)]
-    words += ["--all-rules"] * settings.has_all_rules + ["--steps", 0] * (not plan.steps)
+    words += ["--steps", 0] * (not plan.steps)
     return "\n".join([*lines, ")", f'{shlex.join(map(str, words))} "${{steps[@]}}"', ""])
 
 

@@ -43,7 +43,6 @@ def parse_arguments() -> argparse.Namespace:
     add("--without", nargs="+", default=[], metavar="KIND", help="never draw these")
     add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
     add("--step", action="append", default=[], help="take this step instead of drawing any; can be repeated")
-    add("--all-rules", action="store_true", help="also judge rules 3 and 4")
     add("--keep-going", action="store_true", help="after a violation, take the remaining steps in a new lab")
     add("--replays", type=int, default=8, help="how many replays may shorten a failure")
     add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
@@ -68,7 +67,7 @@ def plans(args: argparse.Namespace) -> list[Plan]:
 
 def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
     """Runs in a process of its own, and exits with 0 if the seed has passed."""
-    settings = Settings(args.fizz.resolve(), args.database, args.all_rules, args.patience, args.seconds)
+    settings = Settings(args.fizz.resolve(), args.database, args.patience, args.seconds)
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False

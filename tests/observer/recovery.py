@@ -21,10 +21,8 @@ def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
     if is_complete or not shop.truth.is_outage_planned:
         shop.truth.is_outage_planned = False
         is_served = shop.judge.wait(lambda: shop.customer.is_served(faults_ended), stretched(RECOVERY_SECONDS))
-        if not is_served and shop.has_all_rules:
-            raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {status(shop)}")
         if not is_served:
-            shop.journal.say(f"the site has not recovered by itself; {status(shop)}")
+            raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {status(shop)}")
     shop.judge.expect(4, shop.cluster.is_whole, "the nodes do not see each other alive after the last fault")
     if follows_hints:
         follow_hints(shop)

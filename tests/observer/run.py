@@ -30,7 +30,6 @@ LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --sin
 class Settings:
     fizz: Path
     engine: str
-    has_all_rules: bool
     patience_seconds: float
     # No step begins after this time.
     seconds_max: float
@@ -59,7 +58,7 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         lab.up()
         if plan.has("full-disk"):
             lab.give_nodes_small_disks()
-        shop = Shop(lab, judge, settings.engine, plan.setup, settings.has_all_rules)
+        shop = Shop(lab, judge, settings.engine, plan.setup)
         try:
             play(shop, plan, outcome, deadline)
         except Violation as violation:
@@ -153,10 +152,10 @@ def is_possible(shop: Shop, action: Action) -> bool:
 def audit(shop: Shop) -> None:
     shop.writes.audit(shop.servers.recent_database_nodes)
     shop.members.audit()
-    # The operator has read the notices about other things than lost writes, too.
+    # The operator has read the notices about other things than lost writes, too, and spreads replicas when asked to.
     for problem in shop.cluster.problems():
         for words in hinted_commands(problem["hint"]):
-            if words[:2] == ["alert", "ack"] and problem["kind"] != "writes_lost":
+            if words == ["rebalance"] or (words[:2] == ["alert", "ack"] and problem["kind"] != "writes_lost"):
                 shop.fizz.attempt(*words)
 
 

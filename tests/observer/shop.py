@@ -27,12 +27,11 @@ BACKUP_PORT = 8000
 
 
 class Shop:
-    def __init__(self, lab: Lab, judge: Judge, engine: str, setup: dict[str, str], has_all_rules: bool) -> None:
+    def __init__(self, lab: Lab, judge: Judge, engine: str, setup: dict[str, str]) -> None:
         self.lab = lab
         self.judge = judge
         self.journal = lab.journal
         self.engine = engine
-        self.has_all_rules = has_all_rules
         self.fizz = CommandLine(lab, judge, lab.journal)
         self.cluster = Cluster(lab, self.fizz)
         # What the operator wants to run.
@@ -90,8 +89,7 @@ class Shop:
         self.members.begin_placement()
         self.insist(lambda: self.deploy(self.version))
         self.expect_version()
-        if self.has_all_rules:
-            self.judge.spawn(self.truth.watch)
+        self.judge.spawn(self.truth.watch)
 
     def form_cluster(self) -> None:
         self.fizz.must("init")

@@ -1,5 +1,6 @@
 """Rule 3: polls `fizz status`, and compares it and the pager with what the customer sees."""
 
+import re
 import time
 
 from cluster import Cluster
@@ -32,7 +33,9 @@ class Truth:
             status = self.cluster.fizz.ask("status").stdout.strip()
             if began != self.customer.last_success():
                 continue
-            if ALL_RIGHT in status:
+            # What the operator has stopped or removed is no problem, but it must not count as ready.
+            is_named = self.is_outage_planned and re.search(r"^stopped |\b0 of 0 services", status, re.MULTILINE)
+            if ALL_RIGHT in status and not is_named:
                 raise Violation(3, f"requests have failed for {time.time() - began:.0f} s, yet status says: {status}")
             if not self.is_outage_planned:
                 self.unpaged_outage = self.unpaged_outage or began

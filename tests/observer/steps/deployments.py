@@ -96,7 +96,7 @@ def init(shop: Shop, update_fails: str) -> None:
         raise Skipped("there is a cluster already")
     shop.form_cluster()
     # That old containers keep their connections through `init` is a part of rule 4.
-    if update_fails == "yes" and shop.has_all_rules:
+    if update_fails == "yes":
         rollback(shop, "fails")
     shop.customer.entrances = set(shop.fizz.nodes)
     shop.plan_outage()

@@ -2,7 +2,7 @@
 
 from judge import Violation
 from shop import Shop
-from table import Skipped, step
+from table import step
 
 from .nodes import power_off_for_maintenance
 
@@ -58,8 +58,6 @@ def scale(shop: Shop, service: str, replicas: int) -> None:
 
 @step(1)
 def idle(shop: Shop) -> None:
-    if not shop.has_all_rules:
-        raise Skipped("it only serves rule 3")
     with shop.exposed():
         shop.take_orders()
     if not shop.has_fault:
