@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use fizz::{
-    alerts::{Deadlines, Evidence, PortState, Report, RequestCounts, assess},
+    alerts::{Deadlines, Evidence, PortState, Report, RequestCounts, TakenPort, assess},
     api::wire::SubjectState,
     model::{
         ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
     },
-    node::NodeView,
-    state::{Availability, Change, ContainerRecord, NodeRecord, ServiceRecord},
+    node::{NodeView, Spreading},
+    state::{Availability, Change, ContainerRecord, NodeRecord, Rollout, ServiceRecord, Stage},
 };
 use serde_json::{Value, json};
 
@@ -299,4 +299,50 @@ async fn a_killed_worker_is_reported_for_ten_minutes() {
         &["out_of_memory", "killed a process of shop-pool-1"],
     );
     shop.expect(600, "shop/pool", SubjectState::Ok, &[]);
+}
+
+#[tokio::test]
+async fn replicas_on_one_node_are_a_subject_of_their_own() {
+    let mut shop = Shop::deploy(json!({"web": {"image": "web", "deploy": {"replicas": 2}}})).await;
+    shop.view.services_on_one_node.insert(key("web"), Spreading::Automatic);
+    shop.expect(0, "redundancy:shop/web", SubjectState::Changing, &["all 2 replicas run on here"]);
+    shop.view.services_on_one_node.insert(key("web"), Spreading::Manual);
+    shop.expect(0, "redundancy:shop/web", SubjectState::Problem, &["warning replicas_on_one_node"]);
+    shop.expect(0, "shop/web", SubjectState::Ok, &[]);
+}
+
+#[tokio::test]
+async fn a_rollout_waits_a_day_for_a_person() {
+    for (stage, command) in [(Stage::Canary, "rollout promote"), (Stage::Paused, "rollout resume")]
+    {
+        let mut shop = Shop::deploy(json!({"web": {"image": "web"}})).await;
+        let record = ServiceRecord::clone(shop.view.state.services().get(&key("web")).unwrap());
+        let record = ServiceRecord { rollout: Rollout { stage, last_failure: None }, ..record };
+        shop.write(Change::Service(key("web"), Some(Arc::new(record))));
+        shop.view.ready.remove_mut(&key("web"));
+        shop.expect(0, "shop/web", SubjectState::Changing, &[command]);
+        shop.expect(23 * 3600, "shop/web", SubjectState::Changing, &[command]);
+        shop.expect(3600, "shop/web", SubjectState::Problem, &["warning service_stuck", command]);
+    }
+}
+
+#[tokio::test]
+async fn a_job_without_a_time_limit_hangs_after_a_day() {
+    let mut shop = scheduled("forbid").await;
+    let record = ServiceRecord::clone(shop.view.state.services().get(&key("backup")).unwrap());
+    // No further run is due.
+    let record = ServiceRecord { cron_start_time: None, ..record };
+    shop.write(Change::Service(key("backup"), Some(Arc::new(record))));
+    shop.expect(23 * 3600, "shop/backup", SubjectState::Ok, &[]);
+    shop.expect(2 * 3600, "shop/backup", SubjectState::Problem, &["hangs", "has not ended since"]);
+}
+
+#[tokio::test]
+async fn ports_that_other_programs_hold_are_problems() {
+    let mut shop = Shop::deploy(json!({"web": {"image": "web"}})).await;
+    let taken = TakenPort { service: key("web"), port: 8080, program: "nginx".to_owned() };
+    shop.evidence.record_taken_ports(vec![taken]);
+    shop.expect(0, "shop/web", SubjectState::Problem, &["port 8080", "in use by nginx"]);
+    shop.evidence.record_listener("api.listen", Some("the port is in use".to_owned()));
+    shop.expect(0, "node:here", SubjectState::Problem, &["listener_failed", "api.listen"]);
 }

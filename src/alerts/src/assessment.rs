@@ -19,7 +19,7 @@ pub struct Assessment {
 /// The state of a subject.
 pub(crate) enum Verdict {
     Ok,
-    /// What is happening. Only a change that a person or the subject's next run ends has no deadline.
+    /// What is happening. A change has no deadline only if another rule turns it into a problem.
     Changing(String, Option<Box<Deadline>>),
     Stopped(&'static str),
     Problem(Box<Condition>),
@@ -63,6 +63,11 @@ impl Assessment {
         verdict: Verdict,
     ) {
         self.add(key.to_string(), kind, Some(&key.project), verdict);
+    }
+
+    /// Adds the redundancy of a service.
+    pub(crate) fn redundancy(&mut self, subject: String, project: &ProjectName, verdict: Verdict) {
+        self.add(subject, SubjectKind::Redundancy, Some(project), verdict);
     }
 
     fn add(

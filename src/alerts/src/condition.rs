@@ -11,7 +11,7 @@ const PENDING_TIME: Millis = Millis::from_secs(30);
 /// `progressDeadlineSeconds`.
 pub(crate) const STEP_TIME_MAX: Millis = Millis::from_secs(600);
 
-/// How long a change may wait for data to be copied, or for a job. Those fail by themselves if they stall.
+/// How long a change may wait for a person, for a job, or for data to be copied. A copy fails by itself if it stalls.
 pub(crate) const COPY_TIME_MAX: Millis = Millis::from_secs(24 * 3_600);
 
 /// The maximum length of a cause, which may quote the output of a program.

@@ -23,10 +23,14 @@ const KILLS_REPORTED: Millis = Millis::from_secs(10 * 60);
 /// This many consecutive published ports are a range, whose ports a program opens on demand.
 const RANGE_PORTS_MIN: usize = 5;
 
+/// The name of the HTTP proxy among a node's listeners. All projects with routes depend on it.
+pub const PROXY_LISTENER: &str = "the HTTP proxy";
+
 /// What a node has observed.
 #[derive(Debug, Default)]
 pub struct Evidence {
     pub(crate) ports: BTreeMap<(Run, u16), PortEvidence>,
+    pub(crate) taken_ports: Vec<TakenPort>,
     /// The recent counts of each service and route, the newest last.
     pub(crate) requests: BTreeMap<(ServiceKey, String), VecDeque<(MonotonicTime, RequestCounts)>>,
     has_counted_requests: bool,
@@ -55,6 +59,17 @@ pub enum PortState {
 pub(crate) struct PortEvidence {
     pub(crate) state: PortState,
     pub(crate) was_open: bool,
+}
+
+/// A published port on which another program of the node listens.
+#[derive(Clone, Debug)]
+pub struct TakenPort {
+    /// The service that publishes it.
+    pub service: ServiceKey,
+    /// Its number.
+    pub port: u16,
+    /// The program.
+    pub program: String,
 }
 
 /// The requests of a route since its proxy started.
@@ -138,6 +153,11 @@ impl Evidence {
         let was_open = self.ports.get(&(run, port)).is_some_and(|it| it.was_open);
         let was_open = was_open || state == PortState::Open;
         self.ports.insert((run, port), PortEvidence { state, was_open });
+    }
+
+    /// Records all published ports on which other programs listen.
+    pub fn record_taken_ports(&mut self, ports: Vec<TakenPort>) {
+        self.taken_ports = ports;
     }
 
     /// Records the counters of all routes of this node's proxy, each with its service and its name.

@@ -23,10 +23,12 @@ mod tracker;
 
 pub use assessment::{Assessment, Deadlines, Report};
 pub use condition::{Condition, LocalFacts};
-pub use conditions::{assess, conditions, notices, sort_by_urgency};
+pub use conditions::{assess, conditions, missing_port, notices, sort_by_urgency};
 pub use destination::{Destination, Rejection};
 pub use email::{Email, MailRoute, MailSecurity};
-pub use evidence::{Evidence, PortState, RequestCounts, Run, Server, servers};
+pub use evidence::{
+    Evidence, PROXY_LISTENER, PortState, RequestCounts, Run, Server, TakenPort, servers,
+};
 pub use outbox::{Message, Outbox};
 pub use silence::{EVERYTHING, covers};
 pub use tracker::{Tracker, Transition};

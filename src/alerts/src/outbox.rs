@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use fizz_cluster::state::{AlertNews, ChannelFailure, ClusterState, DeliveryKey, DeliveryRecord};
 use fizz_model::{ChannelName, Millis, MonotonicTime, NodeId, Now, WallTime};
 use fizz_scheduler::Turn;
-use fizz_wire::{Alert, AlertSeverity};
+use fizz_wire::{Alert, AlertKind, AlertSeverity};
 use ring::digest::{Context, SHA256};
 
 use crate::{Rejection, Tracker, silence::silenced_until, sort_by_urgency, tracker::RESOLVE_TIME};
@@ -235,8 +235,18 @@ impl Outbox {
         state: &ClusterState,
         now: WallTime,
     ) {
+        // If others have reported this node as dead, it was the one that was cut off, and they have told what happened.
+        let own_subject = state.nodes().get(&self.me).map(|node| format!("node:{}", node.name));
+        let own_death = log.values().find(|entry| {
+            Some(&entry.subject) == own_subject.as_ref()
+                && entry.kind == AlertKind::NodeDown.to_string()
+        });
+        let was_seen_while_cut_off = |item: &Item| {
+            item.entry.observer.is_none() && own_death.is_some_and(|it| item.entry.since <= it.at)
+        };
         self.untold.retain(|id, item| {
             log.get(id).map(|entry| entry.at) <= item.previous
+                && !was_seen_while_cut_off(item)
                 && silenced_until(state, &item.alert, now).is_none()
         });
         for item in firing.iter().filter(|item| item.is_due) {

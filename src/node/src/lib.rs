@@ -69,6 +69,7 @@ pub use host::{
     container_runtime::{NO_RUNTIME, RuntimeStatus},
 };
 pub use notifications::NOTIFICATIONS;
+pub use placement::spreading::Spreading;
 pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
 pub use refusal::Refusal;
@@ -302,8 +303,11 @@ impl Node {
 
     /// Like [`Self::next_wake`], without the timers of the gossip protocol.
     fn local_wake(&self) -> Option<MonotonicTime> {
-        let timers =
-            [self.agent.next_wake(&self.store), self.store.next_reconcile(), self.spreader.due()];
+        let timers = [
+            self.agent.next_wake(&self.store),
+            self.store.next_reconcile(),
+            self.spreader.next_wake(),
+        ];
         timers.into_iter().flatten().min()
     }
 
@@ -352,6 +356,7 @@ impl Node {
             cluster: store.cluster.view(),
             lock_keys: store.secrets_lock.keys().clone(),
             volume_tasks: volumes.tasks().to_vec(),
+            services_on_one_node: self.spreader.services_on_one_node().clone(),
         }
     }
 

@@ -15,7 +15,9 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
+use super::{
+    Activity, RuntimeStatus, Spreading, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE,
+};
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
@@ -46,6 +48,8 @@ pub struct NodeView {
     pub lock_keys: LockKeys,
     /// The copies and renames of volumes that the daemon is to make now.
     pub volume_tasks: Vec<VolumeTask>,
+    /// The services whose replicas all ran on one node some seconds ago, although another node could run one.
+    pub services_on_one_node: BTreeMap<ServiceKey, Spreading>,
 }
 
 impl NodeView {
@@ -108,6 +112,7 @@ impl NodeView {
             ready,
             runtime,
             volume_tasks,
+            services_on_one_node,
             // Compared by the functions.
             state: _,
             projects: _,
@@ -122,6 +127,7 @@ impl NodeView {
         self.has_same_topology(other)
             && (activities, stuck, ready) == (&other.activities, &other.stuck, &other.ready)
             && (runtime, volume_tasks) == (&other.runtime, &other.volume_tasks)
+            && *services_on_one_node == other.services_on_one_node
             && members(self) == members(other)
     }
 

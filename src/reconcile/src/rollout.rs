@@ -587,4 +587,5 @@ fn has_failed(
 ) -> bool {
     container.matches_template(&service.template)
         && container.record.is_failing(container.time_in_state, update_spec.monitor)
+        && !container.record.was_interrupted()
 }

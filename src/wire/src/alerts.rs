@@ -62,6 +62,8 @@ text_enum! {
         DrainBlocked = "drain_blocked",
         /// A node does not listen on an address of its configuration.
         ListenerFailed = "listener_failed",
+        /// All replicas of a service run on one node, although another node could run some.
+        ReplicasOnOneNode = "replicas_on_one_node",
     }
 }
 
@@ -136,6 +138,8 @@ text_enum! {
         Channel = "channel",
         /// The link to another cluster.
         Neighbour = "neighbour",
+        /// Whether a service survives the loss of a node. It is listed only while it is not ok.
+        Redundancy = "redundancy",
     }
 }
 

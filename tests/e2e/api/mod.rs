@@ -239,6 +239,7 @@ fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeView {
         cluster: None,
         lock_keys: LockKeys::default(),
         volume_tasks: vec![],
+        services_on_one_node: BTreeMap::new(),
     }
 }
 

@@ -9,7 +9,7 @@ use fizz_model::{
     spec::ImportSpec,
 };
 use fizz_node::{LinkState, NodeView};
-use fizz_wire::{AlertKind, SubjectKind};
+use fizz_wire::{AlertKind, Gateway, SubjectKind};
 
 use crate::{
     Assessment, Condition, Evidence,
@@ -31,7 +31,8 @@ pub(super) fn assess(
         let verdict = match &route.source {
             None => import_down(&key, "import", missing_sources(import, &links)).into(),
             Some(chosen) if chosen.health == ServiceHealth::Healthy => {
-                let cause = missing_port(import, &chosen.source, evidence);
+                let gateway = evidence.gateway.as_ref();
+                let cause = gateway.and_then(|it| missing_port(import, &chosen.source, it));
                 assessment.own_problems(
                     view.me,
                     cause.map(|cause| import_down(&key, "import port", cause)),
@@ -79,10 +80,14 @@ fn missing_sources(import: &ImportSpec, links: &BTreeMap<NeighbourName, LinkStat
 }
 
 /// A port that the import's routes need, and its source does not export. Only gateways know the exported ports.
-fn missing_port(import: &ImportSpec, source: &ImportSource, evidence: &Evidence) -> Option<String> {
+#[must_use]
+pub fn missing_port(
+    import: &ImportSpec,
+    source: &ImportSource,
+    gateway: &Gateway,
+) -> Option<String> {
     let service = import.service.to_string();
-    let link =
-        evidence.gateway.as_ref()?.links.iter().find(|it| it.neighbour == source.to_string())?;
+    let link = gateway.links.iter().find(|it| it.neighbour == source.to_string())?;
     let offer = link.offers.iter().find(|offer| offer.service == service)?;
     let route =
         import.stand_in.x_fizz.forwarding_routes().find(|it| !offer.ports.contains(&it.port))?;

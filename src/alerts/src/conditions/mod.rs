@@ -12,6 +12,7 @@ use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind, AlertSeverity, Certificate, CertificateState};
 
 use crate::{Assessment, Condition, Evidence, LocalFacts};
+pub use federation::missing_port;
 pub use notices::notices;
 use services::ClusterIndex;
 

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::{
-    Change, ChannelRecord, ClusterState, DeliveryKey, DesiredState, Rollout, ServiceRecord,
-    SilenceRecord, Stage, Template, WriterId,
+    Change, ChannelRecord, ClusterState, DeliveryKey, DesiredState, NodeRecord, Rollout,
+    ServiceRecord, SilenceRecord, Stage, Template, WriterId,
 };
 use fizz_model::{
-    ChannelName, Millis, MonotonicTime, NodeId, Now, ServiceKey, TemplateHash, WallTime,
+    ChannelName, Millis, MonotonicTime, NodeId, NodeState, Now, ServiceKey, TemplateHash, WallTime,
 };
 use fizz_scheduler::Turn;
 use fizz_wire::{Alert, AlertKind, AlertSeverity};
@@ -298,4 +298,30 @@ fn an_outage_that_ends_while_the_receiver_is_down_is_reported_once_afterwards() 
         assert!(cause.contains("from 2027-01-15T08:00:00Z to 2027-01-15T08:00:58Z"), "{cause}");
         assert_eq!(cluster.state.channels().get(&channel()).unwrap().failure, None);
     }
+}
+
+#[test]
+fn a_node_that_was_cut_off_does_not_report_the_others_as_dead_afterwards() {
+    let mut cluster = Cluster::new();
+    let record =
+        NodeRecord::without_machine_facts("c".parse().unwrap(), NodeState::Alive, WallTime(0));
+    cluster.write(Change::Node(NodeId(3), Some(Arc::new(record))));
+    let dead = |subject: &str| {
+        let mut dead = condition(subject);
+        dead.alert.kind = AlertKind::NodeDown;
+        dead
+    };
+    let mut others = std::mem::take(&mut cluster.nodes);
+    cluster.nodes = others.split_off(2);
+    cluster.rejected.insert(NodeId(3), None);
+    cluster.run(120, &[dead("node:a")]);
+    // The others live through the same two minutes.
+    cluster.seconds = 0;
+    let cut_off = std::mem::replace(&mut cluster.nodes, others);
+    cluster.run(120, &[dead("node:c")]);
+    cluster.nodes.extend(cut_off);
+    cluster.rejected.clear();
+    cluster.run(600, &[]);
+    let subjects = cluster.sent.iter().flat_map(|(_, _, it)| &it.firing).map(|it| &it.subject);
+    assert_eq!(Vec::from_iter(subjects), ["node:c"]);
 }

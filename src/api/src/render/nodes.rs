@@ -171,7 +171,7 @@ pub(crate) fn token(view: &NodeView, token: &TokenStatus) -> wire::Token {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::sync::Arc;
 
     use fizz_cluster::state::{Change, ClusterState, WriterId};
@@ -179,7 +179,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A view of nodes with these names, states and admissions.
-    pub(in crate::render) fn view(nodes: &[(&str, NodeState, Option<Admission>)]) -> NodeView {
+    pub(crate) fn view(nodes: &[(&str, NodeState, Option<Admission>)]) -> NodeView {
         let mut cluster_state = ClusterState::new(WriterId(1));
         for (number, (name, state, admission)) in (1..).zip(nodes) {
             let record = NodeRecord {
@@ -205,6 +205,7 @@ pub(super) mod tests {
             cluster: None,
             lock_keys: Default::default(),
             volume_tasks: vec![],
+            services_on_one_node: BTreeMap::new(),
         }
     }
 

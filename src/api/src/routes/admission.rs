@@ -85,6 +85,7 @@ pub(super) async fn deploy(
     if let Some(spec) = spec.filter(|_| violations.is_empty()) {
         warnings.extend(http_checks::warnings(app, spec).await);
         warnings.extend(super::federation::warnings(state, spec));
+        warnings.extend(super::federation::port_warnings(app, spec).await);
         if dry_run && planned.overlay {
             warnings.extend(firewall::warnings(app, spec).await);
         }

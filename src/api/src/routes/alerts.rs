@@ -6,7 +6,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use fizz_alerts::{EVERYTHING, covers, notices, sort_by_urgency};
+use fizz_alerts::{EVERYTHING, PROXY_LISTENER, covers, notices, sort_by_urgency};
 use fizz_cluster::state::SilenceRecord;
 use fizz_model::{Millis, ServiceKey};
 use fizz_node::{NodeView, RecordRequest, Request};
@@ -82,12 +82,7 @@ async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
     report.problems.retain(|alert| {
         // A client may just have acknowledged a notice.
         let is_open = view.state.notices().get(&alert.id).is_none_or(|it| !it.is_acknowledged);
-        let concerns_all = [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind);
-        let is_visible = alert
-            .project
-            .as_ref()
-            .map_or(app.projects.is_all() || concerns_all, |it| app.is_visible(it));
-        is_open && is_visible
+        is_open && concerns_caller(&app, &view, alert)
     });
     sort_by_urgency(&mut report.problems);
     let mut subjects = report.subjects();
@@ -114,6 +109,22 @@ async fn status(State(app): State<App>, scope: Scope) -> Json<wire::Status> {
     status.subjects.retain(is_visible);
     status.headline = status.verdict();
     Json(status)
+}
+
+/// Whether a problem is one of the caller's projects, or of something that they depend on.
+fn concerns_caller(app: &App, view: &NodeView, alert: &wire::Alert) -> bool {
+    if let Some(project) = &alert.project {
+        return app.is_visible(project);
+    }
+    let uses_certificate = |name: &str| {
+        let certificates = crate::certificates(view, (app.backend.clock)().wall);
+        let users = certificates.iter().filter(|it| it.name == name).flat_map(|it| &it.services);
+        users.filter_map(|it| it.split_once('/')).any(|(project, _)| app.is_visible(project))
+    };
+    app.projects.is_all()
+        || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
+        || (alert.kind == AlertKind::ListenerFailed && alert.id.ends_with(PROXY_LISTENER))
+        || alert.subject.strip_prefix("certificate:").is_some_and(uses_certificate)
 }
 
 async fn silences(State(app): State<App>) -> Json<Vec<wire::Silence>> {

@@ -7,6 +7,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
+use fizz_alerts::missing_port;
 use fizz_cluster::state::{ClusterState, GATEWAYS, InvitationRecord, LinkSide, NeighbourRecord};
 use fizz_federation::{INVITATION_LIFETIME, Invitation, LinkAddress, PrivateKey};
 use fizz_model::{
@@ -53,16 +54,22 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn show(State(app): State<App>, scope: Scope) -> Json<wire::Federation> {
+    let (gateways, warnings) = gateways(&app, scope).await;
+    let federation = render::federation(&app.backend.view(), gateways, (app.backend.clock)().wall);
+    Json(wire::Federation { warnings, ..federation })
+}
+
+/// The gateways with their links, and warnings about those that did not respond.
+async fn gateways(app: &App, scope: Scope) -> (Vec<wire::Gateway>, Vec<String>) {
     let view = app.backend.view();
     let mut nodes = scope.members_to_ask(&view);
     nodes.retain(|node| view.state.gateways().get(node).is_some());
     let (others, warnings) =
-        fan_out::fetch_documents::<wire::Federation>(&app, nodes, PATH, &HeaderMap::new()).await;
+        fan_out::fetch_documents::<wire::Federation>(app, nodes, PATH, &HeaderMap::new()).await;
     let others = others.into_iter().flat_map(|(_, federation)| federation.gateways);
     let mut gateways: Vec<_> = others.chain(app.backend.federation.gateway()).collect();
     gateways.sort_by(|one, other| one.node_name.cmp(&other.node_name));
-    let federation = render::federation(&app.backend.view(), gateways, (app.backend.clock)().wall);
-    Json(wire::Federation { warnings, ..federation })
+    (gateways, warnings)
 }
 
 async fn invite(
@@ -188,6 +195,21 @@ pub(super) fn warnings(state: &ClusterState, project: &Arc<ProjectSpec>) -> Vec<
         FieldError::new(&path, message)
     };
     named.into_iter().map(warning).collect()
+}
+
+/// The warnings about imports whose routes need a port that a neighbour does not export.
+pub(super) async fn port_warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
+    if project.x_fizz.imports.is_empty() {
+        return vec![];
+    }
+    let (gateways, _) = gateways(app, Scope::Cluster).await;
+    let warnings = project.x_fizz.imports.iter().filter_map(|(name, import)| {
+        let mut sources = import.from.iter();
+        let message = sources
+            .find_map(|source| gateways.iter().find_map(|it| missing_port(import, source, it)))?;
+        Some(FieldError::new(&["x-fizz", "import", name.as_str()], message))
+    });
+    warnings.collect()
 }
 
 fn require_gateways(view: &NodeView) -> ApiResult<()> {

@@ -144,6 +144,12 @@ impl<'a> HttpBackends<'a> {
         })
     }
 
+    /// Whether any replica of a service runs.
+    #[must_use]
+    pub fn has_running_replica(&self, key: &ServiceKey) -> bool {
+        self.replicas.contains_key(key)
+    }
+
     /// Whether a service has running replicas, but this node reaches none of them.
     #[must_use]
     pub fn is_out_of_reach(&self, key: &ServiceKey, spec: &ServiceSpec) -> bool {

@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use fizz_alerts::{Assessment, Deadlines, LocalFacts, Outbox, Report, Tracker, Transition, assess};
+use fizz_alerts::{
+    Assessment, Deadlines, LocalFacts, Outbox, PROXY_LISTENER, Report, Tracker, Transition, assess,
+};
 use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
 use fizz_io::tick;
@@ -29,6 +31,7 @@ use crate::{
     evidence::SharedEvidence,
     host::disks::Disks,
     members::MemberContext,
+    mesh::MeshController,
     redaction::Redactor,
     shared_vault::SharedVault,
     tasks::{self, Tasks},
@@ -36,6 +39,9 @@ use crate::{
 
 /// The time between two searches for problems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time between two searches for other programs on published ports.
+const TAKEN_PORTS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What this node has seen and sent. It outlives a restart of the node within the process, as a full disk causes those,
 /// and must be reported once.
@@ -74,6 +80,9 @@ impl AlertManager {
             }
         });
         tasks.spawn("ports", Arc::clone(self).watch_ports());
+        if let Some(mesh) = self.daemon.mesh.clone() {
+            tasks.spawn("taken ports", Arc::clone(self).watch_published_ports(mesh));
+        }
         tasks.spawn("requests", Arc::clone(self).watch_proxy());
         duty::spawn("notifications", Arc::clone(self), self.view.clone(), tasks);
     }
@@ -98,10 +107,18 @@ impl AlertManager {
         }
     }
 
+    async fn watch_published_ports(self: Arc<Self>, mesh: MeshController) {
+        loop {
+            let taken = mesh.taken_ports(&self.view()).await;
+            self.evidence.lock().record_taken_ports(taken);
+            sleep(tick::until_next(TAKEN_PORTS_INTERVAL)).await;
+        }
+    }
+
     async fn watch_proxy(self: Arc<Self>) {
         let http = &self.daemon.http;
         loop {
-            self.evidence.lock().record_listener("the HTTP proxy", http.listener_failure());
+            self.evidence.lock().record_listener(PROXY_LISTENER, http.listener_failure());
             if let Some(routes) = http.request_counts().await {
                 self.evidence.lock().record_requests(
                     &self.view(),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use fizz_cluster::{
-    state::{CONSOLE_SERVICE, DesiredState},
+    state::{CONSOLE_SERVICE, ContainerRecord, DesiredState, ServiceRecord},
     topology::{
         DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyView, assign_blocks,
         deployed_routes, mesh_nodes,
@@ -12,7 +12,7 @@ use fizz_cluster::{
 use fizz_model::{
     HostName, NodeId, ServiceKey,
     federation::ServiceHealth,
-    spec::{ForwardAuth, HttpRoute, ServiceSpec},
+    spec::{ForwardAuth, HttpRoute, RestartCondition, ServiceSpec},
 };
 use fizz_node::NodeView;
 use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
@@ -138,12 +138,38 @@ fn without_backend(
     let record = view.state.services().get(key);
     if backends.is_out_of_reach(key, spec) {
         WithoutBackend::ReportUnreachable
-    } else if record
-        .is_some_and(|record| record.desired_state == DesiredState::Run && record.replicas != 0)
-    {
+    } else if record.is_some_and(|record| {
+        record.desired_state == DesiredState::Run
+            && record.replicas != 0
+            && (backends.has_running_replica(key) || !has_exited(key, record, spec, view))
+    }) {
         WithoutBackend::Hold
     } else {
         WithoutBackend::Fail
+    }
+}
+
+/// Whether all replicas of a service have ended, and nothing will start them again.
+fn has_exited(
+    key: &ServiceKey,
+    record: &ServiceRecord,
+    spec: &ServiceSpec,
+    view: &NodeView,
+) -> bool {
+    let stays_ended = |replica: &ContainerRecord| {
+        let is_restarted = match spec.deploy.restart.condition {
+            RestartCondition::Always => true,
+            RestartCondition::OnFailure => !replica.has_completed(),
+            RestartCondition::Unset | RestartCondition::Never => false,
+        };
+        !is_restarted && !view.is_dead(replica.node) && replica.is_at_rest(record)
+    };
+    let has_converged = view.ready.contains(key) || view.stuck.contains_key(key);
+    has_converged && {
+        let replicas =
+            view.state.containers().filter(|it| it.service == *key && it.one_off.is_none());
+        let mut replicas = replicas.peekable();
+        replicas.peek().is_some() && replicas.all(|replica| stays_ended(replica))
     }
 }
 

@@ -97,6 +97,10 @@ impl IngressPrograms {
         self.degraded.clone()
     }
 
+    pub(super) fn has_port_conflicts(&self) -> bool {
+        self.port_conflicts.ports().next().is_some()
+    }
+
     /// The published ports with their driver and statistics.
     pub(super) async fn snapshot(
         &mut self,

@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_alerts::TakenPort;
 use fizz_cluster::{
     gossip::Epoch,
     state::ClusterState,
@@ -169,6 +170,21 @@ impl MeshController {
         let topology =
             TopologyView::new(self.0.plan, self.0.me, &view.state, &view.projects, &unreachable);
         self.0.programs.lock().await.snapshot(&self.0.daemon_ports, view, &topology).await
+    }
+
+    /// The published ports on which other programs of this host listen.
+    pub(super) async fn taken_ports(&self, view: &NodeView) -> Vec<TakenPort> {
+        if !self.0.programs.lock().await.has_port_conflicts() {
+            return vec![];
+        }
+        let IngressSnapshot { pools, port_holders, .. } = self.ingress_snapshot(view).await;
+        let mut taken = vec![];
+        for (port, program) in port_holders {
+            for service in pools.get(&port).into_iter().flat_map(|pool| pool.services.clone()) {
+                taken.push(TakenPort { service, port: port.port, program: program.clone() });
+            }
+        }
+        taken
     }
 
     /// Why the firewall forwards the published ports although the eBPF programs should. `None` if the programs forward

@@ -19,9 +19,11 @@ impl ContainerAgent {
     /// Records the end of the containers of a machine that has rebooted, without waiting for a runtime that is down.
     /// Otherwise other nodes would take them for healthy. Only the runtime knows whether a job has completed.
     pub(crate) fn end_containers_of_previous_boot(&self, store: &mut Store, now: Now) {
+        if self.outage != Some(Outage::Machine) {
+            return;
+        }
         let own = store.state.containers().filter(|it| it.node == store.me && it.state.is_up());
-        let ended =
-            own.filter(|it| self.outage == Some(Outage::Machine) && is_interrupted(store, it, 0));
+        let ended = own.filter(|it| is_interrupted(store, it, 0));
         for id in ended.map(|container| container.id).collect::<Vec<_>>() {
             record_interruption(store, id, Outage::Machine, UNKNOWN_STATUS, now);
         }
@@ -55,8 +57,8 @@ pub(super) fn record_interruption(
     });
     start_again_later(store, id, now);
     let reason = match outage {
-        Outage::Machine => "its machine went down",
-        Outage::Runtime => "the container runtime went down",
+        Outage::Machine => ContainerRecord::MACHINE_WENT_DOWN,
+        Outage::Runtime => ContainerRecord::RUNTIME_WENT_DOWN,
     };
     store.transition(id, ContainerEvent::Failed, Some(reason.into()), now);
 }

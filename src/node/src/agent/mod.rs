@@ -81,6 +81,10 @@ impl ContainerAgent {
     /// Handles the timers that are due, and enqueues their projects.
     pub(super) fn handle_timers(&mut self, store: &mut Store, now: Now) {
         self.check_quorum(store, now);
+        // Other members would take them for healthy for as long as the runtime needs to start.
+        if store.cluster.is_joined() {
+            self.end_containers_of_previous_boot(store, now);
+        }
         self.fail_over_on_runtime_outage(store, now);
         for id in self.containers.take_due(now.monotonic) {
             if let Some(record) = store.state.container(id) {

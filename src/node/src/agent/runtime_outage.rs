@@ -33,7 +33,6 @@ impl ContainerAgent {
                 (local_container.alive, local_container.health_monitor) = (false, None);
                 local_container.started_at = WallTime(0);
             }
-            // A migration may complete unseen, and must not run twice.
             if store.state.container(id).is_some_and(|it| is_interrupted(store, it, 0)) {
                 start_again_later(store, id, now);
             }
@@ -54,7 +53,7 @@ impl ContainerAgent {
 }
 
 /// Whether other nodes may take over a service's replicas: their data is not on this node, and the service is
-/// neither global nor a singleton.
+/// neither global nor a singleton. Nor is it a migration, which may complete unseen, and must not run twice.
 fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
     let rules = store.projects.rules_of(key);
     // The replicated record is used instead of `store.host.advertised_inventory`, which is incomplete after a restart
@@ -67,5 +66,7 @@ fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
     });
     let is_global =
         store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());
-    !has_local_data && !is_global && !store.projects.is_singleton(key)
+    let is_job = store.projects.spec_of(key).is_some_and(|it| it.deploy.mode.is_job());
+    let is_migration = !is_job && store.projects.is_awaited_to_complete(key);
+    !has_local_data && !is_global && !is_migration && !store.projects.is_singleton(key)
 }

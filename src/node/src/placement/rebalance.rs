@@ -16,7 +16,7 @@ use crate::{Now, Response, projects::parsed_project::ParsedProject, store::Store
 /// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
 /// unless it is a dry run.
 pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response {
-    let moves = balancing_moves(store, now);
+    let moves = balancing_moves(store, |_| true, now);
     if !dry_run {
         for relocation in &moves {
             store.update_service(&relocation.service, now, |record| {
@@ -27,10 +27,14 @@ pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response 
     Response::Moves(moves)
 }
 
-/// The moves that give each node its share.
-pub(super) fn balancing_moves(store: &Store, now: Now) -> Vec<Move> {
+/// The moves in the selected projects that give each node its share.
+pub(super) fn balancing_moves(
+    store: &Store,
+    is_selected: impl Fn(&ProjectName) -> bool,
+    now: Now,
+) -> Vec<Move> {
     let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
-    for (name, parsed) in store.projects.iter() {
+    for (name, parsed) in store.projects.iter().filter(|(name, _)| is_selected(name)) {
         for group in colocation_groups(store, name, parsed).iter() {
             inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
         }

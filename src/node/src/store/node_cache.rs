@@ -19,6 +19,7 @@ pub(crate) struct NodeCache {
     membership_states: BTreeMap<NodeId, MembershipState>,
     /// The nodes that have changed since they were last refreshed.
     dirty: BTreeSet<NodeId>,
+    has_reopened: bool,
 }
 
 impl NodeCache {
@@ -55,7 +56,18 @@ impl NodeCache {
             Some(membership_state) => self.membership_states.insert(id, membership_state),
             None => self.membership_states.remove(&id),
         };
+        let before = self.nodes.get(id).map(|node| node.schedulability);
+        self.has_reopened |=
+            matches!(before, Some(Schedulability::Cordoned | Schedulability::Draining))
+                && node
+                    .as_ref()
+                    .is_some_and(|node| node.schedulability == Schedulability::Schedulable);
         self.nodes.set(id, node).filter(|_| previous == membership_state)
+    }
+
+    /// Whether a node was uncordoned since the last call.
+    pub(crate) fn take_has_reopened(&mut self) -> bool {
+        std::mem::take(&mut self.has_reopened)
     }
 
     /// The nodes, for the scheduler.

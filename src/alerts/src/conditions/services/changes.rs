@@ -18,17 +18,19 @@ impl Service<'_> {
             _ if !self.should_run() => "stopping",
             _ if self.is_moving() => "moving with its data",
             Stage::Canary if self.unready().next().is_none() => {
-                let promote = self.command("rollout promote");
-                return Verdict::Changing(format!("its canaries wait for `{promote}`"), None);
+                return self.waiting_for_person("its canaries wait for", "rollout promote");
             }
             // That is a problem already.
             Stage::Paused if self.failed_rollout().is_some() => {
                 return Verdict::Changing("its rollout is paused".to_owned(), None);
             }
+            Stage::Paused => {
+                return self.waiting_for_person("its rollout is paused until", "rollout resume");
+            }
             Stage::RollingBack => "rolling back",
-            Stage::Progressing | Stage::Canary | Stage::Paused if is_update => "updating",
+            Stage::Progressing | Stage::Canary if is_update => "updating",
             Stage::Done if self.live.iter().any(|it| it.is_healthy()) => "rescheduling",
-            Stage::Progressing | Stage::Canary | Stage::Paused | Stage::Done => "starting",
+            Stage::Progressing | Stage::Canary | Stage::Done => "starting",
         };
         let summary = match self.obstacle() {
             Some(obstacle) => format!("{change}: {obstacle}"),
@@ -50,6 +52,17 @@ impl Service<'_> {
         let last_step = self.live.iter().map(|it| it.state_since).chain(deployed).max();
         let progress = (last_step.unwrap_or_default(), self.live.len());
         Verdict::changing(summary, Deadline { limit, progress, overdue })
+    }
+
+    fn waiting_for_person(&self, what: &str, command: &str) -> Verdict {
+        let command = self.command(command);
+        let summary = format!("{what} `{command}`");
+        let overdue = self
+            .problem(AlertKind::ServiceStuck, "rollout wait", "has an unfinished rollout")
+            .because(format!("{summary}; nothing has changed for {COPY_TIME_MAX}"), command);
+        let deployed = self.view.state.deployments().get(&self.key.project).map(|it| it.updated);
+        let progress = (deployed.unwrap_or_default(), 0);
+        Verdict::changing(summary, Deadline { limit: COPY_TIME_MAX, progress, overdue })
     }
 
     /// How long the next step may take, with the waits that the Compose file asks for.

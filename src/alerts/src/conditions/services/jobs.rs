@@ -8,7 +8,7 @@ use fizz_model::{
 use fizz_wire::AlertKind;
 
 use super::Service;
-use crate::{Condition, assessment::Verdict};
+use crate::{Condition, assessment::Verdict, condition::COPY_TIME_MAX};
 
 /// After this many retries a job counts as failed, even if it may be retried again.
 const JOB_RETRIES_MAX: u32 = 3;
@@ -41,8 +41,27 @@ impl Service<'_> {
         let describe = |run: &&ContainerRecord| {
             format!("{}: {}", run.name, run.reason.as_deref().unwrap_or("it is being retried"))
         };
-        let cause = self.stuck_reason().map(str::to_owned).or_else(|| failed_run.map(describe))?;
-        Some(self.job_problem("failed").because(cause, self.command("logs")))
+        match self.stuck_reason().map(str::to_owned).or_else(|| failed_run.map(describe)) {
+            Some(cause) => Some(self.job_problem("failed").because(cause, self.command("logs"))),
+            None => self.endless_run(spec),
+        }
+    }
+
+    /// A run that has no time limit of its own, and has lasted for a day.
+    fn endless_run(&self, spec: &ServiceSpec) -> Option<Condition> {
+        let has_timeout = spec.x_fizz.job.as_ref().is_some_and(|job| job.timeout.is_some());
+        let mut runs = self.live.iter().filter(|run| run.state.is_up() && !has_timeout);
+        let run = runs.find(|run| COPY_TIME_MAX < self.time_in_state(run))?;
+        Some(self.hanging_job(self.has_not_ended(run)))
+    }
+
+    fn has_not_ended(&self, run: &ContainerRecord) -> String {
+        format!("{} has not ended since {}", self.name_and_node(run), run.created.utc())
+    }
+
+    fn hanging_job(&self, cause: String) -> Condition {
+        let hint = format!("see `{}`, and set `x-fizz.job.timeout`", self.command("logs"));
+        self.job_problem("hangs").because(cause, hint)
     }
 
     fn job_problem(&self, title: &str) -> Condition {
@@ -59,8 +78,7 @@ impl Service<'_> {
         };
         let started = ScheduledTime::from_slot(run.slot)?.max(enabled);
         let last_end = self.last_end().map_or(enabled, ScheduledTime::from_time).max(enabled);
-        let hangs =
-            format!("{} has not ended since {}", self.name_and_node(run), run.created.utc());
+        let hangs = self.has_not_ended(run);
         let (since, cause) = match cron.concurrency {
             ConcurrencyPolicy::Forbid => (started, format!("{hangs}, and blocks the next runs")),
             ConcurrencyPolicy::Allow => {
@@ -75,8 +93,7 @@ impl Service<'_> {
         let due = std::iter::successors(next(&since), next).take_while(|it| it.time() <= self.now);
         let due: Vec<ScheduledTime> = due.take(OVERTAKEN_RUNS_MAX).collect();
         if due.len() == OVERTAKEN_RUNS_MAX || due.first()?.time() + OVERTAKEN_TIME_MAX < self.now {
-            let hint = format!("see `{}`, and set `x-fizz.job.timeout`", self.command("logs"));
-            return Some(self.job_problem("hangs").because(cause, hint).into());
+            return Some(self.hanging_job(cause).into());
         }
         (cron.concurrency == ConcurrencyPolicy::Forbid).then_some(Verdict::Changing(cause, None))
     }

@@ -3,6 +3,7 @@
 mod changes;
 mod jobs;
 mod observed;
+mod redundancy;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +109,10 @@ pub(super) fn assess(
             // The next verdicts are problems, once the replica has had its time.
             verdict = Verdict::Changing(format!("starting: {awaited}"), None);
         }
+        if matches!(verdict, Verdict::Ok) {
+            service.assess_redundancy(assessment);
+        }
+        assessment.own_problems(view.me, service.taken_ports(evidence));
         assessment.member_of_project(key, SubjectKind::Service, verdict);
     }
 }
@@ -170,10 +175,7 @@ impl Service<'_> {
 
     /// Whether a container has ended, and no request or update will start or replace it.
     fn stays_ended(&self, container: &ContainerRecord) -> bool {
-        container.state.has_ended()
-            && container.matches_template(&self.record.template)
-            && container.has_handled_start_requests(self.record)
-            && self.record.restart_requests <= container.handled_restart_requests
+        container.is_at_rest(self.record)
             && (container.stopped_on_request || !self.restarts_always())
     }
 

@@ -1,4 +1,4 @@
-//! What only the node of a replica sees: ports that accept no connections, and processes that were killed.
+//! What only one node sees of a service: ports that accept no connections, and processes that were killed.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use fizz_wire::AlertKind;
 
 use super::Service;
 use crate::{
-    Condition, Evidence, PortState,
+    Condition, Evidence, PortState, TakenPort,
     evidence::{PortUse, served_ports},
 };
 
@@ -83,6 +83,22 @@ impl Service<'_> {
         let title = format!("accepts no connections on its {name} port {port}");
         let problem = self.problem(AlertKind::PortClosed, &format!("port {port}"), &title);
         Some(problem.critical_if(is_down).because(causes.first()?, hint))
+    }
+
+    /// The published ports whose connections reach another program on this node.
+    pub(super) fn taken_ports(&self, evidence: &Evidence) -> Vec<Condition> {
+        let node = self.view.name_of(self.view.me);
+        let taken =
+            evidence.taken_ports.iter().filter(|it| it.service == *self.key && self.should_run());
+        let problems = taken.map(|TakenPort { port, program, .. }| {
+            let title = format!("gets no connections on its published port {port} on node {node}");
+            self.problem(AlertKind::PortClosed, &format!("published port {port} on {node}"), &title)
+                .because(
+                    format!("the port is in use by {program}"),
+                    "stop that program, or publish another port",
+                )
+        });
+        problems.collect()
     }
 
     /// A notice about processes that the kernel has killed. A job's exit status says whether that mattered.

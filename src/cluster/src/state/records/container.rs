@@ -97,6 +97,19 @@ impl ContainerRecord {
         self.handled_start_requests == AppliedStarts::Withdrawn
     }
 
+    /// The reason of a container that ended because its machine went down.
+    pub const MACHINE_WENT_DOWN: &str = "its machine went down";
+
+    /// The reason of a container that ended because its runtime went down.
+    pub const RUNTIME_WENT_DOWN: &str = "the container runtime went down";
+
+    /// Whether its last end was that of its machine or its runtime, and so says nothing about its version.
+    #[must_use]
+    pub fn was_interrupted(&self) -> bool {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        [Self::MACHINE_WENT_DOWN, Self::RUNTIME_WENT_DOWN].iter().any(|it| reason.starts_with(it))
+    }
+
     /// Whether its processes are frozen, as by `docker pause` or for a backup. Never true while it is unhealthy.
     #[must_use]
     pub fn is_paused(&self) -> bool {
@@ -109,6 +122,15 @@ impl ContainerRecord {
         if is_well && is_paused != self.is_paused() {
             self.reason = is_paused.then(|| PAUSED.into());
         }
+    }
+
+    /// Whether it has ended, and no request or update is about to start or replace it. Its restart policy still may.
+    #[must_use]
+    pub fn is_at_rest(&self, service: &ServiceRecord) -> bool {
+        self.state.has_ended()
+            && self.matches_template(&service.template)
+            && self.has_handled_start_requests(service)
+            && service.restart_requests <= self.handled_restart_requests
     }
 
     /// Whether it was ever started.

@@ -77,6 +77,7 @@ const PROBLEMS: Record<string, string> = {
   service_stuck: "Stuck",
   rollout_failed: "Update failed",
   job_failed: "Failed",
+  import_down: "Down",
   port_closed: "Port closed",
   route_failing: "Requests fail",
   out_of_memory: "Out of memory",
@@ -84,7 +85,7 @@ const PROBLEMS: Record<string, string> = {
   drain_blocked: "Drain blocked",
 };
 
-function ofProblem(alert: Alert): Condition {
+export function ofProblem(alert: Alert): Condition {
   return { tone: alert.severity === "critical" ? "bad" : "warning", label: PROBLEMS[alert.kind] ?? "Problem" };
 }
 

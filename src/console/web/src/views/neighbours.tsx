@@ -2,8 +2,9 @@
 
 import type { JSX } from "preact";
 import type { Federation } from "../api/types";
+import { problemOf } from "../state/cluster";
 import { kinds, useResource } from "../state/resource";
-import { Badge, ofState } from "../ui/condition";
+import { Badge, type Condition, ofProblem, ofState } from "../ui/condition";
 import { roundTrip, visible } from "../ui/format";
 import { Section } from "../ui/page";
 import { Empty } from "../ui/states";
@@ -36,6 +37,11 @@ function Links({ rows }: { rows: Federation["neighbours"] }): JSX.Element {
   );
 }
 
+function conditionOf({ name, health }: { name: string; health: string }): Condition {
+  const problem = problemOf(name);
+  return problem ? ofProblem(problem) : ofState(health);
+}
+
 function Shared({ federation: { exports, imports } }: { federation: Federation }): JSX.Element {
   const rows = [
     ...exports.map((it) => ({
@@ -52,7 +58,7 @@ function Shared({ federation: { exports, imports } }: { federation: Federation }
       empty={<Empty title="No shared services" hint="Add `x-fizz.export` or `x-fizz.import` to a Compose file." />}
       columns={[
         { title: "Service", cell: (it) => it.name },
-        { title: "Health", cell: (it) => <Badge {...ofState(it.health)} /> },
+        { title: "Health", cell: (it) => <Badge {...conditionOf(it)} /> },
         { title: "Sharing", cell: (it) => it.what },
       ]}
     />

@@ -2,6 +2,7 @@
 
 import type { JSX } from "preact";
 import type { Alert, Subject } from "../api/types";
+import { subjectOf } from "../state/cluster";
 import { projectPath } from "../state/location";
 import { sentence } from "../ui/format";
 import { Icon } from "../ui/icon";
@@ -9,7 +10,9 @@ import { Command, Prose, When } from "../ui/text";
 
 function pathOf(subject: string, project?: string | null): string | undefined {
   const views: Record<string, string> = { node: "/nodes", volume: "/data", certificate: "/routes" };
+  if (subject.startsWith("redundancy:")) return pathOf(subject.slice("redundancy:".length), project);
   if (subject.includes(":")) return views[subject.split(":")[0] ?? ""];
+  if (subjectOf(subject)?.kind === "import") return views.node;
   return project ? projectPath(project, subject.split("/")[1]) : undefined;
 }
 

@@ -2,10 +2,10 @@
 
 import type { JSX } from "preact";
 import type { Certificate, HttpRoute } from "../api/types";
-import { changesReplicas } from "../state/cluster";
+import { changesReplicas, problemOf } from "../state/cluster";
 import { projectPath } from "../state/location";
 import { type Resource, kinds, useResource } from "../state/resource";
-import { Badge, type Condition, ofState } from "../ui/condition";
+import { Badge, type Condition, ofProblem, ofState } from "../ui/condition";
 import { count, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded } from "../ui/states";
@@ -22,6 +22,8 @@ function useRoutes(): Resource<HttpRoute[]> {
 function conditionOf(route: HttpRoute): Condition {
   if (route.shadowed_by) return { tone: "warning", label: `Shadowed by ${route.shadowed_by}` };
   if (route.denied) return { tone: "idle", label: "Denies all requests" };
+  const problem = problemOf(route.service);
+  if (problem && route.replicas) return ofProblem(problem);
   return { tone: route.replicas ? "good" : "bad", label: count(route.replicas, "replica") };
 }
 

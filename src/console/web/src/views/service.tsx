@@ -26,7 +26,8 @@ const EXITS_MAX = 5;
 
 function Rollout({ service }: { service: Service }): JSX.Element | null {
   const { stage, failed, updated = 0, replicas } = service;
-  if (!stage || stage === "done") return failed ? <Warning text={`The last update failed: ${failed.why}`} /> : null;
+  // An update that has failed is among the service's problems.
+  if (!stage || stage === "done") return null;
   const progress = `${updated} of ${count(replicas, "replica")}`;
   const texts = {
     going: `${service.previous ? "Updating" : "Starting"}: ${progress} done.`,
