@@ -69,7 +69,6 @@ pub use host::{
     container_runtime::{NO_RUNTIME, RuntimeStatus},
 };
 pub use notifications::NOTIFICATIONS;
-pub use placement::spreading::Spreading;
 pub use preflight::FieldError;
 pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
 pub use refusal::Refusal;
@@ -100,7 +99,7 @@ pub use upgrade::{
     order::{UpgradeBlocker, UpgradeReadiness, UpgradeStep},
     requests::planned_upgrade,
 };
-pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Traffic};
+pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading, Traffic};
 pub use volumes::backups::{BackupSource, ConfiguredBackup};
 pub use volumes::standby_specs::standby_copy_warning;
 

@@ -15,9 +15,7 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{
-    Activity, RuntimeStatus, Spreading, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE,
-};
+use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
@@ -266,4 +264,13 @@ pub struct CheckResult {
     pub passed: bool,
     /// The output of the check.
     pub output: Arc<str>,
+}
+
+/// What becomes of a service whose replicas all run on one node, although another node could run one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spreading {
+    /// They spread out once the nodes that returned have been stable.
+    Automatic,
+    /// Only `fizz rebalance` spreads them.
+    Manual,
 }

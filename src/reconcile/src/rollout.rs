@@ -18,7 +18,7 @@ use std::{
 use fizz_cluster::state::{DesiredState, Rollout, ServiceRecord, Stage, Template};
 use fizz_model::{
     ContainerState, Millis, NodeId,
-    spec::{FailureAction, UpdateOrder, UpdateSpec},
+    spec::{FailureAction, RestartCondition, UpdateOrder, UpdateSpec},
 };
 
 use super::{
@@ -534,7 +534,7 @@ fn tolerated_failures(
         || failure(view, containers_by_replica, update_spec, replica_count).is_none();
     let may_fail = continues && view.record.rollout.stage != Stage::Done;
     let is_failed = |containers: &&Vec<ContainerView<'_>>| {
-        containers.iter().any(|container| has_failed(container, view.record, update_spec))
+        containers.iter().any(|container| has_failed(container, view, update_spec))
     };
     if may_fail { containers_by_replica.values().filter(is_failed).count() } else { 0 }
 }
@@ -552,7 +552,7 @@ fn failure(
         return None;
     }
     let failed = containers_by_replica.values().filter_map(|containers| {
-        containers.iter().find(|container| has_failed(container, record, update_spec))
+        containers.iter().find(|container| has_failed(container, view, update_spec))
     });
     let failed: Vec<&ContainerView<'_>> = failed.collect();
     let first = failed.first()?;
@@ -579,13 +579,15 @@ fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool
     }
 }
 
-/// Whether a container from the new template has failed.
+/// Whether a container from the new template has failed. One that starts again after a reboot gets another chance.
 fn has_failed(
     container: &ContainerView<'_>,
-    service: &ServiceRecord,
+    view: &ServiceView<'_>,
     update_spec: &UpdateSpec,
 ) -> bool {
-    container.matches_template(&service.template)
+    let is_excused = container.record.was_interrupted()
+        && view.spec.deploy.restart.condition != RestartCondition::Never;
+    container.matches_template(&view.record.template)
         && container.record.is_failing(container.time_in_state, update_spec.monitor)
-        && !container.record.was_interrupted()
+        && !is_excused
 }

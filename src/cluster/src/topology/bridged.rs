@@ -6,7 +6,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-use fizz_model::{ContainerId, ProjectName, ServiceKey, spec::NetworkMode};
+use fizz_model::{ContainerId, ServiceKey, spec::NetworkMode};
 
 use super::{AddressLayout, TopologyView};
 use crate::state::ContainerRecord;
@@ -54,20 +54,20 @@ impl TopologyView<'_> {
         client: &'a ContainerRecord,
     ) -> impl Iterator<Item = (&'a ContainerRecord, Ipv4Addr)> {
         let all = self.addresses().iter().filter_map(|(id, it)| Some((self.container(*id)?, *it)));
-        all.filter(|(peer, _)| peer.addresses.keys().any(|it| client.addresses.contains_key(it)))
+        all.filter(|(peer, _)| shares_network(peer, client))
     }
 
     fn hosts_of(&self, client: &ContainerRecord) -> HostEntries {
         let project = &client.service.project;
-        let own_names = self.names_in_project(project, client);
+        let reserved = self.reserved_names(client);
         let mut hosts = HostEntries::new();
         for (peer, address) in self.peers_in_mesh(client).filter(|(it, _)| it.state.is_up()) {
             let mut names = vec![peer.name.to_string()];
             if peer.one_off.is_none() && peer.is_serving() && self.reaches(peer.node) {
                 names.extend(self.service_names(&peer.service, client));
             }
-            // Entries override the runtime's DNS server, so another project must not take a name of the client's own.
-            names.retain(|name| peer.service.project == *project || !own_names.contains(name));
+            // Entries override the runtime's DNS server, so another project must not take a name that means something else.
+            names.retain(|name| peer.service.project == *project || !reserved.contains(name));
             for name in names {
                 hosts.entry(name).or_default().insert(address);
             }
@@ -75,13 +75,16 @@ impl TopologyView<'_> {
         hosts
     }
 
-    fn names_in_project(
-        &self,
-        project: &ProjectName,
-        client: &ContainerRecord,
-    ) -> BTreeSet<String> {
-        let services = self.state().services_of(project);
-        services.flat_map(|(key, _)| self.service_names(key, client)).collect()
+    /// The names of the client's own project, and of its peers that are bridged, too.
+    fn reserved_names(&self, client: &ContainerRecord) -> BTreeSet<String> {
+        let project = &client.service.project;
+        let own = self.state().containers().filter(|it| it.service.project == *project);
+        let bridged = self.bridged_containers().filter(|peer| shares_network(peer, client));
+        let containers: Vec<&ContainerRecord> = own.map(AsRef::as_ref).chain(bridged).collect();
+        let services = self.state().services_of(project).map(|(key, _)| key);
+        let services = services.chain(containers.iter().map(|it| &it.service));
+        let names = services.flat_map(|key| self.service_names(key, client));
+        names.chain(containers.iter().map(|it| it.name.to_string())).collect()
     }
 
     /// The names of a service for a client: its own, its aliases on the client's networks, and the client's links to it.
@@ -106,4 +109,8 @@ impl TopologyView<'_> {
         names.extend(links.filter(|(to, _)| *to == key.service).map(|(_, alias)| alias.clone()));
         names
     }
+}
+
+fn shares_network(one: &ContainerRecord, other: &ContainerRecord) -> bool {
+    one.addresses.keys().any(|network| other.addresses.contains_key(network))
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
-    deployments::{cron::next_cron_check, lookup::removal_of, rollout::complete_rollback},
+    deployments::{cron::next_cron_check, init::roll_back_init_containers, lookup::removal_of},
     health::Monitor,
     placement::{
         container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
@@ -386,7 +386,7 @@ fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOu
         RolloutOutcome::RollBack(reason) => reconcile::roll_back(record, Some(reason)),
     });
     if is_rollback {
-        complete_rollback(store, key, now);
+        roll_back_init_containers(store, key, now);
     }
     store.pending_output.notify(
         "service.rollout",

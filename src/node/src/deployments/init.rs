@@ -73,7 +73,7 @@ pub(super) fn obsolete_init_containers(
 
 /// Rolls back the init containers of a service that is rolled back. Those that the earlier version did not have are
 /// removed. The others do not run again, as they have completed for that version before.
-pub(super) fn roll_back_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
+pub(crate) fn roll_back_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
     let Some(record) = store.state.services().get(key).cloned() else { return };
     let spec = store.projects.spec_of_template(key, record.template.hash);
     let Some(spec) = spec.filter(|_| record.rollout.stage == Stage::RollingBack) else {

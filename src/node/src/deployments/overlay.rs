@@ -4,7 +4,7 @@
 use fizz_cluster::state::{ContainerRecord, Template};
 use fizz_model::{ServiceKey, TemplateHash, spec::ServiceSpec};
 
-use crate::{Now, projects::definition::overlay_template_hash, store::Store};
+use crate::{projects::definition::overlay_template_hash, store::Store};
 
 /// Whether networks can span the nodes, because all nodes are in the mesh.
 pub(super) fn can_use_overlay(store: &Store) -> bool {
@@ -27,7 +27,7 @@ pub(super) fn overlay_unavailable_reason(store: &Store) -> Option<String> {
     ))
 }
 
-/// The hash that an earlier template gets when a service returns to it. A project never leaves the overlay, so containers
+/// The hash that an earlier template gets in `fizz rollback`. A project never leaves the overlay, so containers
 /// on the runtime's networks must not count as up to date, while those that differ only by having moved must.
 pub(super) fn hash_for_rollback(
     store: &Store,
@@ -35,12 +35,14 @@ pub(super) fn hash_for_rollback(
     template: &Template,
     spec: &ServiceSpec,
 ) -> TemplateHash {
-    if !store.state.uses_overlay(&key.project) || spec.deploy.mode.is_job() {
+    let may_have_moved = store.state.uses_overlay(&key.project) && !spec.deploy.mode.is_job();
+    let Some(allocator) = store.host.address_allocator.as_ref().filter(|_| may_have_moved) else {
         return template.hash;
-    }
+    };
     let moved = overlay_template_hash(template.hash, spec);
     let has_address = |container: &ContainerRecord| {
-        store.state.ip_allocations().any(|allocation| allocation.container == container.id)
+        let mut addresses = container.addresses.values().filter_map(|it| it.parse().ok());
+        addresses.any(|address| allocator.plan().contains(address))
     };
     let has_bridged_container = |hash: TemplateHash| {
         let mut created = store.containers.of_service(key).filter(|it| it.runtime_id.is_some());
@@ -50,17 +52,4 @@ pub(super) fn hash_for_rollback(
     let is_better =
         (is_current || has_bridged_container(template.hash)) && !has_bridged_container(moved);
     if is_better { moved } else { template.hash }
-}
-
-/// Applies [`hash_for_rollback`] after a rollout has failed or was aborted. If the move to the overlay was its only change,
-/// the old containers stay, as new ones would fail again.
-pub(super) fn keep_rolled_back_service_in_overlay(store: &mut Store, key: &ServiceKey, now: Now) {
-    let Some(record) = store.state.services().get(key) else { return };
-    let Some(spec) = store.projects.spec_of_template(key, record.template.hash) else { return };
-    let hash = hash_for_rollback(store, key, &record.template, spec);
-    let has_failed =
-        record.rollout.last_failure.as_ref().is_some_and(|(failed, _)| *failed == hash);
-    if hash != record.template.hash && !has_failed {
-        store.update_service_status(key, now, |record| record.template.hash = hash);
-    }
 }

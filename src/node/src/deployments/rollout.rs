@@ -29,7 +29,7 @@ use super::{
     http_routes::console_host_errors,
     init::{obsolete_init_containers, roll_back_init_containers},
     lookup::{refuse_during_removal, service_keys},
-    overlay::{hash_for_rollback, keep_rolled_back_service_in_overlay},
+    overlay::hash_for_rollback,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
@@ -85,17 +85,11 @@ pub(crate) fn control_rollout(
             RolloutVerb::Abort => reconcile::roll_back(record, Some(ROLLOUT_ABORTED.into())),
         });
         if verb == RolloutVerb::Abort {
-            complete_rollback(store, &key, now);
+            roll_back_init_containers(store, &key, now);
         }
     }
     store.reparse_project(project);
     Ok(Response::Done)
-}
-
-/// Follows up on a rollout that has just returned to its previous template.
-pub(crate) fn complete_rollback(store: &mut Store, key: &ServiceKey, now: Now) {
-    roll_back_init_containers(store, key, now);
-    keep_rolled_back_service_in_overlay(store, key, now);
 }
 
 /// Whether a service's rollout has updated only its canaries.

@@ -3,7 +3,7 @@
 //! A move is stored in the service's record, as the target node of a *slot* (replica number). A *colocation group* is a
 //! set of services that must share a node.
 
-use fizz_model::{NodeId, ProjectName, ServiceKey, Slot};
+use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_scheduler::{self as scheduler, Move, PlacementGroup};
 
 use super::{
@@ -27,15 +27,18 @@ pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response 
     Response::Moves(moves)
 }
 
-/// The moves in the selected projects that give each node its share.
+/// The moves that give each node its share, of the selected services and of those that must share a node with them.
 pub(super) fn balancing_moves(
     store: &Store,
-    is_selected: impl Fn(&ProjectName) -> bool,
+    is_selected: impl Fn(&ServiceKey) -> bool,
     now: Now,
 ) -> Vec<Move> {
     let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
-    for (name, parsed) in store.projects.iter().filter(|(name, _)| is_selected(name)) {
-        for group in colocation_groups(store, name, parsed).iter() {
+    for (name, parsed) in store.projects.iter() {
+        let key =
+            |service: &ServiceName| ServiceKey { project: name.clone(), service: service.clone() };
+        let groups = colocation_groups(store, name, parsed);
+        for group in groups.iter().filter(|group| group.iter().any(|it| is_selected(&key(it)))) {
             inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
         }
     }

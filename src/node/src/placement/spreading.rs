@@ -8,7 +8,7 @@ use fizz_model::{Millis, MonotonicTime, NodeId, ServiceKey};
 use fizz_scheduler::Move;
 
 use super::rebalance::balancing_moves;
-use crate::{Now, store::Store};
+use crate::{Now, Spreading, store::Store};
 
 /// How long no node must have returned. A node that keeps failing then gets no replicas back.
 const STABLE_TIME: Millis = Millis::from_secs(5 * 60);
@@ -18,15 +18,6 @@ const TIMER_DIFFERENCE_MAX: Millis = Millis::from_secs(60);
 
 /// How long after a change the services are surveyed. That runs the scheduler, so it does not follow each change.
 const SURVEY_DELAY: Millis = Millis::from_secs(10);
-
-/// What becomes of a service whose replicas all run on one node, although another node could run one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spreading {
-    /// They spread out once the nodes that returned have been stable.
-    Automatic,
-    /// Only `fizz rebalance` spreads them.
-    Manual,
-}
 
 /// Knows when to spread the replicas.
 #[derive(Debug, Default)]
@@ -100,9 +91,19 @@ impl ReplicaSpreader {
             .map(|(key, _)| key)
             .filter(|key| is_settled(store, key) && replicas_by_node(store, key).len() == 1);
         let on_one_node: BTreeSet<&ServiceKey> = on_one_node.collect();
-        let projects: BTreeSet<_> = on_one_node.iter().map(|key| &key.project).collect();
-        let moves = balancing_moves(store, |project| projects.contains(project), now);
-        let movable = moves.into_iter().map(|it| it.service).filter(|it| on_one_node.contains(it));
+        let mut targets: BTreeMap<ServiceKey, Vec<NodeId>> = BTreeMap::new();
+        if !on_one_node.is_empty() {
+            for it in balancing_moves(store, |key| on_one_node.contains(key), now) {
+                targets.entry(it.service).or_default().push(it.to);
+            }
+        }
+        // Replicas that must share a node may all move to another one.
+        let spreads = |key: &ServiceKey, nodes: &[NodeId]| {
+            nodes.len() < replicas_by_node(store, key).values().sum()
+                || nodes.windows(2).any(|pair| pair[0] != pair[1])
+        };
+        targets.retain(|key, nodes| on_one_node.contains(key) && spreads(key, nodes));
+        let movable = targets.into_keys();
         let with_spreading = movable.map(|key| {
             let is_automatic = self.done_by.is_some() && moves_unnoticed(store, &key);
             (key, if is_automatic { Spreading::Automatic } else { Spreading::Manual })

@@ -3,7 +3,7 @@
 use fizz_cluster::state::{DataCondition, MovePhase, NoticeKind, NoticeRecord, VolumeRecord};
 use fizz_model::{NodeId, WallTime};
 
-use super::group::advertises;
+use super::group::{advertises, own_containers_of, volume_group};
 use crate::{
     Now,
     notices::{self, ACKNOWLEDGED_KEPT},
@@ -40,14 +40,19 @@ pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
             && record.failover_copy_time.is_none()
             && moved.started <= own.cutoff
     });
-    if let Some(moved) = taken_back {
+    let has_written = || {
+        let containers = own_containers_of(store, &volume_group(store, volume, store.me));
+        !own.is_idle || containers.iter().any(|container| container.has_run())
+    };
+    if let Some(moved) = taken_back.filter(|_| has_written()) {
         return raise_notice(store, volume, store.me, moved.stopped.unwrap_or(moved.started), now);
     }
     // The source of the move has set its data aside under another name than the notice has.
     let misdirected = store.state.notices().iter().find(|(_, notice)| match &notice.kind {
         NoticeKind::WritesLost { copy, .. } => {
+            let named = store.state.standby_record(volume, notice.node);
             notice.data == volume
-                && notice.node != store.me
+                && named.is_none_or(|named| named.cutoff < own.cutoff)
                 && *copy < own.cutoff
                 && own.cutoff < notice.at
         }

@@ -1,5 +1,6 @@
 //! What runs where after a reboot and during a drain, without any further command.
 
+use fizz_cluster::state::Stage;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
@@ -156,4 +157,23 @@ fn a_migration_that_completes_during_a_long_outage_of_the_runtime_releases_its_d
     cluster.complete_where(0, |container| container.service.as_str() == "migrate");
     cluster.advance(6_000);
     assert_eq!((cluster.running(), cluster.start_count()), (vec![0], 2), "{}", cluster.describe());
+}
+
+#[test]
+fn a_reboot_fails_a_rollout_only_if_the_container_may_not_start_again() {
+    for (restart, stage) in [("always", Stage::Done), ("no", Stage::Paused)] {
+        let mut cluster = Cluster::new(1);
+        cluster.advance(15_000);
+        for image in ["app:1", "app:2"] {
+            cluster.advance(10_000);
+            cluster.up(0, json!({"web": service(json!({"image": image, "restart": restart}))}));
+        }
+        cluster.advance(2_000);
+        cluster.power_off(0);
+        cluster.boot(0);
+        cluster.advance(60_000);
+        let state = cluster.view(0).state;
+        let stages = Vec::from_iter(state.services().iter().map(|(_, it)| it.rollout.stage));
+        assert_eq!(stages, [stage], "{}", cluster.describe());
+    }
 }
