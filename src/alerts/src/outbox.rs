@@ -195,7 +195,14 @@ impl Outbox {
             let is_critical = alert.severity == AlertSeverity::Critical;
             let previous = log.get(&alert.id);
             let age = Millis(previous.map_or(u64::MAX, |entry| now.wall.0.saturating_sub(entry.at.0)));
-            let open = previous.filter(|entry| entry.news != AlertNews::Resolved);
+            // Holding back a resolution must not hide the next outage. Only containers that keep failing are damped.
+            let is_new_outage = |entry: &DeliveryRecord| {
+                entry.news == AlertNews::Recurring
+                    && entry.at.0 < alert.since_ms
+                    && is_critical
+                    && episode.condition.failing_version.is_none()
+            };
+            let open = previous.filter(|entry| entry.news != AlertNews::Resolved && !is_new_outage(entry));
             let (news, is_due, is_near) = match open {
                 Some(entry) => {
                     let is_due = REPEAT_INTERVAL <= age || (is_critical && !entry.was_critical);

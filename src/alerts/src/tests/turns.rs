@@ -325,3 +325,17 @@ fn a_node_that_was_cut_off_does_not_report_the_others_as_dead_afterwards() {
     let subjects = cluster.sent.iter().flat_map(|(_, _, it)| &it.firing).map(|it| &it.subject);
     assert_eq!(Vec::from_iter(subjects), ["node:c"]);
 }
+
+#[test]
+fn each_outage_is_reported_unless_it_is_a_warning_or_containers_keep_failing() {
+    let outage = Condition { failing_version: None, ..crash() };
+    for (problem, messages) in [(outage, 5), (condition("shop/web"), 2), (crash(), 2)] {
+        let mut cluster = Cluster::new();
+        for _ in 0..5 {
+            cluster.run(60, std::slice::from_ref(&problem));
+            cluster.run(120, &[]);
+        }
+        let firing = cluster.sent.iter().filter(|(_, _, it)| !it.firing.is_empty());
+        assert_eq!(firing.count(), messages, "{:?}", cluster.summary());
+    }
+}

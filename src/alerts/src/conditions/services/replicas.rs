@@ -113,8 +113,9 @@ impl Service<'_> {
                 .because(cause, self.command("explain")),
             false => self.outage(cause),
         };
+        let version = (self.key.clone(), container.template_hash);
         Some(Condition {
-            failing_version: Some((self.key.clone(), container.template_hash)),
+            failing_version: (!container.was_interrupted()).then_some(version),
             ..condition
         })
     }
