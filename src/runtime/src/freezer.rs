@@ -2,13 +2,16 @@
 //!
 //! An exec command that is being started while its container is paused freezes inside runc. The runtime then waits for
 //! it, and never unpauses the container. So a pause waits for the commands that are being started, and new ones wait
-//! for the pause.
+//! for the pause. That also holds for a request whose caller has given up, as the runtime still carries it out.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use tokio::{
     sync::RwLock,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
@@ -16,11 +19,57 @@ use super::{
     weak_map::WeakMap,
 };
 
-/// After this time a command that has not ended counts as started. Docker does not report the start.
-const EXEC_START_MAX: Duration = Duration::from_secs(10);
+/// After this time a command that has not ended counts as started, and an abandoned request as carried out.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The locks of the containers that have commands or are being paused, by their ids.
 static LOCKS: WeakMap<String, ExecPauseLock> = WeakMap::new();
+
+/// The requests whose callers have given up, and which a runtime may still be working on.
+static ABANDONED: Mutex<Vec<Request>> = Mutex::new(Vec::new());
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Exec,
+    Pause,
+}
+
+struct Request {
+    container: String,
+    kind: Kind,
+    done_by: Instant,
+}
+
+/// A request in progress. It is abandoned if it is dropped before [`Self::finish`].
+struct Pending(Option<Request>);
+
+impl Pending {
+    /// Waits for the container's abandoned requests of the other kind, and begins this one.
+    async fn begin(container: String, kind: Kind) -> Self {
+        let done_by = {
+            let abandoned = ABANDONED.lock().unwrap_or_else(PoisonError::into_inner);
+            let others = abandoned.iter().filter(|it| it.container == container && it.kind != kind);
+            others.map(|it| it.done_by).max()
+        };
+        if let Some(time) = done_by {
+            sleep_until(time).await;
+        }
+        Self(Some(Request { container, kind, done_by: Instant::now() + REQUEST_TIME_MAX }))
+    }
+
+    fn finish(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let Some(request) = self.0.take() else { return };
+        let mut abandoned = ABANDONED.lock().unwrap_or_else(PoisonError::into_inner);
+        abandoned.retain(|it| Instant::now() < it.done_by);
+        abandoned.push(request);
+    }
+}
 
 #[derive(Default)]
 struct ExecPauseLock {
@@ -35,15 +84,27 @@ pub(super) async fn exec(
     id: String,
     start: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<ExecSession, RuntimeError> {
-    let lock = LOCKS.get_or_default(id);
+    let lock = LOCKS.get_or_default(id.clone());
     let mut last_exec = lock.last_exec.lock().await;
+    let pending = Pending::begin(id, Kind::Exec).await;
     let running = Arc::clone(&lock.commands).read_owned().await;
     *last_exec = Some(Instant::now());
     drop(last_exec);
-    let ExecSession { session, exit_code, kill } = start.await?;
+    let ExecSession { session, exit_code, kill } = match start.await {
+        Ok(started) => started,
+        Err(error) if error.is_unavailable() => return Err(error),
+        Err(refusal) => {
+            pending.finish();
+            return Err(refusal);
+        }
+    };
+    // The request is dropped first, so that a pause that gets the lock finds it among the abandoned ones.
+    let held = (pending, running, lock);
     let exit_code = Box::pin(async move {
-        let _held = (lock, running);
-        exit_code.await
+        let held = held;
+        let status = exit_code.await;
+        held.0.finish();
+        status
     });
     Ok(ExecSession { session, exit_code, kill })
 }
@@ -53,12 +114,15 @@ pub(super) async fn pause(
     id: String,
     pause: impl Future<Output = Result<(), RuntimeError>>,
 ) -> Result<(), RuntimeError> {
-    let lock = LOCKS.get_or_default(id);
+    let lock = LOCKS.get_or_default(id.clone());
     let last_exec = lock.last_exec.lock().await;
     if let Some(requested) = *last_exec {
-        drop(timeout_at(requested + EXEC_START_MAX, lock.commands.write()).await);
+        drop(timeout_at(requested + REQUEST_TIME_MAX, lock.commands.write()).await);
     }
-    pause.await
+    let pending = Pending::begin(id, Kind::Pause).await;
+    let result = pause.await;
+    pending.finish();
+    result
 }
 
 /// With the freezer of cgroup v1, runc gives up on a busy container after a short time, and thaws it again.
@@ -75,4 +139,28 @@ pub(super) async fn with_retries<F: Future<Output = Result<(), RuntimeError>>>(
         }
     }
     pause().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_whose_caller_gave_up_still_holds_back_the_other_kind() {
+        let soon = || Instant::now() + Duration::from_secs(1);
+        let began = Instant::now();
+        assert!(timeout_at(soon(), exec("slow".into(), pending())).await.is_err());
+        pause("other".into(), async { Ok(()) }).await.unwrap();
+        assert!(began.elapsed() < REQUEST_TIME_MAX);
+        pause("slow".into(), async { Ok(()) }).await.unwrap();
+        assert!(REQUEST_TIME_MAX <= began.elapsed());
+
+        let began = Instant::now();
+        assert!(timeout_at(soon(), pause("slow".into(), pending())).await.is_err());
+        let refused = async { Err(RuntimeError::Conflict("it is paused".to_owned())) };
+        assert!(exec("slow".into(), refused).await.is_err());
+        assert!(REQUEST_TIME_MAX <= began.elapsed());
+    }
 }
