@@ -5,13 +5,14 @@
 //! for the pause. That also holds for a request whose caller has given up, as the runtime still carries it out.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use tokio::{
     sync::RwLock,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 
 use super::{
@@ -24,6 +25,18 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The locks of the containers that have commands or are being paused, by their ids.
 static LOCKS: WeakMap<String, ExecPauseLock> = WeakMap::new();
+
+/// The containers that this process has paused. Docker's own flag follows events that can be late, and it then accepts a
+/// command for a frozen container.
+static PAUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// How long a command waits for the end of a pause, and how often it looks. By then, the runtime reports the pause.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(2);
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn paused() -> MutexGuard<'static, BTreeSet<String>> {
+    PAUSED.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The requests whose callers have given up, and which a runtime may still be working on.
 static ABANDONED: Mutex<Vec<Request>> = Mutex::new(Vec::new());
@@ -79,13 +92,20 @@ struct ExecPauseLock {
     commands: Arc<RwLock<()>>,
 }
 
-/// Starts a command, but not while its container is being paused.
+/// Starts a command, but not while its container is paused, or is being paused.
 pub(super) async fn exec(
     id: String,
     start: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<ExecSession, RuntimeError> {
     let lock = LOCKS.get_or_default(id.clone());
+    let deadline = Instant::now() + PAUSE_WAIT_MAX;
     let mut last_exec = lock.last_exec.lock().await;
+    while paused().contains(&id) {
+        if deadline <= Instant::now() {
+            return Err(RuntimeError::Conflict(format!("container {id} is paused")));
+        }
+        sleep(PAUSE_POLL_INTERVAL).await;
+    }
     let pending = Pending::begin(id, Kind::Exec).await;
     let running = Arc::clone(&lock.commands).read_owned().await;
     *last_exec = Some(Instant::now());
@@ -119,9 +139,22 @@ pub(super) async fn pause(
     if let Some(requested) = *last_exec {
         drop(timeout_at(requested + REQUEST_TIME_MAX, lock.commands.write()).await);
     }
-    let pending = Pending::begin(id, Kind::Pause).await;
+    let pending = Pending::begin(id.clone(), Kind::Pause).await;
     let result = pause.await;
     pending.finish();
+    if result.is_ok() {
+        paused().insert(id);
+    }
+    result
+}
+
+/// Unpauses a container. If that fails, the runtime decides whether commands may start.
+pub(super) async fn unpause(
+    id: String,
+    unpause: impl Future<Output = Result<(), RuntimeError>>,
+) -> Result<(), RuntimeError> {
+    let result = unpause.await;
+    paused().remove(&id);
     result
 }
 
@@ -157,10 +190,23 @@ mod tests {
         pause("slow".into(), async { Ok(()) }).await.unwrap();
         assert!(REQUEST_TIME_MAX <= began.elapsed());
 
+        unpause("slow".into(), async { Ok(()) }).await.unwrap();
         let began = Instant::now();
         assert!(timeout_at(soon(), pause("slow".into(), pending())).await.is_err());
         let refused = async { Err(RuntimeError::Conflict("it is paused".to_owned())) };
         assert!(exec("slow".into(), refused).await.is_err());
         assert!(REQUEST_TIME_MAX <= began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_runtime_gets_no_command_for_a_container_that_this_process_has_paused() {
+        let run = async || {
+            let reached = async { Err(RuntimeError::Conflict("the runtime got it".to_owned())) };
+            exec("db".into(), reached).await.err().unwrap().to_string()
+        };
+        pause("db".into(), async { Ok(()) }).await.unwrap();
+        assert!(run().await.contains("container db is paused"));
+        unpause("db".into(), async { Ok(()) }).await.unwrap();
+        assert!(run().await.contains("the runtime got it"));
     }
 }

@@ -279,7 +279,9 @@ impl Runtime for Containerd {
 
     fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move { freezer::set_paused(&self.connection, &id.0, false).await })
+        Box::pin(super::freezer::unpause(id.to_string(), async move {
+            freezer::set_paused(&self.connection, &id.0, false).await
+        }))
     }
 
     fn remove(&self, id: &RuntimeId, anonymous_volumes: bool) -> Reply<'_, ()> {

@@ -306,9 +306,9 @@ impl Runtime for Docker {
 
     fn unpause(&self, id: &RuntimeId) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(async move {
+        Box::pin(super::freezer::unpause(id.to_string(), async move {
             freezer::set_paused(&*self.connection.engine().await?, &id.0, false).await
-        })
+        }))
     }
 
     fn remove(&self, id: &RuntimeId, anonymous_volumes: bool) -> Reply<'_, ()> {
