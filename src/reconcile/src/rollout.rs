@@ -579,14 +579,20 @@ fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool
     }
 }
 
-/// Whether a container from the new template has failed. One that starts again after a reboot gets another chance.
+/// Whether a container from the new template has failed. One that starts again after a reboot, or because a person has asked
+/// for that since, gets another chance.
 fn has_failed(
     container: &ContainerView<'_>,
     view: &ServiceView<'_>,
     update_spec: &UpdateSpec,
 ) -> bool {
-    let is_excused = container.record.was_interrupted()
-        && view.spec.deploy.restart.condition != RestartCondition::Never;
+    let record = container.record;
+    let is_retried = record.state == ContainerState::Failed
+        && !record.is_withdrawn()
+        && !record.has_handled_start_requests(view.record);
+    let is_excused = is_retried
+        || (record.was_interrupted()
+            && view.spec.deploy.restart.condition != RestartCondition::Never);
     container.matches_template(&view.record.template)
         && container.record.is_failing(container.time_in_state, update_spec.monitor)
         && !is_excused

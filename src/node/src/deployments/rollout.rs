@@ -80,6 +80,8 @@ pub(crate) fn control_rollout(
         store.update_service(&key, now, |record| match verb {
             RolloutVerb::Pause => record.rollout.stage = Stage::Paused,
             RolloutVerb::Resume | RolloutVerb::Promote => {
+                // The containers that have failed start again, as their failure would pause the rollout at once.
+                record.start_requests += u64::from(record.rollout.last_failure.is_some());
                 record.rollout = Rollout { stage, last_failure: None };
             }
             RolloutVerb::Abort => reconcile::roll_back(record, Some(ROLLOUT_ABORTED.into())),

@@ -142,3 +142,21 @@ fn a_paused_canary_resumes_as_a_canary() {
     harness.advance(60_000);
     assert_eq!(harness.images("web"), ["web:2"; 3]);
 }
+
+#[test]
+fn a_resumed_rollout_tries_its_failed_container_again() {
+    let mut harness = Harness::new();
+    let web = |version: u32| json!({"web": {"image": format!("web:{version}"), "scale": 2}});
+    harness.up(web(1));
+    harness.advance(10_000);
+    harness.exit_immediately("web", 1);
+    harness.up(web(2));
+    harness.advance(10_000);
+    harness.control_rollout(RolloutVerb::Resume);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["web:1", "web:2"], "it has failed again");
+    harness.keep_running("web");
+    harness.control_rollout(RolloutVerb::Resume);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["web:2"; 2]);
+}
