@@ -346,3 +346,24 @@ async fn ports_that_other_programs_hold_are_problems() {
     shop.evidence.record_listener("api.listen", Some("the port is in use".to_owned()));
     shop.expect(0, "node:here", SubjectState::Problem, &["listener_failed", "api.listen"]);
 }
+
+#[tokio::test]
+async fn a_route_whose_requests_all_fail_for_half_a_minute_is_reported_at_once() {
+    let mut shop = Shop::deploy(json!({"web": routed()})).await;
+    let mut record = |seconds: u64, succeeded: u64, failed: u64| {
+        let counts =
+            RequestCounts { total: succeeded + failed, server_errors: failed, ..<_>::default() };
+        let route = (key("web"), "a.test".to_owned(), counts);
+        shop.evidence.record_requests(&shop.view, [route], MonotonicTime(seconds * 1000));
+        let found =
+            assess(&shop.view, &[], &<_>::default(), &shop.evidence, shop.now).take_conditions();
+        Vec::from_iter(found.iter().map(|it| (it.alert.cause.clone(), it.pending_time)))
+    };
+    assert_eq!(
+        [record(0, 0, 0), record(2, 1000, 0), record(4, 1000, 2), record(20, 1000, 6)].concat(),
+        []
+    );
+    let outage = ("for 24s on node here, all 8 requests have failed".to_owned(), Millis(0));
+    assert_eq!(record(28, 1000, 8), [outage]);
+    assert_eq!(record(30, 1001, 9), []);
+}

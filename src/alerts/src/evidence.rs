@@ -33,6 +33,8 @@ pub struct Evidence {
     pub(crate) taken_ports: Vec<TakenPort>,
     /// The recent counts of each service and route, the newest last.
     pub(crate) requests: BTreeMap<(ServiceKey, String), VecDeque<(MonotonicTime, RequestCounts)>>,
+    /// The routes whose requests have all failed since some time.
+    pub(crate) failure_streaks: BTreeMap<(ServiceKey, String), FailureStreak>,
     has_counted_requests: bool,
     pub(crate) kills: BTreeMap<ContainerId, Kills>,
     new_kills: BTreeMap<ContainerId, u32>,
@@ -83,6 +85,38 @@ pub struct RequestCounts {
     pub client_errors: u64,
     /// Those that took longer than a second.
     pub slow: u64,
+}
+
+/// Failed requests of a route without a successful one in between.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailureStreak {
+    pub(crate) count: u64,
+    pub(crate) first: MonotonicTime,
+    pub(crate) last: MonotonicTime,
+}
+
+impl FailureStreak {
+    /// A streak after the requests between two counts, unless one of them has succeeded or it is long past.
+    fn after(
+        streak: Option<Self>,
+        before: RequestCounts,
+        after: RequestCounts,
+        now: MonotonicTime,
+    ) -> Option<Self> {
+        let count = |of: fn(RequestCounts) -> u64| of(after).saturating_sub(of(before));
+        let failed =
+            count(|it| it.server_errors) + count(|it| it.client_errors).min(count(|it| it.slow));
+        let streak = streak.filter(|it| now - it.last < REQUEST_WINDOW);
+        match count(|it| it.total) {
+            0 => streak,
+            total if failed < total => None,
+            total => Some(Self {
+                count: streak.map_or(0, |it| it.count) + total,
+                first: streak.map_or(now, |it| it.first),
+                last: now,
+            }),
+        }
+    }
 }
 
 /// The kills of a container's processes for lack of memory.
@@ -168,11 +202,18 @@ impl Evidence {
         now: MonotonicTime,
     ) {
         let mut before = std::mem::take(&mut self.requests);
+        let mut streaks = std::mem::take(&mut self.failure_streaks);
         let mut serving = None;
         for (service, route, counts) in routes {
             let is_serving =
                 serving.get_or_insert_with(|| serving_services(view)).contains(&service);
             let key = (service, route);
+            let last =
+                before.get(&key).and_then(VecDeque::back).filter(|_| should_answer(view, &key.0));
+            let streak = last.and_then(|(_, last)| {
+                FailureStreak::after(streaks.remove(&key), *last, counts, now)
+            });
+            self.failure_streaks.extend(streak.map(|streak| (key.clone(), streak)));
             let zero = || VecDeque::from([(now, RequestCounts::default())]);
             let mut samples = match before.remove(&key) {
                 // Without a replica, the service's own state explains the failures.
@@ -223,6 +264,12 @@ impl Evidence {
         }
         std::mem::take(&mut self.new_kills)
     }
+}
+
+/// Whether a route's target is an import, or a service that nobody has stopped.
+fn should_answer(view: &NodeView, key: &ServiceKey) -> bool {
+    let service = view.state.services().get(key);
+    service.is_none_or(|it| it.desired_state == DesiredState::Run && it.replicas != 0)
 }
 
 /// The services and imports that should answer requests now.

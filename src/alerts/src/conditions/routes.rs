@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::{state::DesiredState, topology::deployed_routes};
-use fizz_model::ServiceKey;
+use fizz_model::{Millis, ServiceKey};
 use fizz_node::NodeView;
 use fizz_wire::AlertKind;
 
@@ -12,6 +12,10 @@ use crate::{Condition, Evidence, RequestCounts, assessment::Assessment, evidence
 
 /// Fewer requests prove nothing.
 const REQUESTS_MIN: u64 = 10;
+
+/// If all requests fail for this long, that is an outage already, however few they are and whatever its cause.
+const STREAK_TIME_MIN: Millis = Millis::from_secs(24);
+const STREAK_REQUESTS_MIN: u64 = 5;
 
 pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Assessment) {
     let mut explained = BTreeSet::new();
@@ -29,6 +33,20 @@ pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Asse
             assessment.problems([
                 problem(key, &name, "login", "refuses all requests").because(cause, hint)
             ]);
+        }
+    }
+    for (route @ (key, name), streak) in &evidence.failure_streaks {
+        let time = streak.last - streak.first;
+        if STREAK_TIME_MIN <= time
+            && STREAK_REQUESTS_MIN <= streak.count
+            && explained.insert(route.clone())
+        {
+            let node = view.name_of(view.me);
+            let seconds = Millis::from_secs(time.0 / 1000);
+            let cause =
+                format!("for {seconds} on node {node}, all {} requests have failed", streak.count);
+            let outage = problem(key, name, "requests", "fails").because(cause, "fizz http log");
+            assessment.own_problems(view.me, [Condition { pending_time: Millis(0), ..outage }]);
         }
     }
     let routes = evidence.requests.iter().filter(|(route, _)| !explained.contains(*route));
