@@ -101,7 +101,7 @@ impl ContainerAgent {
         }
         let Some(launch) = self.build_launch(store, id, !start) else { return };
         store.advertise_data_paths(id);
-        record_data(store, id, now);
+        record_data(store, id, start, now);
         self.start_operation(store, id, Operation::Launch, Effect::Launch(Box::new(launch)));
     }
 
@@ -127,7 +127,7 @@ impl ContainerAgent {
             mark_starts_applied(store, id, true, now);
         }
         let Some(launch) = self.build_launch(store, id, false) else { return };
-        record_data(store, id, now);
+        record_data(store, id, true, now);
         self.start_operation(store, id, Operation::Start, Effect::Start(Box::new(launch)));
     }
 
@@ -143,10 +143,13 @@ impl ContainerAgent {
 }
 
 /// Records the data of a container that is about to be created or started. The records are durable before that happens.
-fn record_data(store: &mut Store, id: ContainerId, now: Now) {
+fn record_data(store: &mut Store, id: ContainerId, starts: bool, now: Now) {
     let Some(container) = store.state.container(id).cloned() else { return };
     record_mounted_data(store, &container, true, now);
-    record_start(store, &container, now);
+    // Only a start makes the last standby copy outdated. A one-off container starts without another step.
+    if starts || container.one_off.is_some() {
+        record_start(store, &container, now);
+    }
     leave_anonymous_volumes_behind(store, &container, now);
 }
 
