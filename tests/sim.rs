@@ -398,8 +398,8 @@ fn a_seed_is_reproducible() {
     }
 }
 
-/// The seeds of a short run of the scenarios with an operator.
-const OPERATOR_SEEDS: &[u64] = &[0, 1, 2, 3];
+/// The seeds of a short run of the scenarios with an operator. In the last two, a move ends while its target is cut off.
+const OPERATOR_SEEDS: &[u64] = &[0, 1, 2, 3, 28, 335];
 
 #[test]
 fn no_planned_operation_loses_a_write() {
