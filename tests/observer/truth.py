@@ -11,6 +11,8 @@ from pager import Pager
 INTERVAL_SECONDS = 3
 OUTAGE_SECONDS = 30
 QUIET_SECONDS = 120
+# An outage that begins this soon after another one continues it, as the alert is still open.
+RELAPSE_SECONDS = 30
 ALL_RIGHT = "Everything is all right"
 
 
@@ -23,6 +25,7 @@ class Truth:
         # While the operator keeps the site stopped, nobody needs to be paged.
         self.is_outage_planned = False
         self.unpaged_outage: float | None = None
+        self.paged_outage_ended = 0.0
 
     def watch(self) -> None:
         while True:
@@ -37,7 +40,7 @@ class Truth:
             is_named = self.is_outage_planned and re.search(r"^stopped |\b0 of 0 services", status, re.MULTILINE)
             if ALL_RIGHT in status and not is_named:
                 raise Violation(3, f"requests have failed for {time.time() - began:.0f} s, yet status says: {status}")
-            if not self.is_outage_planned:
+            if not self.is_outage_planned and RELAPSE_SECONDS < began - self.paged_outage_ended:
                 self.unpaged_outage = self.unpaged_outage or began
 
     def expect_page(self) -> None:
@@ -45,6 +48,8 @@ class Truth:
         if began := self.unpaged_outage:
             outage = f"the outage that began at {time.strftime('%T', time.gmtime(began))}"
             self.judge.expect(3, lambda: self.pager.alerts(since=began), f"no notification followed {outage}")
+            successes = (it.answered for it in self.customer.acknowledged if began + OUTAGE_SECONDS < it.answered)
+            self.paged_outage_ended = next(successes, 0.0)
         self.unpaged_outage = None
 
     def expect_quiet(self) -> None:
