@@ -268,8 +268,11 @@ fn no_response_and_no_file_reveals_a_marker() {
                     .stdout,
             )
         };
-        assert_eq!(files_with(SECRET), "", "on {node}");
-        let redacted = files_with("check: [secret]");
-        assert!(redacted.contains("state.redb") && redacted.contains("fizz.log"), "{redacted}");
+        // The state has the output of the check only while a container is unhealthy, and not while it is being replaced.
+        nodes.wait_until("the state and the log have the output of the check", || {
+            let redacted = files_with("check: [secret]");
+            assert_eq!(files_with(SECRET), "", "on {node}");
+            redacted.contains("state.redb") && redacted.contains("fizz.log")
+        });
     }
 }
