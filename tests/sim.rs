@@ -268,8 +268,8 @@ fn a_completed_job_of_a_superseded_version_never_starts() {
     }
 }
 
-/// The seeds of a short run of the scenarios with volumes.
-const VOLUME_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5];
+/// The seeds of a short run of the scenarios with volumes. In the last one, a move is overruled and then forgotten.
+const VOLUME_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5, 41];
 
 #[test]
 fn volumes_have_one_writer_during_faults() {

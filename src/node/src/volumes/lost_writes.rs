@@ -1,6 +1,6 @@
 //! The notices about writes that a failover has lost: their period, and the copy that has them.
 
-use fizz_cluster::state::{DataCondition, MovePhase, NoticeKind, NoticeRecord, VolumeRecord};
+use fizz_cluster::state::{DataCondition, NoticeKind, NoticeRecord, VolumeRecord};
 use fizz_model::{NodeId, WallTime};
 
 use super::group::{advertises, own_containers_of, volume_group};
@@ -24,43 +24,48 @@ pub(super) fn report_lost_writes(store: &mut Store, volume: &str, now: Now) {
     }
 }
 
-/// Reports the data of a move that reached this node while it was cut off. The majority did not learn that the move had
-/// ended, and has continued without it, so only this node knows that it has the newest writes.
+/// Reports the writes of this node that no other node knows to be lost. A move reached it while it was cut off, and the
+/// majority has continued without it.
 pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
     let record = store.state.volume(volume).filter(|record| record.owner != store.me);
     let own = store
         .state
         .standby_record(volume, store.me)
-        .filter(|_| advertises(store, store.me, volume));
+        .filter(|own| !own.is_handed_over && advertises(store, store.me, volume));
     let Some((record, own)) = record.zip(own) else { return };
-    // The record begins when the data becomes usable here.
-    let taken_back = record.last_move.as_ref().filter(|moved| {
-        matches!(moved.phase, MovePhase::Failed(_))
-            && (record.previous_owner, moved.to) == (Some(store.me), store.me)
-            && record.failover_copy_time.is_none()
-            && moved.started <= own.cutoff
-    });
-    let has_written = || {
-        let containers = own_containers_of(store, &volume_group(store, volume, store.me));
-        !own.is_idle || containers.iter().any(|container| container.has_run())
+    let notices = || {
+        let all = store.state.notices().iter().map(|(_, notice)| notice);
+        all.filter(|notice| notice.data == volume && own.owned_since < notice.at).filter_map(
+            |notice| match notice.kind {
+                NoticeKind::WritesLost { copy, .. } => Some((notice, copy)),
+                NoticeKind::StartedEmpty { .. } => None,
+            },
+        )
     };
-    if let Some(moved) = taken_back.filter(|_| has_written()) {
-        return raise_notice(store, volume, store.me, moved.stopped.unwrap_or(moved.started), now);
+    if notices().any(|(notice, _)| notice.node == store.me) {
+        return;
     }
-    // The source of the move has set its data aside under another name than the notice has.
-    let misdirected = store.state.notices().iter().find(|(_, notice)| match &notice.kind {
-        NoticeKind::WritesLost { copy, .. } => {
-            let named = store.state.standby_record(volume, notice.node);
-            notice.data == volume
-                && named.is_none_or(|named| named.cutoff < own.cutoff)
-                && *copy < own.cutoff
-                && own.cutoff < notice.at
-        }
-        NoticeKind::StartedEmpty { .. } => false,
+    // The majority has failed over from the source of the move, which has set its data aside under another name.
+    let misdirected = notices().find(|(notice, copy)| {
+        let named = store.state.standby_record(volume, notice.node);
+        *copy < own.owned_since
+            && named.is_none_or(|named| named.is_handed_over && named.owned_since < own.owned_since)
     });
-    if let Some((_, notice)) = misdirected {
+    if let Some((notice, _)) = misdirected {
         let notice = NoticeRecord { node: store.me, ..NoticeRecord::clone(notice) };
-        notices::correct(store, notice, now);
+        return notices::correct(store, notice, now);
+    }
+    let is_predecessor = record.previous_owner == Some(store.me);
+    // The new owner reports a failover itself. A restore, an adoption or a revert is a person's choice.
+    if is_predecessor && (record.failover_copy_time.is_some() || record.last_move.is_none()) {
+        return;
+    }
+    let has_run = || {
+        let containers = own_containers_of(store, &volume_group(store, volume, store.me));
+        containers.iter().any(|container| container.has_run())
+    };
+    if !own.is_idle || (is_predecessor && has_run()) {
+        raise_notice(store, volume, store.me, own.owned_since, now);
     }
 }
 
@@ -102,7 +107,9 @@ pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -
     let notices = store.state.notices().iter().map(|(_, notice)| notice);
     let announced = notices.filter(|notice| match &notice.kind {
         NoticeKind::WritesLost { kept, .. } => {
-            notice.node == store.me && own.cutoff < notice.at && kept.iter().any(|it| it == name)
+            notice.node == store.me
+                && own.owned_since < notice.at
+                && kept.iter().any(|it| it == name)
         }
         NoticeKind::StartedEmpty { .. } => false,
     });

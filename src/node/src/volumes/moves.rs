@@ -20,7 +20,8 @@ use super::{
         check_destination, check_other_users, is_any_lost, is_any_reverting, records_for,
         update_volumes, volume_group, write_volumes,
     },
-    standby_specs::standby_specs,
+    standby_specs::{standby_spec_of, standby_specs},
+    standby_status::record_handover,
 };
 use crate::{
     Now, Refusal, Response,
@@ -90,6 +91,7 @@ impl VolumeController {
         if is_any_reverting(store, &group.volumes) {
             return Err(format!("`{volume}` is being reverted: wait until that has finished"));
         }
+        check_majority(store, &group.volumes)?;
         check_other_users(store, &group)?;
         check_destination(store, &group, (store.me, to), now)?;
         let new_move = VolumeMove {
@@ -172,6 +174,7 @@ pub(super) fn last_pass_finished(
         record.hand_over(to, Some(copy), now.wall);
         set_phase(record, MovePhase::Installing);
     });
+    record_handover(store, volumes, now);
 }
 
 /// Checks again what a move needs, as deployments and nodes may have changed since its start.
@@ -182,7 +185,22 @@ fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Re
     if group.volumes != volumes {
         return Err("the services' volumes changed during the move".to_owned());
     }
+    check_majority(store, volumes)?;
     check_destination(store, &group, (store.me, to), now)
+}
+
+/// Checks that no majority of the nodes is out of reach. It may fail over to a standby copy, which overrules the move.
+fn check_majority(store: &Store, volumes: &[String]) -> Result<(), String> {
+    let members = store.state.members().count();
+    let living = store.state.members().filter(|(id, _)| store.is_alive(*id)).count();
+    if standby_spec_of(store, volumes).is_none() || members < 2 * living {
+        return Ok(());
+    }
+    Err(format!(
+        "{} reaches only {living} of {members} nodes, and the others may fail over to a standby copy: bring them back, \
+         or remove them with `fizz node rm`",
+        store.state.node_name(store.me)
+    ))
 }
 
 /// Lets the services start with the installed copy. If the installation has failed, the previous owner gets the volumes

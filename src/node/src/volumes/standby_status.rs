@@ -50,6 +50,8 @@ pub(super) fn record_stops(store: &mut Store, agent: &ContainerAgent, volume: &s
     update(store, &record.group, now, |standby| {
         standby.cutoff = cutoff;
         standby.is_idle |= is_idle;
+        standby.owned_since = record.since;
+        standby.is_handed_over = false;
     });
 }
 
@@ -59,9 +61,12 @@ pub(crate) fn record_start(store: &mut Store, container: &ContainerRecord, now: 
         return;
     }
     let mounted = data_of_container(store, container).into_iter().map(|data| data.name);
-    let recorded: Vec<String> =
-        mounted.filter(|name| store.state.standby_record(name, store.me).is_some()).collect();
-    update(store, &recorded, now, |standby| standby.is_idle = false);
+    update_existing(store, mounted.collect(), now, |standby| standby.is_idle = false);
+}
+
+/// Records that a move has taken all writes of these volumes to another node.
+pub(super) fn record_handover(store: &mut Store, volumes: &[String], now: Now) {
+    update_existing(store, volumes.to_vec(), now, |standby| standby.is_handed_over = true);
 }
 
 /// Records the holders of a group that could not start its services.
@@ -122,6 +127,16 @@ pub(super) fn remove_obsolete_standby_records(store: &mut Store, now: Now) {
     let removals =
         keys.filter(|key| is_obsolete(key)).map(|key| Change::Standby(key.clone(), None));
     store.write_batch(removals.collect(), now);
+}
+
+fn update_existing(
+    store: &mut Store,
+    mut volumes: Vec<String>,
+    now: Now,
+    change: impl Fn(&mut StandbyRecord),
+) {
+    volumes.retain(|name| store.state.standby_record(name, store.me).is_some());
+    update(store, &volumes, now, change);
 }
 
 fn update(store: &mut Store, volumes: &[String], now: Now, change: impl Fn(&mut StandbyRecord)) {

@@ -17,6 +17,10 @@ pub struct StandbyRecord {
     pub is_idle: bool,
     /// The holders of copies that could not start the services, each with the reason.
     pub unready: BTreeMap<NodeId, String>,
+    /// When the node last became the owner.
+    pub owned_since: WallTime,
+    /// Whether a move has since taken all of the node's writes to another node.
+    pub is_handed_over: bool,
 }
 
 /// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
@@ -25,6 +29,8 @@ pub(in crate::state) struct StandbyEncoding {
     cutoff: u64,
     is_idle: bool,
     unready: List<(u128, String)>,
+    owned_since: u64,
+    is_handed_over: bool,
 }
 
 impl From<&StandbyRecord> for StandbyEncoding {
@@ -34,6 +40,8 @@ impl From<&StandbyRecord> for StandbyEncoding {
             cutoff: standby.cutoff.0,
             is_idle: standby.is_idle,
             unready: List(unready.collect()),
+            owned_since: standby.owned_since.0,
+            is_handed_over: standby.is_handed_over,
         }
     }
 }
@@ -46,6 +54,8 @@ impl StandbyEncoding {
             cutoff: WallTime(self.cutoff),
             is_idle: self.is_idle,
             unready: unready.collect(),
+            owned_since: WallTime(self.owned_since),
+            is_handed_over: self.is_handed_over,
         })
     }
 }

@@ -326,7 +326,13 @@ fn standby_and_undo() -> [Change; 4] {
     let service =
         fizz_model::ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() };
     let unready = [(NodeId(3), "no".to_owned())].into();
-    let standby = StandbyRecord { cutoff: WallTime(2), is_idle: true, unready };
+    let standby = StandbyRecord {
+        cutoff: WallTime(2),
+        is_idle: true,
+        unready,
+        owned_since: WallTime(4),
+        is_handed_over: true,
+    };
     let snapshot = |stage| {
         let content = fizz_model::ContentHash(4);
         let revision = RevisionKey { project: service.project.clone(), version: 3, content };
@@ -456,7 +462,7 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0a021c05820203e807010109040101016e01017001730a64000901016e01",
         "0b031d016e820203e8070101090401017001760102000301017601",
         "0b031d016e820203e8070101090401017001760102010173012f01",
-        "0b041e017601820203e807010109040102010103026e6f",
+        "0b041e017601820203e807010109040102010103026e6f0401",
         "0b051f01760102820203e807010109040101700304010001017301026e6f",
         "0b051f01760102820203e80701010904010170030401010506",
         "0b03200176820203e807010109040101012e0101760201017001730101700301026e6f",
