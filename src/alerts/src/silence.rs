@@ -10,7 +10,9 @@ pub const EVERYTHING: &str = "*";
 /// Whether a silence with this subject covers an alert.
 #[must_use]
 pub fn covers(subject: &str, alert: &Alert) -> bool {
-    subject == EVERYTHING || subject == alert.subject || alert.project.as_deref() == Some(subject)
+    let service = alert.subject.strip_prefix("redundancy:");
+    [Some(EVERYTHING), Some(&alert.subject), alert.project.as_deref(), service]
+        .contains(&Some(subject))
 }
 
 /// The end of the last silence that covers an alert.
