@@ -29,6 +29,6 @@ pub use email::{Email, MailRoute, MailSecurity};
 pub use evidence::{
     Evidence, PROXY_LISTENER, PortState, RequestCounts, Run, Server, TakenPort, servers,
 };
-pub use outbox::{Message, Outbox};
+pub use outbox::{Message, Outbox, Undelivered};
 pub use silence::{EVERYTHING, covers};
 pub use tracker::{Tracker, Transition};

@@ -11,6 +11,7 @@ use fizz_model::{ChannelName, Millis, MonotonicTime, NodeId, Now, WallTime};
 use fizz_scheduler::Turn;
 use fizz_wire::{Alert, AlertKind, AlertSeverity};
 use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
 
 use crate::{Rejection, Tracker, silence::silenced_until, sort_by_urgency, tracker::RESOLVE_TIME};
 
@@ -51,6 +52,18 @@ pub struct Message {
     pub resolved: Vec<Alert>,
     /// The entries for the log, by the ids of their alerts.
     pub entries: Vec<(String, DeliveryRecord)>,
+}
+
+/// An alert that was due, and that no node has delivered, in the form in which it outlives the daemon.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undelivered {
+    alert: Alert,
+    /// When it was last due.
+    due_ms: u64,
+    /// The time of its previous entry in the log.
+    previous_ms: Option<u64>,
+    /// Whether only this node can see the problem.
+    is_own: bool,
 }
 
 /// This node's part in the deliveries to one channel.
@@ -94,6 +107,41 @@ impl Outbox {
             not_before: MonotonicTime(0),
             failures: 0,
         }
+    }
+
+    /// Continues with the alerts that an earlier daemon could not deliver.
+    #[must_use]
+    pub fn resume(mut self, undelivered: Vec<Undelivered>) -> Self {
+        for Undelivered { alert, due_ms, previous_ms, is_own } in undelivered {
+            let entry = DeliveryRecord {
+                at: WallTime(due_ms),
+                news: AlertNews::Firing,
+                kind: alert.kind.to_string(),
+                subject: alert.subject.clone(),
+                title: alert.title.clone(),
+                since: WallTime(alert.since_ms),
+                was_critical: alert.severity == AlertSeverity::Critical,
+                observer: is_own.then_some(self.me),
+            };
+            let previous = previous_ms.map(WallTime);
+            self.untold.insert(
+                alert.id.clone(),
+                Item { alert, entry, previous, is_due: true, is_late: false },
+            );
+        }
+        self
+    }
+
+    /// The alerts to pass to [`Self::resume`] after a restart.
+    #[must_use]
+    pub fn undelivered(&self) -> Vec<Undelivered> {
+        let saved = self.untold.values().map(|item| Undelivered {
+            alert: item.alert.clone(),
+            due_ms: item.entry.at.0,
+            previous_ms: item.previous.map(|time| time.0),
+            is_own: item.entry.observer.is_some(),
+        });
+        saved.collect()
     }
 
     /// The message to send now, if any. Call it every few seconds, and report the result with [`Self::delivered`] or

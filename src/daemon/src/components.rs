@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
 use super::{
-    alerts::{AlertManager, AlertMemory},
+    alerts::{AlertManager, AlertMemory, UndeliveredAlerts},
     certificate_manager::{CertificateContext, CertificateManager},
     clock::Clock,
     config::Config,
@@ -267,6 +267,7 @@ fn observer(shared: &ExecutorContext, alerts: &AlertManager) -> Observer {
 fn alert_manager(shared: &ExecutorContext, memory: AlertMemory) -> Arc<AlertManager> {
     Arc::new(AlertManager {
         memory,
+        undelivered: UndeliveredAlerts::open(&shared.data_dir),
         evidence: <_>::default(),
         daemon: shared.member_context.clone(),
         runtime: Arc::clone(&shared.runtime),

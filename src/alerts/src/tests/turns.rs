@@ -301,6 +301,22 @@ fn an_outage_that_ends_while_the_receiver_is_down_is_reported_once_afterwards() 
 }
 
 #[test]
+fn an_undelivered_outage_is_reported_after_all_nodes_have_restarted() {
+    let mut cluster = Cluster::new();
+    cluster.rejected = [1, 2, 3].map(|id| (NodeId(id), None)).into();
+    cluster.run(60, &[crash()]);
+    for (id, tracker, outbox) in &mut cluster.nodes {
+        *tracker = Tracker::default();
+        *outbox = Outbox::new(channel(), *id).resume(outbox.undelivered());
+    }
+    cluster.rejected.clear();
+    cluster.run(3600, &[]);
+    let [(_, _, message)] = &cluster.sent[..] else { panic!("{:?}", cluster.summary()) };
+    assert_eq!(message.firing[0].id, message.resolved[0].id);
+    assert!(cluster.nodes.iter().all(|(_, _, outbox)| outbox.undelivered().is_empty()));
+}
+
+#[test]
 fn a_node_that_was_cut_off_does_not_report_the_others_as_dead_afterwards() {
     let mut cluster = Cluster::new();
     let record =

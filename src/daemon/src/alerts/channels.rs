@@ -47,6 +47,7 @@ impl Duty for AlertManager {
             .map(|(name, record)| (name.clone(), record.created))
             .collect();
         self.memory().outboxes.retain(|channel, _| channels.contains(channel));
+        self.undelivered.retain(&channels);
         Some(channels)
     }
 
@@ -59,17 +60,21 @@ impl Duty for AlertManager {
             self.send_heartbeat(&view, name, turn).await;
             return Some(HEARTBEAT_INTERVAL);
         }
-        let message = {
+        let (message, undelivered) = {
             let memory = &mut *self.memory();
-            let outbox = memory
-                .outboxes
-                .entry(channel.clone())
-                .or_insert_with(|| Outbox::new(name.clone(), view.me));
-            outbox.next_message(&memory.tracker, &view.state, turn, self.clock.now())
+            let outbox = memory.outboxes.entry(channel.clone()).or_insert_with(|| {
+                Outbox::new(name.clone(), view.me).resume(self.undelivered.of(channel))
+            });
+            (
+                outbox.next_message(&memory.tracker, &view.state, turn, self.clock.now()),
+                outbox.undelivered(),
+            )
         };
         if let Some(message) = message {
             self.send_message(&view, channel, message).await;
         }
+        // A disk that hangs must not hold back the next message.
+        let _ = timeout(RECORD_TIMEOUT, self.undelivered.save(channel, undelivered)).await;
         Some(CHECK_INTERVAL)
     }
 }

@@ -2,8 +2,10 @@
 
 mod channels;
 mod http_client;
+mod oom_kills;
 mod ports;
 mod smtp_client;
+mod undelivered;
 
 use std::{
     collections::BTreeMap,
@@ -17,16 +19,21 @@ use fizz_alerts::{
 use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
 use fizz_io::tick;
-use fizz_model::{ChannelName, WallTime};
+use fizz_model::{ChannelName, RuntimeId, WallTime};
 use fizz_node::NodeView;
 use fizz_runtime::Runtime;
 use fizz_wire::{Alert, Event, EventKind};
 use futures_util::future::BoxFuture;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tracing::info;
 
+pub(crate) use self::undelivered::UndeliveredAlerts;
 use crate::{
     clock::Clock,
+    containers::main_process::MainProcess,
     duty,
     evidence::SharedEvidence,
     host::disks::Disks,
@@ -42,6 +49,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time between two searches for other programs on published ports.
 const TAKEN_PORTS_INTERVAL: Duration = Duration::from_secs(10);
+
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What this node has seen and sent. It outlives a restart of the node within the process, as a full disk causes those,
 /// and must be reported once.
@@ -60,6 +69,7 @@ struct Memory {
 /// Watches for problems, and sends notifications about them.
 pub(crate) struct AlertManager {
     pub(crate) memory: AlertMemory,
+    pub(crate) undelivered: UndeliveredAlerts,
     pub(crate) evidence: SharedEvidence,
     pub(crate) daemon: MemberContext,
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -80,6 +90,7 @@ impl AlertManager {
             }
         });
         tasks.spawn("ports", Arc::clone(self).watch_ports());
+        tasks.spawn("oom kills", Arc::clone(self).watch_oom_kills());
         if let Some(mesh) = self.daemon.mesh.clone() {
             tasks.spawn("taken ports", Arc::clone(self).watch_published_ports(mesh));
         }
@@ -93,6 +104,10 @@ impl AlertManager {
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
         self.memory.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn main_process(&self, id: &RuntimeId) -> Option<MainProcess> {
+        MainProcess::of(id, &timeout(INSPECT_TIMEOUT, self.runtime.inspect(id)).await.ok()?.ok()?)
     }
 
     /// Follows the measurements of the disks, and looks at the history after each.

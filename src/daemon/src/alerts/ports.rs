@@ -31,7 +31,6 @@ const FIRST_DELAY: Millis = Millis::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(10);
 const START_TIME: Millis = Millis::from_secs(30);
 
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The replicas whose ports were looked at.
@@ -64,8 +63,8 @@ impl AlertManager {
             let mut watched =
                 before.remove(&run).unwrap_or(Watched { process: None, due: Instant::now() });
             if FIRST_DELAY <= age && watched.due <= Instant::now() {
-                if watched.process.is_none() {
-                    watched.process = self.main_process(&server).await;
+                if let (None, Some(id)) = (&watched.process, &container.runtime_id) {
+                    watched.process = self.main_process(id).await;
                 }
                 let states = port_states(&server, watched.process.as_ref()).await;
                 if START_TIME < age || states.iter().all(|(_, state)| *state == PortState::Open) {
@@ -76,11 +75,6 @@ impl AlertManager {
             }
             watch.0.insert(run, watched);
         }
-    }
-
-    async fn main_process(&self, server: &Server<'_>) -> Option<MainProcess> {
-        let id = server.container.runtime_id.as_ref()?;
-        MainProcess::of(id, &timeout(INSPECT_TIMEOUT, self.runtime.inspect(id)).await.ok()?.ok()?)
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod bridged_hosts;
 pub(crate) mod commands;
 pub(crate) mod container_inspector;
 pub(crate) mod container_runtime;
+pub(crate) mod counters;
 pub(crate) mod devices;
 pub(crate) mod executor;
 pub(crate) mod file_servers;

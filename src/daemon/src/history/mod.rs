@@ -1,7 +1,6 @@
 //! Records what happens on this node in its [`History`], and sends copies to other nodes.
 
 mod copies;
-mod counters;
 mod exits;
 mod removal_reason;
 mod sampler;

@@ -14,7 +14,7 @@ use fizz_wire::Usage;
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use super::counters::{self, Counters, Source};
+use crate::containers::counters::{self, Counters, Source};
 use crate::{config::Config, containers::main_process::MainProcess, host::disks::Disks, tasks};
 
 /// How long the runtime and the proxy may take to answer.

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, fs};
 
 use super::status;
-use crate::cluster::{TempFile, nodes::Nodes};
+use crate::{
+    cluster::{TempFile, nodes::Nodes},
+    harness::EngineKind,
+};
 
 /// Each service breaks once the file `/broken` exists. `worker` and `migrate` have a child that needs too much memory.
 const SHOP: &str = r#"
@@ -88,5 +91,18 @@ fn a_service_that_stops_working_is_a_problem_although_nothing_has_failed() {
     let stopped = "Everything is all right. 2 of 2 nodes up, 2 of 6 services ready, 4 stopped.";
     nodes.wait_until("the stopped services are no problems", || {
         status(&nodes, "a").1.starts_with(stopped)
+    });
+}
+
+#[test]
+fn a_killed_worker_is_a_problem_on_podman_which_has_no_event_for_it() {
+    let nodes = Nodes::cluster_on(2, EngineKind::Podman);
+    nodes.load_busybox(&["b".into()]);
+    let file = TempFile::new("compose.yaml");
+    fs::write(&file.0, SHOP).unwrap();
+    nodes.run("a", &["-f", &file.0, "up", "--wait", "worker"]);
+    nodes.run("a", &["-p", "shop", "exec", "worker", "touch", "/broken"]);
+    nodes.wait_until("the kill is a problem", || {
+        status(&nodes, "a").1.contains("killed a process of shop-worker-1 on b")
     });
 }

@@ -1,5 +1,7 @@
 //! Notifications while nodes fail.
 
+use std::fs;
+
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz::{model::NodeId, scheduler::Turn};
 use ring::hmac;
@@ -74,4 +76,31 @@ fn the_death_of_the_sender_is_reported_once_and_so_is_its_return() {
         "{requests:?}"
     );
     assert_eq!((requests.len(), status(&nodes, sender).0), (2, 0));
+}
+
+#[test]
+fn an_outage_is_reported_although_the_receiver_was_down_until_all_nodes_had_restarted() {
+    let nodes = Nodes::cluster(2, "none");
+    let receiver = Receiver::start(&nodes, &["a"]);
+    nodes.run_with_input(
+        "a",
+        &["notify", "add", "ops", "--type", "webhook"],
+        &format!("{URL}/ops"),
+    );
+    receiver.close_on("a");
+    nodes.lab("kill", &["b"]);
+    let saved = nodes.data_dir("a").join("undelivered-alerts.json");
+    nodes.wait_until("the alert is saved", || {
+        fs::read_to_string(&saved).is_ok_and(|it| it.contains("node:b"))
+    });
+    nodes.lab("kill", &["a"]);
+    nodes.lab("start", &["b"]);
+    nodes.lab("start", &["a"]);
+    receiver.listen_on(&nodes, "a");
+    nodes.wait_until("the outage is reported", || {
+        receiver
+            .requests("/ops")
+            .iter()
+            .any(|it| it.body.contains("node b is dead") && it.body.contains("it lasted from"))
+    });
 }

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::containers::main_process::MainProcess;
+use super::main_process::MainProcess;
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -20,22 +20,22 @@ const TICK_US: u64 = 10_000;
 
 /// Counters that only grow, and the memory in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counters {
-    pub(super) cpu_us: u64,
-    pub(super) memory_bytes: u64,
-    pub(super) read_bytes: u64,
-    pub(super) write_bytes: u64,
-    pub(super) rx_bytes: u64,
-    pub(super) tx_bytes: u64,
+pub(crate) struct Counters {
+    pub(crate) cpu_us: u64,
+    pub(crate) memory_bytes: u64,
+    pub(crate) read_bytes: u64,
+    pub(crate) write_bytes: u64,
+    pub(crate) rx_bytes: u64,
+    pub(crate) tx_bytes: u64,
 }
 
 /// Where the counters of a running container are.
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(crate) struct Source {
     pid: u32,
     cgroup: Cgroup,
     /// The inode of its network namespace, unless that is the machine's.
-    pub(super) network: Option<u64>,
+    pub(crate) network: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,18 +46,27 @@ enum Cgroup {
 
 impl Source {
     /// Finds the counters of the container with this main process and this id in the runtime.
-    pub(super) fn find(process: &MainProcess, id: &str) -> Option<Self> {
+    pub(crate) fn find(process: &MainProcess, id: &str) -> Option<Self> {
         let cgroup = Cgroup::parse(&read(format!("/proc/{}/cgroup", process.pid)), id)?;
         Some(Self { pid: process.pid, cgroup, network: process.network_inode() })
     }
 
     /// Reads the counters. Several containers can share a network, so the caller chooses one that counts it.
-    pub(super) fn read(&self, with_network: bool) -> Counters {
+    pub(crate) fn read(&self, with_network: bool) -> Counters {
         let (rx_bytes, tx_bytes) = match with_network {
             true => traffic(&read(format!("/proc/{}/net/dev", self.pid)), |name| name != "lo"),
             false => (0, 0),
         };
         Counters { rx_bytes, tx_bytes, ..self.cgroup.read() }
+    }
+
+    /// The number of its processes that the kernel has killed for lack of memory.
+    pub(crate) fn oom_kills(&self) -> u64 {
+        let file = match &self.cgroup {
+            Cgroup::V1 { memory, .. } => memory.join("memory.oom_control"),
+            Cgroup::V2(directory) => directory.join("memory.events"),
+        };
+        field(&read(file), "oom_kill")
     }
 }
 
@@ -130,7 +139,7 @@ impl Cgroup {
 }
 
 /// The counters of the whole machine.
-pub(super) fn of_machine() -> Counters {
+pub(crate) fn of_machine() -> Counters {
     let (stat, memory, paging) = (read("/proc/stat"), read("/proc/meminfo"), read("/proc/vmstat"));
     let ticks =
         stat.split_whitespace().skip(1).take(7).map(|ticks| ticks.parse::<u64>().unwrap_or(0));
