@@ -65,7 +65,9 @@ pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
         containers.iter().any(|container| container.has_run())
     };
     if !own.is_idle || (is_predecessor && has_run()) {
-        raise_notice(store, volume, store.me, own.owned_since, now);
+        // The notice of a failover from the source of the move may not have arrived yet. This one replaces it.
+        let copy = record.failover_copy_time.map_or(own.owned_since, |it| it.min(own.owned_since));
+        raise_notice(store, volume, store.me, copy, now);
     }
 }
 
