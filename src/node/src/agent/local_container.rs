@@ -68,6 +68,8 @@ pub(super) struct LocalContainer {
     pub(super) alive: bool,
     /// Whether its process is paused, as by `docker pause`.
     pub(super) paused: bool,
+    /// Why its restart policy began this run. A pause or a delayed start replaces that reason in the record for a while.
+    pub(super) restart_reason: Option<Arc<str>>,
     /// When this node first saw the process alive, on the monotonic clock.
     pub(super) alive_since: MonotonicTime,
     /// When the process was started, as the runtime reports it. This distinguishes a new run from a late report.

@@ -350,8 +350,13 @@ impl ContainerAgent {
 
     /// Tells the other nodes whether a container is paused.
     pub(super) fn record_pause(&self, store: &mut Store, id: ContainerId, now: Now) {
-        let is_paused = self.containers.get(&id).is_some_and(|it| it.alive && it.paused);
-        store.update_container_record(id, now, |record| record.set_paused(is_paused));
+        let container = self.containers.get(&id).filter(|it| it.alive);
+        store.update_container_record(id, now, |record| {
+            record.set_paused(container.is_some_and(|it| it.paused));
+            if record.state.is_up() && record.reason.is_none() {
+                record.reason = container.and_then(|it| it.restart_reason.clone());
+            }
+        });
     }
 
     /// Handles the report that a container has exited.

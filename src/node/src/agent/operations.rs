@@ -5,6 +5,8 @@
 //!
 //! A *slot* is the number of a replica, as in `web-1`.
 
+use std::sync::Arc;
+
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
 use fizz_model::{ContainerId, ContainerState, Millis};
 use fizz_scheduler::local_image_key;
@@ -42,14 +44,15 @@ impl ContainerAgent {
             | ContainerState::Healthy
             | ContainerState::Unhealthy => None,
         };
-        let reason = last_end.filter(|_| by_policy).map(|end| format!("{end}{RESTARTED}").into());
+        let reason: Option<Arc<str>> =
+            last_end.filter(|_| by_policy).map(|end| format!("{end}{RESTARTED}").into());
         let service = store.state.services().get(&record.service);
         let (restarts, starts) =
             service.map_or((0, 0), |service| (service.restart_requests, service.start_requests));
         store.update_container_record(id, now, |record| {
             record.state = ContainerState::Pending;
             record.state_since = now.wall;
-            record.reason = reason;
+            record.reason.clone_from(&reason);
             record.exit_code = None;
             record.restart_count = record.restart_count.saturating_add(1);
             record.consecutive_restarts =
@@ -60,6 +63,7 @@ impl ContainerAgent {
         });
         if let Some(local_container) = self.containers.get_mut(&id) {
             (local_container.backoff_until, local_container.health_monitor) = (None, None);
+            local_container.restart_reason = reason;
         }
         store.notify_container_state(id, ContainerState::Pending, None);
     }
