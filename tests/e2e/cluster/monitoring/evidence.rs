@@ -97,7 +97,7 @@ fn a_service_that_stops_working_is_a_problem_although_nothing_has_failed() {
 #[test]
 fn a_killed_worker_is_a_problem_on_podman_which_has_no_event_for_it() {
     let nodes = Nodes::cluster_on(2, EngineKind::Podman);
-    nodes.load_busybox(&["b".into()]);
+    nodes.load_busybox(&["a".into(), "b".into()]);
     let file = TempFile::new("compose.yaml");
     fs::write(&file.0, SHOP).unwrap();
     nodes.run("a", &["-f", &file.0, "up", "--wait", "worker"]);
