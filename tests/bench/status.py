@@ -4,7 +4,7 @@
     sudo tests/bench/status.py BINARY
 
 Boots a lab of three nodes (`fizz lab`, runtime `docker`). The faults happen on the nodes b and c, and node a is asked.
-Fails if a fault does not appear. Needs docker.io and busybox-static.
+Fails if a fault does not appear. Needs docker.io, busybox-static and curl.
 """
 
 import json

@@ -348,7 +348,7 @@ impl ContainerAgent {
         }
     }
 
-    /// Tells the other nodes whether a container is paused.
+    /// Tells the other nodes whether a container is paused. If it has no other reason, it gets that of its restart back.
     pub(super) fn record_pause(&self, store: &mut Store, id: ContainerId, now: Now) {
         let container = self.containers.get(&id).filter(|it| it.alive);
         store.update_container_record(id, now, |record| {

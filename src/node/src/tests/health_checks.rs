@@ -76,12 +76,15 @@ fn a_restarted_container_says_why_its_last_run_ended() {
     for code in [3, 0] {
         harness.exit_container("shop-web-1", code);
         harness.advance(2_000);
+        let reason = format!("exited with status {code}, and was restarted");
+        let expected = (S::Running, Some(reason.into()));
+        let record = harness.record("shop-web-1");
+        assert_eq!((record.state, record.reason), expected);
         // A copy of its volume pauses it.
         harness.set_paused("shop-web-1", true);
         harness.set_paused("shop-web-1", false);
         let record = harness.record("shop-web-1");
-        let reason = format!("exited with status {code}, and was restarted");
-        assert_eq!((record.state, record.reason), (S::Running, Some(reason.into())));
+        assert_eq!((record.state, record.reason), expected);
     }
 }
 
