@@ -18,7 +18,8 @@ use crate::{
         event::OnImageEvent,
         image_catalog::ImageCatalog,
         pins,
-        pull::{self, ImageOptions, ImageSources},
+        pull::{self, ImageAction, ImageOptions, ImageSources},
+        shared_names,
     },
     project::Project,
 };
@@ -100,9 +101,16 @@ pub struct PlannedDeployment<'a> {
     services: Vec<&'a ServiceSpec>,
     images: ImageOptions,
     catalog: ImageCatalog,
+    to_build: Vec<String>,
 }
 
 impl PlannedDeployment<'_> {
+    /// The services whose images are built first. The plan can't tell whether those images change.
+    #[must_use]
+    pub fn services_to_build(&self) -> &[String] {
+        &self.to_build
+    }
+
     /// The Compose keys that this deployment ignores. They are warnings, or errors in a strict project.
     #[must_use]
     pub fn ignored_keys(&self) -> &Problems {
@@ -129,6 +137,14 @@ pub async fn plan<'a>(
     request.images = pins::pin_images(&services, &local_images);
     let catalog = ImageCatalog::read(client, &services).await?;
     catalog.pin_for_plan(&services, &local_images, &mut request.images);
+    shared_names::warn(client, project, &services);
+    shared_names::keep_deployed_images(
+        client,
+        project,
+        services.iter().copied(),
+        &mut request.images,
+    )
+    .await?;
     request.inactive = deployed_inactive(client, project).await?;
     let mut plan_result = plan_with_files(client, project, &mut request).await;
     // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
@@ -144,9 +160,22 @@ pub async fn plan<'a>(
         plan_result = plan_with_files(client, project, &mut request).await;
     }
     let mut plan = plan_result?;
-    let has_build = |name: &str| project.service(name).is_ok_and(|service| service.has_build);
-    forget_images(&mut plan, |name| options.images.build && has_build(name));
-    Ok(PlannedDeployment { plan, request, project, services, images: options.images, catalog })
+    let is_built = |service: &&&ServiceSpec| {
+        pull::action_of(project, service, &options.images, &catalog, &local_images)
+            == ImageAction::Build
+    };
+    let to_build: Vec<String> =
+        services.iter().filter(is_built).map(|it| it.name.to_string()).collect();
+    forget_images(&mut plan, |name| to_build.iter().any(|built| built == name));
+    Ok(PlannedDeployment {
+        plan,
+        request,
+        project,
+        services,
+        images: options.images,
+        catalog,
+        to_build,
+    })
 }
 
 /// Pulls and builds the images, and deploys. It returns once the daemon has stored the deployment, before the
@@ -172,7 +201,7 @@ pub async fn prepare(
     if planned.ignored_keys().has_errors() {
         return Err(Error::Compose(Box::new(planned.ignored_keys().clone())));
     }
-    let PlannedDeployment { plan, mut request, project, services, images, catalog } = planned;
+    let PlannedDeployment { plan, mut request, project, services, images, catalog, .. } = planned;
     project.check_errors(&plan.errors)?;
     let sources = ImageSources { credentials: &request.credentials, catalog: &catalog };
     request.images = pull::prepare(client, project, &services, &images, sources, on_event).await?;

@@ -133,9 +133,18 @@ pub struct Build {
     /// Build with all privileges.
     #[serde(default)]
     pub privileged: bool,
-    /// Whether the Dockerfile needs BuildKit.
+    /// Build with BuildKit, if the engine has it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub buildkit: bool,
+    /// Images of the cluster that the Dockerfile uses: their references, by the names that the engine gives them first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bases: BTreeMap<String, String>,
+}
+
+impl Build {
+    /// The key of a pax header in the archive of a context. Its value is the number of the file's bytes that the build
+    /// may copy, or `none`. It marks the Dockerfile and the `.dockerignore` that the archive has only for the engine.
+    pub const CONTEXT_BYTES: &str = "FIZZ.context-bytes";
 }
 
 /// Progress of a pull, push or build. The stream has one JSON document per line; the last has `image` or `error`.

@@ -273,3 +273,23 @@ fn an_image_is_pushed_from_the_nodes_engine_or_from_another_one() {
         "{error}"
     );
 }
+
+#[test]
+fn an_image_of_the_cluster_is_the_base_of_a_build_on_another_node() {
+    let nodes = Nodes::cluster(2, "docker");
+    nodes.load_busybox(&["a".to_owned()]);
+    let shop = Shop::new("build: .");
+    let dockerfile =
+        std::fs::read_to_string(std::path::Path::new(&shop.file()).with_file_name("Dockerfile"))
+            .unwrap();
+    for word in ["one", "two"] {
+        shop.write("word", word);
+        shop.write("Dockerfile", &dockerfile);
+        shop.set_keys("build: ., image: 'base:1'");
+        shop.run(&nodes, "a", &["build"]);
+        shop.write("Dockerfile", "FROM base:1\nRUN true\n");
+        shop.set_keys("build: ., deploy: {mode: global}");
+        shop.run(&nodes, "b", &["up", "--build", "--wait"]);
+        wait_for_word(&nodes, &["a", "b"], word);
+    }
+}

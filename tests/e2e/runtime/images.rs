@@ -421,10 +421,13 @@ async fn a_build_by_buildkit_supports_its_own_instructions() {
         "{result:?}"
     );
     let limited = BuildRequest { shm_bytes: Some(1 << 20), ..request };
-    let result = build(&fixture, limited, &files).await.0;
-    if fixture.major_version().await < 23 {
-        // Podman, and the BuildKit of Docker 20.10, would ignore the option.
+    let (result, output) = build(&fixture, limited, &files).await;
+    if fixture.is_podman() {
+        // It would ignore the option.
         assert!(matches!(&result, Err(RuntimeError::Unsupported(_))), "{result:?}");
+    } else if fixture.major_version().await < 23 {
+        // So would this BuildKit, and the classic builder takes over.
+        assert!(output.contains("Using the classic builder") && result.is_err(), "{output}");
     } else {
         result.unwrap();
     }

@@ -12,7 +12,7 @@ use axum::{
     response::Response,
 };
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use fizz_model::{AccessRole, ImageId, ProjectName, registry};
+use fizz_model::{AccessRole, ClusterImage, ImageId, ProjectName, registry};
 use fizz_node::NodeView;
 use fizz_runtime::{BuildRequest, Credentials, Progress, RuntimeError};
 use fizz_wire as wire;
@@ -234,13 +234,39 @@ pub(super) async fn build(
 ) -> ApiResult<Response> {
     let build: wire::Build = serde_json::from_str(&query.request)
         .map_err(|why| ApiError::Query(format!("`request`: {why}")))?;
-    build.tags.iter().try_for_each(|tag| require_own_name(&app, trust, tag))?;
+    build
+        .tags
+        .iter()
+        .chain(build.bases.keys())
+        .try_for_each(|tag| require_own_name(&app, trust, tag))?;
+    let bases = build.bases.iter().map(|(name, reference)| {
+        let image = ClusterImage::from_image_id(&ImageId(reference.as_str().into()));
+        let invalid =
+            || ApiError::Query(format!("`request`: bases.{name} is no image of the cluster"));
+        Ok((name.clone(), image.ok_or_else(invalid)?.digest))
+    });
+    let bases: Vec<_> = bases.collect::<ApiResult<_>>()?;
+    let images = app.backend.images.clone();
     let credentials = header_credentials(&headers)?.into_iter().map(credentials).collect();
     let permit = app.stream_permit()?;
     let runtime = app.backend.runtime.clone();
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let request = build_request(build);
-    let task = async move { runtime.build(request, context, credentials, progress).await };
+    let task = async move {
+        for (name, digest) in bases {
+            let failed = |why: String| RuntimeError::Failed {
+                operation: format!("fetch the base image {name}"),
+                why,
+            };
+            images
+                .registry()
+                .fetch_image(&digest.into())
+                .await
+                .map_err(|why| failed(why.to_string()))?;
+            images.import(digest, &name, request.platform.as_deref(), progress.clone()).await?;
+        }
+        runtime.build(request, context, credentials, progress).await
+    };
     Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps)))
 }
 

@@ -41,6 +41,9 @@ pub(crate) struct DeployFlags {
     /// Pull without printing progress information
     #[arg(long)]
     pub(crate) quiet_pull: bool,
+    /// Suppress the build output
+    #[arg(long)]
+    pub(crate) quiet_build: bool,
     /// Recreate containers even if their configuration and image haven't changed
     #[arg(long)]
     pub(crate) force_recreate: bool,
@@ -110,8 +113,11 @@ pub(crate) async fn deploy(
         return Ok(None);
     };
     let plan = planned.plan.clone();
-    let on_event =
-        image_progress::show(display, invocation.output, Quiet::transfers(flags.quiet_pull));
+    let on_event = image_progress::show(
+        display,
+        invocation.output,
+        Quiet { transfers: flags.quiet_pull, builds: flags.quiet_build },
+    );
     let result = fizz_client::deploy(&invocation.client, planned, &on_event).await;
     display.finish();
     report(invocation, &plan, result).await.map(Some)
@@ -129,8 +135,11 @@ pub(crate) async fn prepare(
         return Ok(None);
     };
     let plan = planned.plan.clone();
-    let on_event =
-        image_progress::show(display, invocation.output, Quiet::transfers(flags.quiet_pull));
+    let on_event = image_progress::show(
+        display,
+        invocation.output,
+        Quiet { transfers: flags.quiet_pull, builds: flags.quiet_build },
+    );
     let request = fizz_client::deploy::prepare(&invocation.client, planned, &on_event).await?;
     display.finish();
     Ok(Some((request, plan)))
@@ -149,7 +158,7 @@ async fn confirmed_plan<'a>(
     note_ignored(invocation, planned.ignored_keys())?;
     note_ignored(invocation, &project.locate_warnings(&plan.warnings))?;
     check_plan(invocation, project, plan, flags)?;
-    Ok(confirm_plan(invocation, plan, flags)?.then_some(planned))
+    Ok(confirm_plan(invocation, plan, planned.services_to_build(), flags)?.then_some(planned))
 }
 
 /// Returns the result of a deployment, and prints how it differs from the plan.
@@ -273,14 +282,15 @@ async fn note_conflict(invocation: &Invocation, project: &str, version: u64) {
 fn confirm_plan(
     invocation: &Invocation,
     plan: &Plan,
+    to_build: &[String],
     flags: &DeployFlags,
 ) -> Result<bool, CliError> {
     let output = &invocation.output;
     if flags.dry_run {
-        output.line(&plan::text(plan, output.colour))?;
+        output.line(&plan::text_with_builds(plan, to_build, output.colour))?;
         return Ok(false);
     }
-    plan::note(output, plan);
+    plan::note_with_builds(output, plan, to_build);
     data_plan::confirm(invocation, &plan.data, flags.yes)?;
     let removed = plan::removed_services(plan);
     if removed.is_empty() || flags.yes || !io::stdin().is_terminal() {

@@ -30,7 +30,18 @@ pub(crate) fn removed_services(plan: &Plan) -> Vec<&str> {
 /// The plan as text.
 #[must_use]
 pub(crate) fn text(plan: &Plan, colour: bool) -> String {
-    let mut lines = vec![styled(colour, BOLD, &heading(plan))];
+    text_with_builds(plan, &[], colour)
+}
+
+/// The same if the images of some services are built first, which may replace their containers.
+#[must_use]
+pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -> String {
+    let may_change = |service: &&ServicePlan| {
+        to_build.contains(&service.service)
+            && !matches!(service.action, PlannedAction::Create | PlannedAction::Replace)
+    };
+    let rebuilt: Vec<&ServicePlan> = plan.services.iter().filter(may_change).collect();
+    let mut lines = vec![styled(colour, BOLD, &heading(plan, to_build))];
     for (kind, names) in [("network", &plan.networks), ("volume", &plan.volumes)] {
         lines.extend(
             names.iter().map(|name| marked_line(colour, GREEN, '+', &format!("{kind} {name}"))),
@@ -39,6 +50,14 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
     for service in plan.services.iter().filter(|plan| plan.action != PlannedAction::Keep) {
         lines.extend(service_lines(service, colour));
     }
+    lines.extend(rebuilt.iter().map(|it| {
+        marked_line(
+            colour,
+            YELLOW,
+            '~',
+            &format!("service {}: built, and replaced if its image changes", it.service),
+        )
+    }));
     lines.extend(plan.imports.iter().map(|import| import_line(import, colour)));
     lines.extend(
         plan.routes.iter().map(|route| marked_line(colour, GREEN, '+', &route_text(route))),
@@ -58,18 +77,24 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
 
 /// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
 pub(crate) fn note(output: &Output, plan: &Plan) {
+    note_with_builds(output, plan, &[]);
+}
+
+/// The same if the images of some services are built first.
+pub(crate) fn note_with_builds(output: &Output, plan: &Plan, to_build: &[String]) {
     match output.progress == ProgressMode::Quiet {
         true => data_plan::lines(&plan.data, output.colour_err)
             .iter()
             .for_each(|line| output.note(line)),
-        false => output.note(&text(plan, output.colour_err)),
+        false => output.note(&text_with_builds(plan, to_build, output.colour_err)),
     }
 }
 
-fn heading(plan: &Plan) -> String {
-    let unchanged = plan.services.iter().filter(|plan| plan.action == PlannedAction::Keep).count();
+fn heading(plan: &Plan, to_build: &[String]) -> String {
+    let kept = plan.services.iter().filter(|plan| plan.action == PlannedAction::Keep);
+    let unchanged = kept.filter(|plan| !to_build.contains(&plan.service)).count();
     let (project, version) = (&plan.project, plan.version);
-    match (has_changes(plan), version) {
+    match (has_changes(plan) || !to_build.is_empty(), version) {
         (false, _) if !plan.data.is_empty() => format!("Plan for {project}: no service changes"),
         (false, _) => format!("Plan for {project}: no changes"),
         (true, 0) => format!("Plan for {project} (new project):"),

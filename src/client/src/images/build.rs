@@ -15,9 +15,12 @@ use serde_json::Value;
 use super::{
     build_context::{ADDED_DOCKERFILE_PATH, BuildContext},
     build_request::{BuildFlags, BuildPlan, plan_build},
+    build_sources::{has_service_context, producer, used_images},
     buildx::{self, Builder},
     credentials,
     event::{ImageEvent, OnImageEvent},
+    image_catalog::{ImageCatalog, is_shared},
+    node_images::find_image,
 };
 use crate::{
     api::{Client, Lines, Route},
@@ -25,11 +28,14 @@ use crate::{
     project::Project,
 };
 
+/// The values with which `DOCKER_BUILDKIT` selects the classic builder.
+const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
+
 /// How many lines of a failed build's output are reported.
 const OUTPUT_LINES_MAX: usize = 200;
 
-/// Builds the images of services, and returns the image ids by service. Services with the same image name and the same
-/// `build:` share one build.
+/// Builds the images of services, each after those that it is built on, and returns the image ids by service. Services
+/// with the same image name and the same `build:` share one build.
 pub async fn build_all(
     client: &Client,
     project: &Project,
@@ -37,41 +43,116 @@ pub async fn build_all(
     flags: &BuildFlags,
     on_event: OnImageEvent<'_>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    let mut builds: Vec<(&str, Option<&Value>, String)> = vec![];
-    let mut ids = BTreeMap::new();
-    for service in services {
-        let image = service.container.image.as_str();
-        let definition = project.build_of(service.name.as_str());
-        let finished = builds.iter().find(|build| build.0 == image && build.1 == definition);
-        let id = match finished {
-            Some((_, _, id)) => id.clone(),
-            None => build_service(client, project, service, flags, on_event).await?,
-        };
-        builds.push((image, definition, id.clone()));
-        ids.insert(service.name.to_string(), id);
+    if services.is_empty() {
+        return Ok(BTreeMap::new());
     }
-    Ok(ids)
+    let catalog = ImageCatalog::read(client, &[]).await?;
+    let mut builds = Builds {
+        client,
+        project,
+        services,
+        flags,
+        on_event,
+        catalog,
+        waiting: vec![],
+        finished: vec![],
+    };
+    for service in services {
+        builds.build(service, None).await?;
+    }
+    let ids =
+        services.iter().filter_map(|it| Some((it.name.to_string(), builds.result_of(it)?.clone())));
+    Ok(ids.collect())
 }
 
-/// Builds the image of a service. Returns its id, or its reference in the cluster's image store if buildx built it.
-async fn build_service(
-    client: &Client,
-    project: &Project,
-    service: &ServiceSpec,
-    flags: &BuildFlags,
-    on_event: OnImageEvent<'_>,
-) -> Result<String, Error> {
-    let Some(definition) = project.build_of(service.name.as_str()) else {
-        return Err(Error::Failed(format!("service {} has no `build:`", service.name)));
-    };
-    let plan = plan_build(service, definition, flags)?;
-    let Some(builder) = select_buildx(client, service, definition, flags).await? else {
-        return build_on_node(client, service, plan, flags, on_event).await;
-    };
-    on_event(&service.container.image, ImageEvent::BuildxStarted);
-    let reference = builder.build(client, project, definition, &plan, flags.quiet).await?;
-    on_event(&service.container.image, ImageEvent::BuildDone);
-    Ok(reference)
+/// The builds of one command.
+struct Builds<'a> {
+    client: &'a Client,
+    project: &'a Project,
+    services: &'a [&'a ServiceSpec],
+    flags: &'a BuildFlags,
+    on_event: OnImageEvent<'a>,
+    catalog: ImageCatalog,
+    /// The services whose base images are being built.
+    waiting: Vec<&'a str>,
+    /// Each has the id of its image, or its reference in the cluster's image store if buildx built it.
+    finished: Vec<(&'a ServiceSpec, String)>,
+}
+
+impl<'a> Builds<'a> {
+    fn result_of(&self, service: &ServiceSpec) -> Option<&String> {
+        let definition = |it: &ServiceSpec| self.project.build_of(it.name.as_str());
+        let is_same = |it: &ServiceSpec| {
+            it.container.image == service.container.image && definition(it) == definition(service)
+        };
+        self.finished.iter().rfind(|(built, _)| is_same(built)).map(|(_, id)| id)
+    }
+
+    /// Builds the image of a service, unless that is done. `required` is the builder of a build that needs the image.
+    async fn build(
+        &mut self,
+        service: &'a ServiceSpec,
+        required: Option<Builder>,
+    ) -> Result<(), Error> {
+        let (client, project, flags, on_event) =
+            (self.client, self.project, self.flags, self.on_event);
+        let name = service.name.as_str();
+        if self.result_of(service).is_some_and(|id| required.is_none() || is_shared(id)) {
+            return Ok(());
+        }
+        if self.waiting.contains(&name) {
+            let cycle = self.waiting.join(" -> ");
+            return Err(Error::Failed(format!(
+                "the images of {cycle} -> {name} are built on each other; change one `FROM`"
+            )));
+        }
+        let definition = project
+            .build_of(name)
+            .ok_or_else(|| Error::Failed(format!("service {name} has no `build:`")))?;
+        let mut plan = plan_build(service, definition, flags)?;
+        let builder = select_buildx(client, service, definition, flags).await?.or(required);
+        let images = used_images(project, definition, &plan);
+        // buildx finds only the images of this machine's engine, so it builds those of the project, too.
+        let for_bases = builder.filter(|builder| *builder == Builder::Engine);
+        self.waiting.push(name);
+        for base in images.iter().filter_map(|image| producer(project, image)) {
+            if for_bases.is_some()
+                || self.services.iter().any(|it| it.container.image == base.container.image)
+            {
+                Box::pin(self.build(base, for_bases)).await?;
+            }
+        }
+        self.waiting.pop();
+        let id = if let Some(builder) = builder {
+            on_event(&service.container.image, ImageEvent::BuildxStarted);
+            let reference = builder.build(client, project, definition, &plan, flags.quiet).await?;
+            on_event(&service.container.image, ImageEvent::BuildDone);
+            reference
+        } else {
+            plan.request.bases = self.cluster_images(images).await?;
+            build_on_node(client, service, plan, flags, on_event).await?
+        };
+        self.finished.push((service, id));
+        Ok(())
+    }
+
+    /// The references of those images that the building node must take from the cluster, by name.
+    async fn cluster_images(&self, names: Vec<String>) -> Result<BTreeMap<String, String>, Error> {
+        let mut references = BTreeMap::new();
+        for name in names {
+            let reference =
+                match producer(self.project, &name).and_then(|service| self.result_of(service)) {
+                    Some(id) => Some(id.clone()).filter(|id| is_shared(id)),
+                    None if !self.catalog.has(&name) => None,
+                    None if self.flags.node.is_some() => self.catalog.newer_than(&name, None),
+                    None => self
+                        .catalog
+                        .newer_than(&name, find_image(self.client, &name).await?.as_ref()),
+                };
+            references.extend(reference.map(|reference| (name, reference)));
+        }
+        Ok(references)
+    }
 }
 
 /// The builder of `docker buildx`, if a build needs it.
@@ -85,7 +166,10 @@ async fn select_buildx(
     let Some(key) = buildx::key_requiring_buildx(definition, has_platform) else { return Ok(None) };
     let why = match flags.node {
         Some(_) => "which builds on this machine; omit `--on`",
-        None => match Builder::find().await {
+        None => match Builder::find(definition).await {
+            Some(Builder::Standalone) if has_service_context(definition) => {
+                "with the builder inside Docker's engine for a `service:` context; add `--builder default`, or run `docker buildx use default`"
+            }
             Some(builder) => return Ok(Some(builder)),
             None => {
                 "but `docker buildx inspect` fails on this machine; install Docker with the buildx plugin"
@@ -113,7 +197,8 @@ async fn build_on_node(
         Some(_) => ADDED_DOCKERFILE_PATH.to_owned(),
         None => context.dockerfile.clone(),
     });
-    request.buildkit = context.needs_buildkit;
+    request.buildkit =
+        !std::env::var("DOCKER_BUILDKIT").is_ok_and(|value| FALSE.contains(&value.as_str()));
     let json = serde_json::to_string(&request).map_err(|error| Error::Failed(error.to_string()))?;
     let route = match &flags.node {
         Some(node) => Route::new(&["nodes", node, "images", "build"]),

@@ -9,16 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use fizz_compose::text;
+use fizz_wire::Build;
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{
-    dockerfile::needs_buildkit,
-    dockerignore::{self, IgnoreRules},
-};
+use super::dockerignore::{self, IgnoreRules};
 use crate::{api::RequestBody, error::Error};
 
 /// How many chunks may wait to be sent.
@@ -44,8 +42,6 @@ pub(crate) struct BuildContext {
     pub(crate) dockerfile: String,
     /// The content of the Dockerfile, if it is not a file of the context.
     pub(crate) added_dockerfile: Option<Vec<u8>>,
-    /// Whether the Dockerfile has syntax that only BuildKit supports.
-    pub(crate) needs_buildkit: bool,
     /// The content of a `.dockerignore` for the engine, which replaces that of the context.
     engine_rules: Option<Vec<u8>>,
 }
@@ -59,6 +55,20 @@ pub(crate) enum Dockerfile {
     Inline(String),
 }
 
+impl Dockerfile {
+    /// Its content. `context` is the directory of the build context.
+    pub(crate) fn read(&self, context: &Path) -> Result<Vec<u8>, Error> {
+        match self {
+            Self::Inline(text) => Ok(text.clone().into_bytes()),
+            Self::Path(path) => {
+                let path = context.join(path);
+                fs::read(&path)
+                    .map_err(Error::io(format!("can't read the Dockerfile {}", path.display())))
+            }
+        }
+    }
+}
+
 impl BuildContext {
     /// Reads the Dockerfile and the ignore file. `<Dockerfile>.dockerignore` takes precedence over that of the context.
     pub(crate) fn open(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, Error> {
@@ -68,25 +78,16 @@ impl BuildContext {
                 directory.display()
             )));
         }
-        let is_for_buildkit = |text: &[u8]| needs_buildkit(&String::from_utf8_lossy(text));
-        let (name, added_dockerfile, dockerfile_ignore, needs_buildkit) = match dockerfile {
-            Dockerfile::Inline(text) => {
-                let text = text.clone().into_bytes();
-                let needs_buildkit = is_for_buildkit(&text);
-                (None, Some(text), None, needs_buildkit)
-            }
+        let text = dockerfile.read(directory)?;
+        let (name, added_dockerfile, dockerfile_ignore) = match dockerfile {
+            Dockerfile::Inline(_) => (None, Some(text), None),
             Dockerfile::Path(path) => {
                 let path = directory.join(path);
-                let text = fs::read(&path)
-                    .map_err(Error::io(format!("can't read the Dockerfile {}", path.display())))?;
                 let mut ignore_path = path.clone().into_os_string();
                 ignore_path.push(".dockerignore");
-                let (ignore_path, needs_buildkit) =
-                    (Some(PathBuf::from(ignore_path)), is_for_buildkit(&text));
-                match path_within(directory, &path) {
-                    Some(name) => (Some(name), None, ignore_path, needs_buildkit),
-                    None => (None, Some(text), ignore_path, needs_buildkit),
-                }
+                let name = path_within(directory, &path);
+                let added = name.is_none().then_some(text);
+                (name, added, Some(PathBuf::from(ignore_path)))
             }
         };
         let dockerfile_ignore = dockerfile_ignore.filter(|path| path.is_file());
@@ -97,7 +98,6 @@ impl BuildContext {
             ignore: read_ignore(&ignore)?,
             dockerfile: name.unwrap_or_else(|| ADDED_DOCKERFILE_PATH.into()),
             added_dockerfile,
-            needs_buildkit,
             engine_rules: None,
         };
         context.engine_rules = context.engine_rules(has_dockerfile_ignore)?;
@@ -136,6 +136,9 @@ impl BuildContext {
             [(ADDED_DOCKERFILE_PATH, &self.added_dockerfile), (DOCKERIGNORE, &self.engine_rules)];
         for (name, content) in generated_files {
             let Some(content) = content else { continue };
+            let is_copied = name == DOCKERIGNORE && !self.ignore.excludes(name);
+            let original = fs::metadata(self.directory.join(name)).ok().filter(|_| is_copied);
+            limit_next_file(tar, original.map(|metadata| metadata.len()))?;
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o644);
             header.set_uid(0);
@@ -196,8 +199,17 @@ impl BuildContext {
         if is_excluded {
             return Ok(());
         }
+        if self.ignore.excludes(path) {
+            limit_next_file(tar, None)?;
+        }
         append(tar, path, &source, &metadata)
     }
+}
+
+/// Tells the node how many bytes of the next file a build with BuildKit may copy. `None`: it does not see the file.
+fn limit_next_file(tar: &mut tar::Builder<impl Write>, bytes: Option<u64>) -> io::Result<()> {
+    let value = bytes.map_or("none".to_owned(), |bytes| bytes.to_string());
+    tar.append_pax_extensions([(Build::CONTEXT_BYTES, value.as_bytes())])
 }
 
 /// Writes a tar archive on a thread, and returns it as the body of a request.

@@ -93,6 +93,7 @@ pub(crate) fn plan_build(
         ulimits: ulimits(build).map_err(build_error)?,
         privileged: is_true(build, "privileged"),
         buildkit: false,
+        bases: BTreeMap::new(),
     };
     Ok(BuildPlan { request, context, dockerfile, platforms })
 }

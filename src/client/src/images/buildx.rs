@@ -16,6 +16,7 @@ use tokio::io::AsyncWriteExt;
 use super::{
     build_context::Dockerfile,
     build_request::{BuildPlan, is_set, string_list},
+    build_sources::additional_contexts,
     image_archive,
 };
 use crate::{
@@ -25,8 +26,11 @@ use crate::{
 };
 
 /// The keys of `build:` without which the image would differ, and that only buildx supports.
-const BUILDX_ONLY_KEYS: [&str; 5] =
-    ["additional_contexts", "entitlements", "privileged", "secrets", "ssh"];
+const BUILDX_ONLY_KEYS: [&str; 6] =
+    ["additional_contexts", BUILDER_KEY, "entitlements", "privileged", "secrets", "ssh"];
+
+/// The key for the name of the builder. Only the command line sets it.
+const BUILDER_KEY: &str = "builder";
 
 /// The key for which buildx is used if it is installed. The image is the same without it.
 pub(crate) const CACHE_KEY: &str = "cache_to";
@@ -51,10 +55,10 @@ pub(crate) enum Builder {
 
 impl Builder {
     /// The selected builder. `None` if buildx is not installed or does not work.
-    pub(crate) async fn find() -> Option<Self> {
+    pub(crate) async fn find(build: &Value) -> Option<Self> {
         let mut inspect = tokio::process::Command::new("docker");
-        let output =
-            inspect.args(["buildx", "inspect"]).stdin(Stdio::null()).output().await.ok()?;
+        inspect.args(["buildx", "inspect"]).args(builder_option(build));
+        let output = inspect.stdin(Stdio::null()).output().await.ok()?;
         let text = String::from_utf8_lossy(&output.stdout);
         let driver = text.lines().find_map(|line| line.strip_prefix("Driver:"))?;
         Some(if driver.trim() == "docker" { Self::Engine } else { Self::Standalone })
@@ -71,7 +75,13 @@ impl Builder {
     ) -> Result<String, Error> {
         let name = plan.request.tags.first().map_or("", String::as_str);
         let platforms = platforms(client, plan).await?;
-        let mut command = command(build, plan, &platforms)?;
+        let mut command = command(build, plan, &platforms);
+        let contexts = additional_contexts(project, build);
+        command.args(
+            contexts.iter().map(|(name, context)| format!("--build-context={name}={context}")),
+        );
+        // An attestation has the time of the build, so an unchanged image would get a new digest.
+        command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         add_secrets(&mut command, build, project)?;
         let writes_archive = self == Self::Standalone || 1 < platforms.len();
         command.arg(if writes_archive { "--output=type=oci,dest=-" } else { "--load" });
@@ -115,11 +125,15 @@ async fn platforms(client: &Client, plan: &BuildPlan) -> Result<Vec<String>, Err
     Ok(vec![format!("linux/{}", version.architecture)])
 }
 
-/// The command for a build, without its secrets, its output and its context.
-fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Result<Command, Error> {
+fn builder_option(build: &Value) -> Option<String> {
+    Some(format!("--builder={}", build.get(BUILDER_KEY)?.as_str()?))
+}
+
+/// The command for a build, without its secrets, its output and its contexts.
+fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
     let request = &plan.request;
     let mut command = Command::new("docker");
-    command.args(["buildx", "build"]);
+    command.args(["buildx", "build"]).args(builder_option(build));
     let mut option = |name: &str, value: &str| {
         command.arg(format!("--{name}={value}"));
     };
@@ -154,19 +168,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Result<Comm
     ] {
         string_list(build, key).iter().for_each(|value| option(name, value));
     }
-    for (name, context) in
-        build.get("additional_contexts").and_then(Value::as_object).into_iter().flatten()
-    {
-        let context = context.as_str().unwrap_or_default();
-        if context.starts_with("service:") {
-            return Err(Error::Failed(format!(
-                "build.additional_contexts.{name}: `{context}` is not supported; refer to that service's image as \
-                 `docker-image://IMAGE`, and build it first"
-            )));
-        }
-        option("build-context", &format!("{name}={context}"));
-    }
-    Ok(command)
+    command
 }
 
 /// Passes the secrets of a build: files by their paths, others in variables. No value is in an argument.
@@ -180,10 +182,17 @@ fn add_secrets(command: &mut Command, build: &Value, project: &Project) -> Resul
             continue;
         }
         let Some(value) = project.secrets.get(key).and_then(|text| BASE64.decode(text).ok()) else {
-            return Err(Error::Failed(format!(
-                "build.secrets: `{key}` is external, and cluster secrets are never sent to this machine; define it \
-                 with `file` or `environment`"
-            )));
+            return Err(Error::Failed(
+                match project.model["secrets"][key]["environment"].as_str() {
+                    Some(name) => format!(
+                        "secrets.{key}: the build needs the environment variable `{name}`; set it"
+                    ),
+                    None => format!(
+                        "build.secrets: `{key}` is external, and cluster secrets are never sent to this machine; define it \
+                     with `file` or `environment`"
+                    ),
+                },
+            ));
         };
         let value = fizz_io::platform::variable_value(value).ok_or_else(|| {
             Error::Failed(format!(
@@ -233,11 +242,11 @@ mod tests {
     fn each_value_is_one_argument() {
         let build = json!({
             "context": "/src", "args": {"A": "1 --push", "B": null}, "ssh": ["default"], "no_cache": true,
-            "platforms": ["linux/amd64", "linux/arm64"], "additional_contexts": {"docs": "/a b"},
+            "platforms": ["linux/amd64", "linux/arm64"],
         });
         let plan =
             plan_build(&service("web", "app", true), &build, &BuildFlags::default()).unwrap();
-        let command = command(&build, &plan, &plan.platforms).unwrap();
+        let command = command(&build, &plan, &plan.platforms);
         let expected = [
             "buildx",
             "build",
@@ -247,7 +256,6 @@ mod tests {
             "--build-arg=A=1 --push",
             "--no-cache=true",
             "--ssh=default",
-            "--build-context=docs=/a b",
         ];
         assert_eq!(command.get_args().collect::<Vec<_>>(), expected);
         assert_eq!(csv_field("src", "/a,\"b"), "\"src=/a,\"\"b\"");

@@ -1,40 +1,74 @@
-//! Detects whether a Dockerfile needs BuildKit: whether it has syntax that Docker's classic builder rejects or
-//! misinterprets.
+//! Finds the images that a Dockerfile builds on.
 
-/// The flags that the classic builder supports, by instruction.
-const CLASSIC_FLAGS: [(&str, &[&str]); 4] = [
-    ("FROM", &["--platform"]),
-    ("COPY", &["--from", "--chown"]),
-    ("ADD", &["--chown"]),
-    ("HEALTHCHECK", &["--interval", "--timeout", "--start-period", "--retries"]),
-];
+use std::collections::BTreeMap;
 
-/// The build arguments that only BuildKit sets.
-const PLATFORM_ARGUMENTS: [&str; 8] = [
-    "TARGETPLATFORM",
-    "TARGETOS",
-    "TARGETARCH",
-    "TARGETVARIANT",
-    "BUILDPLATFORM",
-    "BUILDOS",
-    "BUILDARCH",
-    "BUILDVARIANT",
-];
+use fizz_compose::interpolate::template::{Variables, substitute};
 
-/// Whether a Dockerfile has syntax that only BuildKit supports.
-#[must_use]
-pub(crate) fn needs_buildkit(text: &str) -> bool {
-    has_syntax_directive(text)
-        || instructions(text).iter().any(|instruction| uses_buildkit(instruction))
+/// The arguments that are declared before the first stage, with their values.
+#[derive(Default)]
+struct Arguments(BTreeMap<String, String>);
+
+impl Variables for Arguments {
+    fn get(&self, name: &str) -> Option<String> {
+        self.0.get(name).cloned()
+    }
+
+    fn report_unset(&mut self, _: &str) {}
 }
 
-/// Whether there is a directive `# syntax=docker/dockerfile:1`. Only other directives may stand before it.
-fn has_syntax_directive(text: &str) -> bool {
-    let directives = text.trim_start_matches('\u{feff}').lines().map_while(|line| {
-        let (name, _) = line.trim().strip_prefix('#')?.split_once('=')?;
-        Some(name.trim().to_ascii_lowercase())
-    });
-    directives.into_iter().any(|name| name == "syntax")
+impl Arguments {
+    fn expand(&mut self, word: &str) -> Option<String> {
+        substitute(word.trim_matches(['"', '\'']), self).ok()
+    }
+}
+
+/// The images in `FROM`, `COPY --from` and `RUN --mount=from`, without the Dockerfile's own stages. `args` are the build's
+/// arguments.
+#[must_use]
+pub(crate) fn base_images(text: &str, args: &BTreeMap<String, Option<String>>) -> Vec<String> {
+    let mut arguments = Arguments::default();
+    let mut stages = vec![];
+    let mut images = vec![];
+    for instruction in instructions(text.trim_start_matches('\u{feff}')) {
+        let words: Vec<&str> = instruction.split_whitespace().collect();
+        let Some((name, rest)) = words.split_first() else { continue };
+        let (flags, operands) =
+            rest.split_at(rest.iter().take_while(|word| word.starts_with("--")).count());
+        let mut stage = None;
+        let sources = match (name.to_ascii_uppercase().as_str(), operands) {
+            ("ARG", _) if stages.is_empty() => {
+                for (name, default) in
+                    operands.iter().map(|word| word.split_once('=').unwrap_or((word, "")))
+                {
+                    let value =
+                        args.get(name).cloned().flatten().or_else(|| arguments.expand(default));
+                    arguments.0.extend(value.map(|value| (name.to_owned(), value)));
+                }
+                vec![]
+            }
+            ("FROM", [image]) => {
+                stage = Some(String::new());
+                vec![*image]
+            }
+            // Python's `from a import b` may stand in a here-document.
+            ("FROM", [image, keyword, name]) if keyword.eq_ignore_ascii_case("as") => {
+                stage = Some(name.to_ascii_lowercase());
+                vec![*image]
+            }
+            ("COPY" | "RUN", _) => {
+                let options =
+                    flags.iter().flat_map(|flag| flag.trim_start_matches("--mount=").split(','));
+                options
+                    .filter_map(|option| option.trim_start_matches('-').strip_prefix("from="))
+                    .collect()
+            }
+            _ => vec![],
+        };
+        let expanded = sources.into_iter().filter_map(|word| arguments.expand(word));
+        images.extend(expanded.filter(|image| !stages.contains(&image.to_ascii_lowercase())));
+        stages.extend(stage);
+    }
+    images
 }
 
 /// The instructions, each joined to one line, without comments.
@@ -55,57 +89,27 @@ fn instructions(text: &str) -> Vec<String> {
     instructions
 }
 
-fn uses_buildkit(instruction: &str) -> bool {
-    let mut words = instruction.split_whitespace();
-    let name = words.next().unwrap_or_default().to_ascii_uppercase();
-    let classic_flags =
-        CLASSIC_FLAGS.iter().find(|(word, _)| *word == name).map_or(&[][..], |pair| pair.1);
-    let flags = words.clone().take_while(|word| word.starts_with("--"));
-    let mut flags = flags.map(|flag| flag.split('=').next().unwrap_or(flag));
-    match name.as_str() {
-        "FROM" => PLATFORM_ARGUMENTS.iter().any(|argument| instruction.contains(argument)),
-        "ARG" => words.any(|word| PLATFORM_ARGUMENTS.contains(&word)),
-        "RUN" | "COPY" | "ADD" => {
-            flags.any(|flag| !classic_flags.contains(&flag)) || words.any(is_here_document)
-        }
-        "HEALTHCHECK" => flags.any(|flag| !classic_flags.contains(&flag)),
-        _ => false,
-    }
-}
-
-/// Whether a word begins a here-document: `<<EOF`, `<<-EOF`, `<<"EOF"`, `3<<EOF`; but not `<<<`, nor a shift.
-fn is_here_document(word: &str) -> bool {
-    let word = word.trim_start_matches(|c: char| c.is_ascii_digit());
-    let name = word.strip_prefix("<<").map(|rest| rest.trim_start_matches(['-', '"', '\'']));
-    name.is_some_and(|name| name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_syntax_of_buildkit_needs_buildkit() {
+    fn images_are_found_wherever_they_can_stand_and_stages_are_not() {
+        let args = BTreeMap::from([("TAG".to_owned(), Some("2".to_owned()))]);
         for (text, expected) in [
-            ("# syntax=docker/dockerfile:1\nFROM a", true),
-            ("# escape=\\\n#Syntax = docker/dockerfile:1.4\nFROM a", true),
-            ("# about\n# syntax=docker/dockerfile:1\nFROM a", false),
-            ("FROM a\nRUN --mount=type=cache,target=/x make", true),
-            ("FROM a\nRUN apt-get update && \\\n  # why\n  apt-get install --yes x", false),
-            ("FROM a\nRUN <<EOF\nmake\nEOF", true),
-            ("FROM a\ncopy <<-\"EOF\" /etc/x\nx\nEOF", true),
-            ("FROM a\nRUN cat <<< x; echo $((1 << 3))", false),
-            ("FROM a\nCOPY --link x /x", true),
-            ("FROM a AS b\nCOPY --chown=1:1 --from=b \\\n  x /x\nADD y /y", false),
-            ("FROM a\nCOPY --chown=1 \\\n --chmod=755 x /x", true),
-            ("FROM --platform=$BUILDPLATFORM a", true),
-            ("FROM --platform=linux/amd64 a", false),
-            ("FROM a\nARG TARGETARCH\nRUN make", true),
-            ("FROM a\nARG TARGETARCH=amd64\nRUN make", false),
-            ("FROM a\nHEALTHCHECK --interval=5s CMD true", false),
-            ("FROM a\nHEALTHCHECK --start-interval=5s CMD true", true),
+            ("\u{feff}from --platform=$BUILDPLATFORM \\\r\n a:1 as b\r\nFROM B", &["a:1"][..]),
+            (
+                "FROM base AS base\nCOPY --link --from=tools /a /b\nCOPY --from=base a b",
+                &["base", "tools"],
+            ),
+            (
+                "ARG TAG=1 NAME=\"app\"\nARG BASE=$NAME:${TAG}\nFROM $BASE\nFROM ${X:-c}",
+                &["app:2", "c"],
+            ),
+            ("FROM a\nRUN --mount=type=bind,from=b,target=/b rsync --from=c", &["a", "b"]),
+            ("FROM a\nRUN <<EOF python3\nfrom base import x\nEOF", &["a"]),
         ] {
-            assert_eq!(needs_buildkit(text), expected, "{text}");
+            assert_eq!(base_images(text, &args), expected, "{text}");
         }
     }
 }

@@ -84,6 +84,12 @@ impl ImageCatalog {
         (!is_replaced).then_some((image, named_ms))
     }
 
+    /// The reference of the cluster's image with this name, unless the node's engine has that one or a newer one.
+    pub(crate) fn newer_than(&self, name: &str, local: Option<&Image>) -> Option<String> {
+        let (image, _) = self.select(name, local).filter(|(image, _)| !self.is_lost(image))?;
+        local.is_none_or(|local| !has_id(image, &local.id)).then(|| image.reference.clone())
+    }
+
     /// Whether a deployed project uses an image that no node has, such as after the restore of a backup.
     fn is_lost(&self, image: &wire::ClusterImage) -> bool {
         self.is_complete && image.nodes.is_empty()

@@ -3,6 +3,7 @@
 pub mod build;
 pub mod build_context;
 pub mod build_request;
+mod build_sources;
 mod buildx;
 pub mod credentials;
 mod dockerfile;
@@ -11,5 +12,7 @@ pub mod event;
 pub mod image_archive;
 pub mod image_catalog;
 pub mod image_transfer;
+mod node_images;
 pub(crate) mod pins;
 pub mod pull;
+pub(crate) mod shared_names;

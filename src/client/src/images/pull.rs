@@ -9,7 +9,7 @@ use fizz_model::{
     WallTime,
     spec::{PullPolicy, ServiceSpec},
 };
-use fizz_wire::{Image, ProblemKind, Pull, RegistryCredentials};
+use fizz_wire::{Image, Pull, RegistryCredentials};
 use futures_util::{StreamExt, stream};
 
 use super::{
@@ -19,14 +19,11 @@ use super::{
     event::{Direction, OnImageEvent},
     image_catalog::ImageCatalog,
     image_transfer::ImageTransfers,
+    node_images::{find_image, has_no_runtime},
     pins::pin_images,
+    shared_names::keep_deployed_images,
 };
-use crate::{
-    api::{Client, Route},
-    error::Error,
-    project::Project,
-    time::now,
-};
+use crate::{api::Client, error::Error, project::Project, time::now};
 
 /// How many images are pulled at once.
 const PULLS_MAX: usize = 4;
@@ -110,27 +107,22 @@ pub fn select_action(
     }
 }
 
-/// Reads the node's copy of an image. A node without a container runtime has none.
-async fn find_image(client: &Client, image: &str) -> Result<Option<Image>, Error> {
-    let route = Route::new(&["images", "inspect"]).with_param("reference", image);
-    match client.get(&route).await {
-        Ok(image) => Ok(Some(image)),
-        Err(error) if error.is_not_found() || is_unsupported(&error) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Whether the daemon does not support the request, as on a node without a container runtime.
-fn is_unsupported(error: &Error) -> bool {
-    error.is_kind(&ProblemKind::Unsupported)
-}
-
-/// Whether the node that the client is connected to has no container runtime, and so no images.
-async fn has_no_runtime(client: &Client, services: &[&ServiceSpec]) -> bool {
-    let Some(service) = services.first() else { return false };
-    let route =
-        Route::new(&["images", "inspect"]).with_param("reference", &service.container.image);
-    matches!(client.get::<Image>(&route).await, Err(error) if is_unsupported(&error))
+/// How a deployment gets a service's image. `local` has the node's images by reference.
+pub(crate) fn action_of(
+    project: &Project,
+    service: &ServiceSpec,
+    options: &ImageOptions,
+    catalog: &ImageCatalog,
+    local: &BTreeMap<String, Image>,
+) -> ImageAction {
+    let present = catalog.available_image(service, local.get(&service.container.image));
+    select_action(
+        service.pull,
+        ImageOrigin::of_service(project, service),
+        options,
+        present.as_ref(),
+        now(),
+    )
 }
 
 /// Reads the node's copies of the services' images, by reference.
@@ -180,14 +172,11 @@ pub async fn prepare(
     on_event: OnImageEvent<'_>,
 ) -> Result<BTreeMap<String, String>, Error> {
     let ImageSources { credentials, catalog } = sources;
-    let (local, now) = (find_images(client, services).await?, now());
+    let local = find_images(client, services).await?;
     let present = |service: &ServiceSpec| {
         catalog.available_image(service, local.get(&service.container.image))
     };
-    let action_for = |service: &ServiceSpec| {
-        let origin = ImageOrigin::of_service(project, service);
-        select_action(service.pull, origin, options, present(service).as_ref(), now)
-    };
+    let action_for = |service: &ServiceSpec| action_of(project, service, options, catalog, &local);
     let may_build = |service: &ServiceSpec| service.has_build && !options.no_build;
     let with_action =
         |action| services.iter().copied().filter(move |service| action_for(service) == action);
@@ -236,6 +225,7 @@ pub async fn prepare(
     };
     images.extend(built.clone().into_iter().filter(|built| !has_name(built)));
     catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
+    keep_deployed_images(client, project, with_action(ImageAction::Keep), &mut images).await?;
     Ok(images)
 }
 

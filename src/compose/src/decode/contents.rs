@@ -87,10 +87,25 @@ pub fn secret_values(
     let value = |(key, entry): (&String, &Entry)| {
         let path = Path::default().key("secrets").key(key);
         let map = entry.node.as_map().filter(|map| !tree_query::is_external(map))?;
+        // A build reports a missing secret itself, as most commands build nothing.
+        let mut ignored = problems.empty_for_same_files();
+        let problems = if is_only_for_builds(root, key) { &mut ignored } else { &mut *problems };
         let (_, bytes) = read_content(map, &path, files, environment, problems)?;
         Some((key.clone(), bytes?))
     };
     secrets.filter_map(value).collect()
+}
+
+/// Whether a build uses a secret, and no service mounts it.
+fn is_only_for_builds(root: &Node, key: &str) -> bool {
+    let uses = |user: &Node| {
+        let secrets = user.get("secrets").and_then(Node::as_list).unwrap_or_default();
+        secrets.iter().any(|secret| secret.get("source").and_then(Node::as_text) == Some(key))
+    };
+    let services = || {
+        root.get("services").and_then(Node::as_map).into_iter().flatten().map(|(_, it)| &it.node)
+    };
+    services().filter_map(|service| service.get("build")).any(uses) && !services().any(uses)
 }
 
 /// Reads the content of a config or secret. Returns its source (`file` or `environment`) and the content, which is

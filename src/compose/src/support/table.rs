@@ -65,7 +65,7 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.build",
         BUILD,
-        "uses Docker's classic builder, or BuildKit if the Dockerfile requires it",
+        "uses BuildKit on Docker, unless `DOCKER_BUILDKIT` is 0, and Buildah on Podman",
     ),
     (
         "services.*.build.cache_from",
@@ -75,7 +75,7 @@ const DIFFERS: &[(&str, Confinement, &str)] = &[
     (
         "services.*.build.additional_contexts",
         BUILD,
-        "needs `docker buildx` where `fizz` runs; `service:` is an error",
+        "needs `docker buildx` where `fizz` runs; `service:` needs its default builder",
     ),
     (
         "services.*.build.cache_to",

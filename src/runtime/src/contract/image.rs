@@ -95,7 +95,7 @@ pub struct BuildRequest {
     pub ulimits: BTreeMap<String, (i64, i64)>,
     /// Whether to build with all privileges. The classic builder refuses that.
     pub privileged: bool,
-    /// Whether the Dockerfile needs BuildKit.
+    /// Whether to build with BuildKit, if the engine has it.
     pub buildkit: bool,
 }
 

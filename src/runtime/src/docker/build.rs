@@ -1,4 +1,4 @@
-//! Builds images with the engine (Docker or Podman): with its classic builder, unless the Dockerfile needs BuildKit.
+//! Builds images with the engine (Docker or Podman): with BuildKit, or with its classic builder.
 
 use bollard::{models::BuildInfo, query_parameters::BuildImageOptions};
 use bytes::Bytes;
@@ -39,16 +39,34 @@ pub(super) async fn build(
     }
     // Podman's builder supports most features of BuildKit.
     if request.buildkit && engine.flavour == Flavour::Docker {
-        return buildkit::build(engine, &request, context, credentials, progress).await;
+        let Some(key) = buildkit::unsupported_key(engine, &request) else {
+            return buildkit::build(engine, &request, context, credentials, progress).await;
+        };
+        let status = format!(
+            "Using the classic builder, as this engine's BuildKit can't build with this `{key}`"
+        );
+        let note = Progress { layer: None, status, current_bytes: None, total_bytes: None };
+        // If nobody reads the progress any more, the build is cancelled anyway.
+        drop(progress.send(note).await);
     }
+    build_classic(engine, &request, context, credentials, progress).await
+}
+
+async fn build_classic(
+    engine: &Engine,
+    request: &BuildRequest,
+    context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+    credentials: Vec<Credentials>,
+    progress: mpsc::Sender<Progress>,
+) -> Result<ImageId, RuntimeError> {
     let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
     let error_context = || error_context("build", "image", &name);
-    let mut options = options(&request);
+    let mut options = options(request);
     if engine.flavour == Flavour::Podman {
         let label = (podman::BUILT_LABEL.to_owned(), "true".to_owned());
         options.labels.get_or_insert_default().extend([label]);
     }
-    let client = engine.client_with(extra_query(engine.flavour, &request), None);
+    let client = engine.client_with(extra_query(engine.flavour, request), None);
     let credentials = credentials
         .into_iter()
         .map(|credentials| {

@@ -1,9 +1,11 @@
-//! Builds images by BuildKit, which is part of Docker since 18.09, for Dockerfiles that the classic builder does not
-//! support.
+//! Builds images with BuildKit, which is part of Docker since 18.09.
 //!
-//! The context is the request's body, as with the classic builder. The response is a stream of JSON documents, some of
-//! which contain BuildKit's own status messages. BuildKit requests credentials over a separate session.
+//! The response is a stream of JSON documents, some of which contain BuildKit's own status messages. BuildKit requests the
+//! files and the credentials over a separate session.
 
+mod file_sync;
+mod files;
+mod grpc;
 mod session;
 mod trace;
 
@@ -11,14 +13,16 @@ use std::io;
 
 use bytes::Bytes;
 use fizz_model::{ImageId, url::percent_encode};
-use futures_util::{StreamExt, stream::BoxStream};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use self::{session::Session, trace::Trace};
+use self::{files::BuildFiles, session::Session, trace::Trace};
 use super::{
-    archive::capture_error,
     build_query::extra_query,
     connect::{ApiVersion, Engine},
     errors::{CallError, error_context},
@@ -29,6 +33,18 @@ use crate::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporte
 /// The first API version that passes limits on to BuildKit: Docker 23.0's.
 const BUILDKIT_LIMITS_API: ApiVersion = ApiVersion(1, 42);
 
+/// The key of `build:` with a value that only the engine's classic builder honours, if there is one.
+pub(super) fn unsupported_key(engine: &Engine, request: &BuildRequest) -> Option<&'static str> {
+    let lacks_limits = engine.api < BUILDKIT_LIMITS_API;
+    let is_custom = |network: &str| !["", "default", "host", "none"].contains(&network);
+    let keys = [
+        ("shm_size", lacks_limits && request.shm_bytes.is_some()),
+        ("ulimits", lacks_limits && !request.ulimits.is_empty()),
+        ("network", request.network.as_deref().is_some_and(is_custom)),
+    ];
+    keys.into_iter().find_map(|(key, is_unsupported)| is_unsupported.then_some(key))
+}
+
 pub(super) async fn build(
     engine: &Engine,
     request: &BuildRequest,
@@ -36,31 +52,27 @@ pub(super) async fn build(
     credentials: Vec<Credentials>,
     progress: mpsc::Sender<Progress>,
 ) -> Result<ImageId, RuntimeError> {
-    let limits =
-        [("shm_size", request.shm_bytes.is_some()), ("ulimits", !request.ulimits.is_empty())];
-    for (key, _) in limits.iter().filter(|(_, is_set)| *is_set) {
-        let feature = format!("`build.{key}` with a BuildKit Dockerfile");
-        engine.require(&feature, BUILDKIT_LIMITS_API, "23.0")?;
-    }
     let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
     let error_context = || error_context("build", "image", &name);
-    let session = Session::open(engine, credentials).await;
+    let dockerfile = request.dockerfile.as_deref().unwrap_or(files::DOCKERFILE);
+    let files =
+        BuildFiles::receive(context, dockerfile).await.map_err(|error| RuntimeError::Failed {
+            operation: format!("read the context of image {name}"),
+            why: error.to_string(),
+        })?;
+    let session = Session::open(engine, &name, credentials, files).await;
     let session = session.map_err(|error| engine.error(error, error_context()))?;
     let path = format!("/v{}/build?{}", engine.api, query(engine, request, &session.id));
-    let (context, context_error) = capture_error(context);
     let mut output = Output { reporter: Reporter::new(progress), trace: Trace::default() };
     let built = tokio::select! {
-        built = output.follow(engine, &path, context.boxed()) => built,
+        built = output.follow(engine, &path) => built,
         never = session.serve() => match never {},
     };
     output.reporter.finish().await;
     built.map_err(|error| {
-        let context_error = context_error.take(&format!("read the context of image {name}"));
-        context_error.unwrap_or_else(|| {
-            engine.note_unavailable(&error);
-            let image = output.trace.missing_base.as_deref().unwrap_or(&name);
-            error.into_image_error(&engine.identity(), image, error_context())
-        })
+        engine.note_unavailable(&error);
+        let image = output.trace.missing_base.as_deref().unwrap_or(&name);
+        error.into_image_error(&engine.identity(), image, error_context())
     })
 }
 
@@ -74,7 +86,8 @@ fn query(engine: &Engine, request: &BuildRequest, session: &str) -> String {
     let options = [
         ("version", "2".to_owned()),
         ("session", session.to_owned()),
-        ("dockerfile", text(&request.dockerfile)),
+        ("remote", "client-session".to_owned()),
+        ("dockerfile", files::DOCKERFILE.to_owned()),
         ("buildargs", Value::Object(args.collect()).to_string()),
         ("labels", Value::Object(labels.collect()).to_string()),
         ("cachefrom", Value::from(request.cache_from.clone()).to_string()),
@@ -111,16 +124,12 @@ struct Output {
 }
 
 impl Output {
-    /// Sends the context and reads the answer to its end. Returns the image's id.
-    async fn follow(
-        &mut self,
-        engine: &Engine,
-        path: &str,
-        context: BoxStream<'static, io::Result<Bytes>>,
-    ) -> Result<ImageId, CallError> {
+    /// Starts the build and reads the answer to its end. Returns the image's id.
+    async fn follow(&mut self, engine: &Engine, path: &str) -> Result<ImageId, CallError> {
         let headers = [("Content-Type", "application/x-tar")];
         let mut response =
-            http_client::post::<Document>(&engine.socket, path, &headers, context).await?;
+            http_client::post::<Document>(&engine.socket, path, &headers, stream::empty().boxed())
+                .await?;
         let mut image = None;
         while let Some(document) = response.next().await {
             let document = document?;

@@ -1,23 +1,14 @@
-//! The session by which BuildKit requests the credentials of registries from the client of a build
-//! (`session/auth/auth.proto` in its repository). Fizz opens the connection, but BuildKit is the gRPC client on it.
+//! The session by which BuildKit requests files, and the credentials of registries (`session/auth/auth.proto` in its
+//! repository), from the client of a build. Fizz opens the connection, but BuildKit is the gRPC client on it.
 
 use std::{
     convert::Infallible,
     sync::{Arc, Mutex, PoisonError},
-    vec,
 };
 
-use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::stream;
-use http_body_util::{BodyExt, Limited, StreamBody};
-use hyper::{
-    HeaderMap, Request, Response,
-    body::{Frame, Incoming},
-    header::{CONTENT_TYPE, HeaderValue},
-    rt::Executor,
-    server::conn::http2,
-    service::service_fn,
-};
+use bytes::Bytes;
+use fizz_model::registry::Digest;
+use hyper::{Request, body::Incoming, rt::Executor, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use rand_core::{OsRng, RngCore};
@@ -27,12 +18,13 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::super::{
+use super::{file_sync, files::BuildFiles, grpc};
+use crate::Credentials;
+use crate::docker::{
     connect::{Engine, QUERY_TIMEOUT},
     errors::CallError,
     http_client, images,
 };
-use crate::Credentials;
 
 /// The method by which BuildKit requests credentials.
 const CREDENTIALS_METHOD: &str = "/moby.filesync.v1.Auth/Credentials";
@@ -41,15 +33,9 @@ const CREDENTIALS_METHOD: &str = "/moby.filesync.v1.Auth/Credentials";
 const HEALTH_METHOD: &str = "/grpc.health.v1.Health/Check";
 const SERVING: i32 = 1;
 
-/// gRPC's status codes.
-const OK: &str = "0";
-const UNIMPLEMENTED: &str = "12";
-
-/// The length of a message's prefix: one byte for compression, and four for the message's length.
-const PREFIX_BYTES: usize = 5;
-
-/// The longest request that is read, in bytes.
-const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// The HTTP/2 window of the connection. It exceeds that of a stream, so that the unread requests of a transfer never hold
+/// back a health check.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
 /// The host by which BuildKit requests Docker Hub's credentials.
 const DOCKER_HUB_HOST: &str = "registry-1.docker.io";
@@ -83,19 +69,26 @@ pub(super) struct Session<C> {
     pub(super) id: String,
     connection: C,
     credentials: Vec<Credentials>,
+    files: BuildFiles,
 }
 
 impl Session<()> {
+    /// Opens the session for the build of an image. BuildKit keeps the files of each image, and asks only for changed ones.
     pub(super) async fn open(
         engine: &Engine,
+        image: &str,
         credentials: Vec<Credentials>,
+        files: BuildFiles,
     ) -> Result<Session<impl AsyncRead + AsyncWrite + Send + Unpin + use<>>, CallError> {
         let id = format!("{:016x}{:016x}", OsRng.next_u64(), OsRng.next_u64());
+        let shared_key = Digest::of(image.as_bytes()).hex();
         let headers = [
             ("Upgrade", "h2c"),
             ("X-Docker-Expose-Session-Uuid", id.as_str()),
             ("X-Docker-Expose-Session-Name", "fizz"),
             ("X-Docker-Expose-Session-Grpc-Method", CREDENTIALS_METHOD),
+            ("X-Docker-Expose-Session-Grpc-Method", file_sync::METHOD),
+            ("X-Docker-Expose-Session-Sharedkey", shared_key.as_str()),
         ];
         let path = format!("/v{}/session", engine.api);
         let opened = http_client::upgrade(&engine.socket, &path, &headers, Bytes::new());
@@ -103,7 +96,7 @@ impl Session<()> {
         let connection = opened.unwrap_or_else(|_| {
             Err(CallError::Unavailable(format!("no response in {} s", QUERY_TIMEOUT.as_secs())))
         })?;
-        Ok(Session { id, connection, credentials })
+        Ok(Session { id, connection, credentials, files })
     }
 }
 
@@ -111,8 +104,12 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> Session<C> {
     /// Handles requests until this future is dropped. If the connection ends early, the build fails with an error, too.
     pub(super) async fn serve(self) -> Infallible {
         let credentials = Arc::new(self.credentials);
-        let service = service_fn(move |request| handle_request(request, Arc::clone(&credentials)));
-        let server = http2::Builder::new(RequestTasks::default());
+        let files = Arc::new(self.files);
+        let service = service_fn(move |request| {
+            handle_request(request, Arc::clone(&credentials), Arc::clone(&files))
+        });
+        let mut server = http2::Builder::new(RequestTasks::default());
+        server.initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let result = server.serve_connection(TokioIo::new(self.connection), service).await;
         debug!(?result, "the BuildKit session ended");
         std::future::pending().await
@@ -131,24 +128,28 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestTasks {
     }
 }
 
-type Body = StreamBody<stream::Iter<vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>;
-
 async fn handle_request(
     request: Request<Incoming>,
     credentials: Arc<Vec<Credentials>>,
-) -> Result<Response<Body>, Infallible> {
-    let path = request.uri().path().to_owned();
-    let body = Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect().await;
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    Ok(match path.as_str() {
-        HEALTH_METHOD => grpc_response(OK, Some(&HealthResponse { status: SERVING })),
+    files: Arc<BuildFiles>,
+) -> Result<grpc::Response, Infallible> {
+    let (head, body) = request.into_parts();
+    let mut messages = grpc::Messages::new(body);
+    Ok(match head.uri.path() {
+        file_sync::METHOD => file_sync::send(files, &head.headers, messages),
+        HEALTH_METHOD => {
+            messages.next::<()>().await;
+            grpc::reply(&HealthResponse { status: SERVING })
+        }
         CREDENTIALS_METHOD => {
-            let body = body.get(PREFIX_BYTES..).unwrap_or_default();
-            let host = CredentialsRequest::decode(body).unwrap_or_default().host;
-            grpc_response(OK, Some(&credentials_for(&host, &credentials)))
+            let request: CredentialsRequest = messages.next().await.unwrap_or_default();
+            grpc::reply(&credentials_for(&request.host, &credentials))
         }
         // Without a token from here, BuildKit requests one from the registry itself, with these credentials.
-        _ => grpc_response(UNIMPLEMENTED, None::<&HealthResponse>),
+        _ => {
+            messages.next::<()>().await;
+            grpc::unimplemented()
+        }
     })
 }
 
@@ -165,23 +166,6 @@ fn credentials_for(host: &str, credentials: &[Credentials]) -> CredentialsRespon
         }
         token => CredentialsResponse { username: String::new(), secret: token.to_owned() },
     }
-}
-
-fn grpc_response(status: &'static str, message: Option<&impl Message>) -> Response<Body> {
-    let mut frames = Vec::new();
-    if let Some(message) = message {
-        let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + message.encoded_len());
-        bytes.put_u8(0);
-        bytes.put_u32(u32::try_from(message.encoded_len()).unwrap_or(u32::MAX));
-        bytes.put_slice(&message.encode_to_vec());
-        frames.push(Ok(Frame::data(bytes.freeze())));
-    }
-    let mut trailers = HeaderMap::new();
-    trailers.insert("grpc-status", HeaderValue::from_static(status));
-    frames.push(Ok(Frame::trailers(trailers)));
-    let mut response = Response::new(StreamBody::new(stream::iter(frames)));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    response
 }
 
 #[cfg(test)]
