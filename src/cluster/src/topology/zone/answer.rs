@@ -128,7 +128,8 @@ impl ClientView<'_> {
     }
 
     /// Resolves a name without the domain: a link of the client's service, a name in its project, an alias on its networks or
-    /// a container; otherwise a name that includes its project. A name that the client may not resolve gets a negative answer,
+    /// a container; otherwise another project's service on its networks, or a name that includes its project.
+    /// A name that the client may not resolve gets a negative answer,
     /// so that it is not forwarded to an upstream resolver. `None`: the name is not in the zone.
     fn answer_short_name(&self, name: &str, client: &ContainerEntry) -> Option<Answer> {
         let mut replica_sets = vec![];
@@ -163,6 +164,9 @@ impl ClientView<'_> {
                 replica_sets.push(ReplicaSet::Replica(*replica));
             }
         }
+        if replica_sets.is_empty() {
+            replica_sets.extend(self.neighbours_named(name));
+        }
         if !replica_sets.is_empty() {
             return Some(self.answer_addresses(&replica_sets, SoaZone::Root));
         }
@@ -175,6 +179,18 @@ impl ClientView<'_> {
             }
             Some(_) => Some(Answer::NxDomain(SoaZone::Root)),
         }
+    }
+
+    /// The services of any project that have this name and share a network with the client.
+    fn neighbours_named(&self, name: &str) -> impl Iterator<Item = ReplicaSet> {
+        let services = self.zone.plain_names.get(name).into_iter().flatten().copied();
+        let is_neighbour = |service: &usize| {
+            self.zone.services[*service]
+                .networks
+                .iter()
+                .any(|network| self.shares_network(*network))
+        };
+        services.filter(is_neighbour).map(ReplicaSet::Service)
     }
 
     fn is_cluster_range(&self, range: IpNet) -> bool {

@@ -35,6 +35,7 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
         names: BTreeMap::new(),
         nodes: BTreeMap::new(),
         aliases: vec![],
+        plain_names: BTreeMap::new(),
         containers: BTreeMap::new(),
         address_owners: inputs
             .local_query_sources
@@ -101,9 +102,14 @@ impl<'a> Builder<'a> {
             let name = name_in_domain(key);
             if self.fqdn(&name).is_some() {
                 self.insert_name(&name, &networks[*index], NameTarget::Service(*index));
+                let plain_name = key.service.as_str().to_ascii_lowercase();
+                self.zone.plain_names.entry(plain_name.into()).or_default().push(*index);
             }
         }
         self.services = services;
+        for (service, networks) in self.zone.services.iter_mut().zip(&networks) {
+            service.networks.clone_from(networks);
+        }
         for service in &inputs.services {
             let Some(index) = self.services.get(&service.key).copied() else { continue };
             self.add_aliases(service, index);

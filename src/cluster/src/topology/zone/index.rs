@@ -29,6 +29,8 @@ pub struct Zone {
     pub(super) nodes: BTreeMap<Box<str>, usize>,
     /// The services by alias, for each network.
     pub(super) aliases: Vec<BTreeMap<Box<str>, Vec<usize>>>,
+    /// The services of all projects by their names alone.
+    pub(super) plain_names: BTreeMap<Box<str>, Vec<usize>>,
     pub(super) containers: BTreeMap<Box<str>, Vec<usize>>,
     pub(super) address_owners: BTreeMap<IpAddr, Owner>,
     pub(super) overlong_names: BTreeSet<String>,
@@ -58,6 +60,7 @@ pub(super) struct ContainerEntry {
 /// A service.
 #[derive(Debug, Default)]
 pub(super) struct ServiceEntry {
+    pub(super) networks: BTreeSet<NetworkIndex>,
     /// The ready replicas on each network.
     pub(super) ready: BTreeMap<NetworkIndex, Vec<ReadyReplica>>,
     /// The services by the names of Compose's `links`, which its own containers can resolve.

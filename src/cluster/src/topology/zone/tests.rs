@@ -151,6 +151,23 @@ fn a_container_finds_its_own_projects_services_by_their_names_alone() {
 }
 
 #[test]
+fn another_projects_service_has_its_plain_name_on_a_shared_network_unless_the_own_project_has_it() {
+    let mut inputs = inputs();
+    let network = inputs.replicas[0].networks.keys().next().unwrap().clone();
+    let own = a_records(&Zone::new(&inputs), WEB_SHOP, "db");
+    for (key, host) in [("postgres.data", 90), ("db.data", 91)] {
+        let mut replica = replica(key, 1, LOCAL_NODE, &[("elsewhere", [1, host])]);
+        replica.networks = replica.networks.into_values().map(|it| (network.clone(), it)).collect();
+        inputs.replicas.push(replica);
+    }
+    inputs.replicas.push(replica("cache.data", 1, LOCAL_NODE, &[("elsewhere", [1, 92])]));
+    let zone = Zone::new(&inputs);
+    assert_eq!(a_records(&zone, WEB_SHOP, "postgres"), "1.90");
+    assert_eq!(a_records(&zone, WEB_SHOP, "db"), own);
+    assert_eq!(a_records(&zone, WEB_SHOP, "cache"), "forward");
+}
+
+#[test]
 fn a_client_gets_the_addresses_on_shared_networks() {
     let zone = Zone::new(&inputs());
     assert_eq!(a_records(&zone, WEB_BLOG, "web.shop"), "1.12, 2.12", "they meet in the front");
