@@ -99,6 +99,9 @@ async fn respond(request: Request<Incoming>, port: u16) -> io::Result<Response<B
         "/hang" => std::future::pending().await,
         "/close" => return Err(io::ErrorKind::ConnectionAborted.into()),
         "/auth" if has_session => {
+            let response = response
+                .header("set-cookie", "session=new; Path=/")
+                .header("set-cookie", "private=1");
             response.header("remote-user", "ann").header("x-forwarded-user", "ann").body(full(""))
         }
         path => {

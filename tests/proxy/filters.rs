@@ -109,6 +109,7 @@ async fn only_the_authentication_service_decides_who_a_user_is() {
         port: 9,
         path: "/auth".to_owned(),
         copy_headers,
+        copy_cookies: vec!["session".to_owned()],
         project: None,
     };
     let ((mut proxy, backend), sso) = (
@@ -140,7 +141,8 @@ async fn only_the_authentication_service_decides_who_a_user_is() {
     let forged = "remote-user: forged\r\nremote_groups: forged\r\nconnection: remote-user\r\ncontent-length: 0\r\n";
     let allowed = send(&proxy, "POST /b", &format!("cookie: session=ann\r\n{forged}")).await;
     assert_lines(&allowed, &["POST /b HTTP/1.1", "remote-user: ann", "x-forwarded-user: ann"]);
-    assert!(!allowed.contains("forged"), "{allowed}");
+    assert_lines(&allowed, &["set-cookie: session=new; Path=/"]);
+    assert!(!allowed.contains("forged") && !allowed.contains("private"), "{allowed}");
 }
 
 #[tokio::test]

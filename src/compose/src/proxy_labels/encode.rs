@@ -81,6 +81,7 @@ fn encode_filters(filters: &RouteFilters) -> [(&'static str, Json); 11] {
             ("port", json!(auth.port)),
             ("path", json!(auth.path)),
             ("copy_headers", json!(auth.copy_headers)),
+            ("copy_cookies", json!(auth.copy_cookies)),
         ])
     });
     let sticky = filters.sticky.as_ref().map(|cookie| {

@@ -91,6 +91,9 @@ pub struct ForwardAuth {
     pub path: String,
     /// The headers of its response that replace those of the request, in lower case.
     pub copy_headers: Vec<String>,
+    /// The cookies of its response that the client gets with the replica's response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy_cookies: Vec<String>,
 }
 
 /// The cookie that names a client's replica.

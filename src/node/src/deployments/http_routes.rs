@@ -22,6 +22,25 @@ pub const ROUTE_FILTERS: Feature = Feature {
     first_release: "0.3",
 };
 
+const COPIED_COOKIES: Feature = Feature {
+    name: "the cookies of forward authentication",
+    encoding_version: EncodingVersion(11),
+    first_release: "0.4",
+};
+
+/// The newest feature that the routes of a service need.
+fn required_feature(service: &ServiceSpec) -> Feature {
+    let filters = || service.x_fizz.http.iter().map(|route| &route.filters);
+    if filters().filter_map(|it| it.forward_auth.as_ref()).any(|auth| !auth.copy_cookies.is_empty())
+    {
+        COPIED_COOKIES
+    } else if filters().any(|it| *it != RouteFilters::default()) {
+        ROUTE_FILTERS
+    } else {
+        HTTP_ROUTES
+    }
+}
+
 /// Errors for routes that some nodes cannot read, or that conflict with those of other projects. A conflict with a
 /// route from container labels, such as Traefik's, is no error: these labels may be meant for another proxy.
 pub(super) fn route_errors(
@@ -32,11 +51,7 @@ pub(super) fn route_errors(
     let services = applied_targets(project, selected);
     let mut errors = console_host_errors(store, project, selected);
     for service in services.filter(|service| !service.x_fizz.http.is_empty()) {
-        let has_filters =
-            service.x_fizz.http.iter().any(|route| route.filters != RouteFilters::default());
-        if let Err(error) =
-            store.state.supports(if has_filters { ROUTE_FILTERS } else { HTTP_ROUTES })
-        {
+        if let Err(error) = store.state.supports(required_feature(service)) {
             errors.push(route_error(project, service, error.to_string()));
         }
         let deployed = store.projects.iter().map(|(_, parsed)| &parsed.spec);

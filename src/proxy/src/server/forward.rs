@@ -88,6 +88,9 @@ impl Forward<'_> {
             response.headers_mut().insert(UPGRADE, protocol);
             spawn(tunnel(client, hyper::upgrade::on(&mut response), Arc::clone(self.downstream)));
         }
+        if let Some((auth, answer)) = filters.forward_auth.as_ref().zip(identity.as_deref()) {
+            forward_auth::copy_cookies(auth, answer, response.headers_mut());
+        }
         self.route.response_headers.apply(response.headers_mut());
         if let Some((cookie, backend)) = filters.sticky.as_ref().zip(*self.backend)
             && preferred != Some(backend_id(backend))

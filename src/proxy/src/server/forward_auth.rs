@@ -4,7 +4,7 @@
 use fizz_model::spec::ForwardAuth;
 use hyper::{
     HeaderMap, Request, Version,
-    header::{CONTENT_LENGTH, HeaderName, HeaderValue},
+    header::{CONTENT_LENGTH, HeaderName, HeaderValue, SET_COOKIE},
     http::request::Parts,
 };
 
@@ -65,5 +65,16 @@ pub(super) fn copy_identity(auth: &ForwardAuth, answer: &HeaderMap, headers: &mu
     }
     for (name, value) in answer.iter().filter(|(name, _)| is_copied(name)) {
         headers.append(name, value.clone());
+    }
+}
+
+/// Adds the cookies that the service has renewed to the backend's response. They come last, so that they win.
+pub(super) fn copy_cookies(auth: &ForwardAuth, answer: &HeaderMap, headers: &mut HeaderMap) {
+    for cookie in answer.get_all(SET_COOKIE) {
+        let name =
+            cookie.as_bytes().split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
+        if auth.copy_cookies.iter().any(|copied| copied.as_bytes() == name) {
+            headers.append(SET_COOKIE, cookie.clone());
+        }
     }
 }

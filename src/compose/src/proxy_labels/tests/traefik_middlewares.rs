@@ -86,6 +86,23 @@ fn middlewares_become_filters() {
 }
 
 #[test]
+fn renewed_cookies_are_passed_on() {
+    let outcome =
+        project("M.m.forwardauth.address=http://sso\nM.m.forwardauth.addAuthCookiesToResponse=s,T");
+    assert_eq!(outcome.http("web")[0]["forward_auth"]["copy_cookies"], json!(["s", "T"]));
+}
+
+#[test]
+fn the_rate_limit_of_a_site_behind_a_cdn_counts_each_client() {
+    for option in ["ipstrategy.depth=1", "requestheadername=CF-Connecting-IP"] {
+        let outcome =
+            project(&format!("M.m.ratelimit.average=5\nM.m.ratelimit.sourcecriterion.{option}"));
+        outcome.assert(&["web a 8080 off"], &["http.trusted_proxies"]);
+        assert_eq!(outcome.http("web")[0]["rate_limit"]["requests"], 5);
+    }
+}
+
+#[test]
 fn each_stripped_prefix_gets_its_own_route() {
     let changes = |definitions: &str| -> Vec<Json> {
         let routes = project(definitions).http("web").as_array().unwrap().clone();

@@ -46,7 +46,6 @@ pub(super) fn forward_auth<'a>(
     options: &Options<'a>,
     services: &[Service<'a>],
     route: &mut HttpRoute,
-    warnings: &mut Warnings<'a>,
 ) -> Result<(), String> {
     // Fizz's proxy asks about the request as the client has sent it, and always names its scheme.
     let changes_headers = route.request_headers.keys().any(|name| name != "x-forwarded-proto");
@@ -66,10 +65,8 @@ pub(super) fn forward_auth<'a>(
                 auth.copy_headers = names.ok_or("copies a header that routes can't change")?;
             }
             "forwardauth.addauthcookiestoresponse" => {
-                warnings.ignore(
-                    *label,
-                    "clients get the service's cookies only if it refuses a request",
-                );
+                let names = label.list().map(values::token).collect::<Option<_>>();
+                auth.copy_cookies = names.ok_or("copies a cookie with an invalid name")?;
             }
             _ => return Err(unsupported(option)),
         }
@@ -98,7 +95,11 @@ pub(super) fn allow_list(options: &Options<'_>, route: &mut HttpRoute) -> Result
     if route.filters.allow.is_empty() { Err("has no ranges".to_owned()) } else { Ok(()) }
 }
 
-pub(super) fn rate_limit(options: &Options<'_>, route: &mut HttpRoute) -> Result<(), String> {
+pub(super) fn rate_limit<'a>(
+    options: &Options<'a>,
+    route: &mut HttpRoute,
+    warnings: &mut Warnings<'a>,
+) -> Result<(), String> {
     if route.filters.rate_limit.is_some() {
         return Err("is the router's second `ratelimit`".to_owned());
     }
@@ -117,11 +118,25 @@ pub(super) fn rate_limit(options: &Options<'_>, route: &mut HttpRoute) -> Result
                 limit.period_ms =
                     period.or_else(|| values::rate_period(label.value)).ok_or_else(invalid)?.0;
             }
+            _ if is_about_client_address(option, label.value) => warnings.add(
+                *label,
+                "is replaced by a limit for each client address; behind a CDN or a load balancer, list its addresses in \
+                 the nodes' `http.trusted_proxies`, and remove this label",
+            ),
             _ => return Err(unsupported(option)),
         }
     }
     route.filters.rate_limit = Some(limit).filter(|limit| limit.requests != 0);
     Ok(())
+}
+
+/// Whether an option of a rate limit says where to find the address of a client behind another proxy.
+fn is_about_client_address(option: &str, value: &str) -> bool {
+    let headers =
+        ["cf-connecting-ip", "fastly-client-ip", "true-client-ip", "x-forwarded-for", "x-real-ip"];
+    option.starts_with("ratelimit.sourcecriterion.ipstrategy")
+        || (option == "ratelimit.sourcecriterion.requestheadername"
+            && headers.contains(&&*value.to_ascii_lowercase()))
 }
 
 pub(super) fn buffering<'a>(

@@ -135,13 +135,13 @@ fn apply<'a>(
             });
             Ok(())
         }
-        "forwardauth" => access::forward_auth(options, services, route, warnings),
+        "forwardauth" => access::forward_auth(options, services, route),
         "headers" => {
             *redirects |= options.get("headers.sslredirect").is_some_and(|label| label.is_true());
             headers::apply(options, route, warnings)
         }
         "ipallowlist" | "ipwhitelist" => access::allow_list(options, route),
-        "ratelimit" => access::rate_limit(options, route),
+        "ratelimit" => access::rate_limit(options, route, warnings),
         "redirectregex" => redirect_regex(options, route),
         "redirectscheme" => {
             *redirects = true;

@@ -169,7 +169,10 @@ fn seconds(cursor: &Cursor<'_>) -> Option<u64> {
 
 fn forward_auth(cursor: &Cursor<'_>, find_service: FindService<'_>) -> Option<ForwardAuth> {
     cursor.node()?;
-    let cursor = mapping_with_keys(cursor, &["copy_headers", "path", "port", "project", "service"]);
+    let cursor = mapping_with_keys(
+        cursor,
+        &["copy_cookies", "copy_headers", "path", "port", "project", "service"],
+    );
     let (service, port, path) = (cursor.key("service"), cursor.key("port"), cursor.key("path"));
     let project = cursor.key("project").name::<ProjectName>();
     let has_service = required(&service, "name the service that checks the logins").is_some();
@@ -182,6 +185,7 @@ fn forward_auth(cursor: &Cursor<'_>, find_service: FindService<'_>) -> Option<Fo
     let headers = cursor.key("copy_headers");
     let expected = "the name of a header that a route can change";
     let header = |item: &Cursor<'_>| item.parse(expected, values::header_name);
+    let cookie = |item: &Cursor<'_>| item.parse("the name of a cookie", values::token);
     Some(ForwardAuth {
         project: project.map(|project| project.to_string()),
         service: service.map(|service| service.to_string()).unwrap_or_default(),
@@ -190,6 +194,7 @@ fn forward_auth(cursor: &Cursor<'_>, find_service: FindService<'_>) -> Option<Fo
             .parse("a path that begins with `/`", values::request_target)
             .unwrap_or("/".to_owned()),
         copy_headers: one_or_many(&headers).iter().filter_map(header).collect(),
+        copy_cookies: one_or_many(&cursor.key("copy_cookies")).iter().filter_map(cookie).collect(),
     })
 }
 
