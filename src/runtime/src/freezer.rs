@@ -5,7 +5,7 @@
 //! for the pause. That also holds for a request whose caller has given up, as the runtime still carries it out.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -26,16 +26,26 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// The locks of the containers that have commands or are being paused, by their ids.
 static LOCKS: WeakMap<String, ExecPauseLock> = WeakMap::new();
 
-/// The containers that this process has paused. Docker's own flag follows events that can be late, and it then accepts a
+/// The containers that this process has paused, and when. Docker's own flag follows events that can be late, and it then accepts a
 /// command for a frozen container.
-static PAUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static PAUSED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+
+/// How long a pause stays in that list. A person may end it with the runtime's own command.
+const PAUSE_REMEMBERED: Duration = Duration::from_secs(60);
 
 /// How long a command waits for the end of a pause, and how often it looks. By then, the runtime reports the pause.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(2);
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-fn paused() -> MutexGuard<'static, BTreeSet<String>> {
-    PAUSED.lock().unwrap_or_else(PoisonError::into_inner)
+fn paused() -> MutexGuard<'static, BTreeMap<String, Instant>> {
+    let mut paused = PAUSED.lock().unwrap_or_else(PoisonError::into_inner);
+    paused.retain(|_, since| since.elapsed() < PAUSE_REMEMBERED);
+    paused
+}
+
+/// Forgets the pause of a container that is started again.
+pub(super) fn forget_pause(id: &str) {
+    paused().remove(id);
 }
 
 /// The requests whose callers have given up, and which a runtime may still be working on.
@@ -100,7 +110,7 @@ pub(super) async fn exec(
     let lock = LOCKS.get_or_default(id.clone());
     let deadline = Instant::now() + PAUSE_WAIT_MAX;
     let mut last_exec = lock.last_exec.lock().await;
-    while paused().contains(&id) {
+    while paused().contains_key(&id) {
         if deadline <= Instant::now() {
             return Err(RuntimeError::Conflict(format!("container {id} is paused")));
         }
@@ -143,7 +153,7 @@ pub(super) async fn pause(
     let result = pause.await;
     pending.finish();
     if result.is_ok() {
-        paused().insert(id);
+        paused().insert(id, Instant::now());
     }
     result
 }
@@ -154,7 +164,7 @@ pub(super) async fn unpause(
     unpause: impl Future<Output = Result<(), RuntimeError>>,
 ) -> Result<(), RuntimeError> {
     let result = unpause.await;
-    paused().remove(&id);
+    forget_pause(&id);
     result
 }
 

@@ -18,6 +18,7 @@ mod mount_point;
 mod none;
 mod options;
 mod progress;
+mod traffic;
 mod weak_map;
 
 pub use containerd::{Containerd, run_container_subprogram};

@@ -271,7 +271,8 @@ async fn processes_are_listed_and_usage_is_measured() {
     wait_for_output(&fixture, &id, "started").await;
     let table = fixture.runtime.top(&id, "").await.unwrap();
     let command = table.titles.iter().position(|title| title == "CMD").unwrap();
-    assert!(table.processes.iter().any(|process| process[command].contains(busy)), "{table:?}");
+    let is_busy = |process: &Vec<String>| process[command].trim() == format!("sh -c {busy}");
+    assert!(table.processes.iter().any(is_busy), "{table:?}");
 
     // While other tests keep the processors busy, the container may get less than 5% of one.
     let samples = fixture.runtime.stats(&id).map(Result::unwrap).skip(2);

@@ -256,6 +256,7 @@ impl Runtime for Containerd {
     }
 
     fn start(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        super::freezer::forget_pause(&id.0);
         let id = id.clone();
         Box::pin(async move { lifecycle::start(&self.connection, &id.0, &self.cdi_dirs).await })
     }

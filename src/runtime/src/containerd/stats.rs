@@ -1,6 +1,6 @@
 //! The resource usage of containers, calculated as `docker stats` does, for both versions of control groups.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use containerd_client::services::v1::MetricsRequest;
 use futures_util::{
@@ -140,8 +140,7 @@ async fn next(
         .map_err(|error| connection.error(error, &context))?;
     let Some(current) = current else { return Ok(None) };
     let Some(pid) = metadata::pid(connection, &id.0).await? else { return Ok(None) };
-    let (rx, tx) =
-        network_bytes(&fs::read_to_string(format!("/proc/{pid}/net/dev")).unwrap_or_default());
+    let (rx, tx) = crate::traffic::of_process(pid);
     let (cpu_ns, elapsed_ns) = (
         current.cpu_ns.saturating_sub(previous.cpu_ns),
         current.at_ns.saturating_sub(previous.at_ns).max(1),
@@ -158,26 +157,4 @@ async fn next(
         pids: current.pids,
     };
     Ok(Some((stats, current)))
-}
-
-/// The bytes that all devices but loopback have received and sent (proc(5), `/proc/net/dev`).
-fn network_bytes(text: &str) -> (u64, u64) {
-    let devices = text.lines().filter_map(|line| {
-        let (name, numbers) = line.split_once(':')?;
-        let numbers: Vec<u64> =
-            numbers.split_whitespace().filter_map(|number| number.parse().ok()).collect();
-        (name.trim() != "lo").then_some((*numbers.first()?, *numbers.get(8)?))
-    });
-    devices.fold((0, 0), |(rx, tx), (received, sent)| (rx + received, tx + sent))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn loopback_is_not_counted() {
-        let text = "Inter-| Receive\n face |bytes\n    lo: 5 1 0 0 0 0 0 0 5 1 0 0 0 0 0 0\n  eth0: 7 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n";
-        assert_eq!(network_bytes(text), (7, 9));
-    }
 }

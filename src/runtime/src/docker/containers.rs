@@ -426,15 +426,15 @@ pub(super) async fn top(
     let list = list.map_err(|error| {
         engine.error(error, error_context("list processes of", "container", id))
     })?;
-    let titles = match engine.flavour {
-        Flavour::Podman if is_default => {
-            Some(podman::PROCESS_COLUMNS.map(|column| column.1.to_owned()).to_vec())
+    let processes = list.processes.unwrap_or_default();
+    Ok(match engine.flavour {
+        Flavour::Podman if is_default => ProcessList {
+            titles: podman::PROCESS_COLUMNS.map(|column| column.1.to_owned()).to_vec(),
+            processes: processes.into_iter().map(podman::process_row).collect(),
+        },
+        Flavour::Docker | Flavour::Podman => {
+            ProcessList { titles: list.titles.unwrap_or_default(), processes }
         }
-        Flavour::Docker | Flavour::Podman => list.titles,
-    };
-    Ok(ProcessList {
-        titles: titles.unwrap_or_default(),
-        processes: list.processes.unwrap_or_default(),
     })
 }
 

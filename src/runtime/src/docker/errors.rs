@@ -208,8 +208,11 @@ fn classify(status: u16, message: String, error_context: ErrorContext) -> Runtim
     if kind == "container" && is_removed_during_call(&message) {
         return RuntimeError::NotFound { kind, name };
     }
-    // Podman's messages for a container in the wrong state, and for an image with several tags.
-    if contains("container state improper") || contains("with more than one tag") {
+    // Podman's messages for a container in the wrong state, for an image with several tags, and, with its SQLite
+    // database, for a name that is in use.
+    let conflicts =
+        ["container state improper", "with more than one tag", "unique constraint failed"];
+    if conflicts.iter().any(|text| contains(text)) {
         return RuntimeError::Conflict(format!("{operation} {kind} {name}: {message}"));
     }
     match status {

@@ -273,6 +273,7 @@ impl Runtime for Docker {
     }
 
     fn start(&self, id: &RuntimeId) -> Reply<'_, ()> {
+        super::freezer::forget_pause(&id.0);
         let id = id.clone();
         Box::pin(async move {
             let engine = self.connection.engine().await?;
@@ -285,9 +286,16 @@ impl Runtime for Docker {
 
     fn stop(&self, id: &RuntimeId, grace: Option<Millis>) -> Reply<'_, ()> {
         let id = id.clone();
-        Box::pin(
-            async move { containers::stop(&*self.connection.engine().await?, &id.0, grace).await },
-        )
+        Box::pin(async move {
+            let engine = self.connection.engine().await?;
+            // Podman refuses to stop a paused container.
+            if engine.flavour == Flavour::Podman
+                && containers::observe(&engine, &id.0).await?.is_some_and(|it| it.is_paused())
+            {
+                freezer::set_paused(&engine, &id.0, false).await?;
+            }
+            containers::stop(&engine, &id.0, grace).await
+        })
     }
 
     fn kill(&self, id: &RuntimeId, signal: &str) -> Reply<'_, ()> {

@@ -182,6 +182,20 @@ pub(super) const PROCESS_COLUMNS: [(&str, &str); 7] = [
     ("args", "CMD"),
 ];
 
+/// Repairs a row with [`PROCESS_COLUMNS`]. Since version 5.3, Podman splits a row at spaces, and a start time has three.
+pub(super) fn process_row(cells: Vec<String>) -> Vec<String> {
+    if cells.get(3).is_some_and(|start| start.contains(' ')) {
+        return cells;
+    }
+    match cells.join(" ").splitn(10, ' ').collect::<Vec<_>>()[..] {
+        [user, pid, cpu, day, time, offset, zone, tty, cpu_time, command] => {
+            let start = format!("{day} {time} {offset} {zone}");
+            [user, pid, cpu, &start, tty, cpu_time, command].map(str::to_owned).to_vec()
+        }
+        _ => cells,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,10 +12,11 @@ use futures_util::{
 };
 
 use super::{
-    connect::Connection,
+    connect::{Connection, Engine},
+    containers::inspect,
     errors::{CallError, error_context},
 };
-use crate::{ContainerStats, RuntimeError, RuntimeId};
+use crate::{ContainerStats, RuntimeError, RuntimeId, traffic};
 
 pub(super) fn stats(
     connection: Arc<Connection>,
@@ -25,9 +26,16 @@ pub(super) fn stats(
         async move {
             let engine = connection.engine().await?;
             let options = StatsOptions { stream: true, one_shot: false };
+            let guest = process_in_other_network(&engine, &id.0).await;
             let readings = engine.client.stats(&id.0, Some(options));
             Ok(readings.map(move |reading| match reading {
-                Ok(reading) => Ok(container_stats(&reading)),
+                Ok(reading) => {
+                    let mut stats = container_stats(&reading);
+                    if let Some(pid) = guest {
+                        (stats.network_rx_bytes, stats.network_tx_bytes) = traffic::of_process(pid);
+                    }
+                    Ok(stats)
+                }
                 Err(error) => Err(engine
                     .error(CallError::from(error), error_context("measure", "container", &*id.0))),
             }))
@@ -38,6 +46,14 @@ pub(super) fn stats(
             Err(error) => stream::iter([Err(error)]).boxed(),
         })
         .boxed()
+}
+
+/// The main process of a container whose network the engine has not created, as in the mesh. The engine counts no traffic
+/// there.
+async fn process_in_other_network(engine: &Engine, id: &str) -> Option<i64> {
+    let container = inspect(engine, id).await.ok()?;
+    let mode = container.host_config?.network_mode?;
+    container.state?.pid.filter(|_| mode.starts_with("container:") || mode.starts_with("ns:"))
 }
 
 fn container_stats(reading: &ContainerStatsResponse) -> ContainerStats {

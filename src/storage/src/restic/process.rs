@@ -276,7 +276,7 @@ impl Launcher {
             ended = timeout(time_limit, ended) => ended,
             never = report => match never {},
         };
-        let mut stderr = String::from_utf8_lossy(&stderr).into_owned();
+        let mut stderr = as_text(&String::from_utf8_lossy(&stderr));
         if let Some(password) = &self.url_password {
             stderr = stderr.replace(password.as_str(), ":***@");
         }
@@ -345,6 +345,20 @@ fn classify(
     }
 }
 
+/// restic's standard error, with the messages of JSON documents in their place. Newer versions write those with `--json`.
+fn as_text(stderr: &str) -> String {
+    let text_of = |line: &str| {
+        let document: serde_json::Value = serde_json::from_str(line).ok()?;
+        let message = document["message"].as_str().or(document["error"]["message"].as_str())?;
+        Some(match document["item"].as_str().filter(|item| !message.contains(item)) {
+            Some(item) => format!("{item}: {message}"),
+            None => message.to_owned(),
+        })
+    };
+    let lines = stderr.lines().map(|line| text_of(line).unwrap_or_else(|| line.to_owned()));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// The last lines of restic's standard error, without stack traces. These have two lines for each function, of which
 /// the second is indented by a tab.
 fn message(stderr: &str) -> String {
@@ -402,6 +416,14 @@ mod tests {
         assert!(
             matches!(&refused, ResticError::Failed(why) if why.ends_with("connection refused"))
         );
+    }
+
+    #[test]
+    fn errors_in_json_become_text() {
+        let stderr = r#"{"message_type":"error","error":{"message":"permission denied"},"during":"scan","item":"/a"}
+{"message_type":"exit_error","code":12,"message":"Fatal: wrong password or no key found"}"#;
+        let expected = "restic: /a: permission denied; Fatal: wrong password or no key found";
+        assert_eq!(error("snapshots", 12, &as_text(stderr)).to_string(), expected);
     }
 
     #[test]

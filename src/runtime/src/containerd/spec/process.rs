@@ -125,9 +125,8 @@ pub(in super::super) fn process(
         "rlimits": rlimits(&spec.resources.ulimits),
         "noNewPrivileges": false,
     });
-    if let Some(score) = spec.resources.oom_score_adj {
-        process["oomScoreAdj"] = json!(score);
-    }
+    // Without a value, the process would inherit containerd's protection from the OOM killer.
+    process["oomScoreAdj"] = json!(spec.resources.oom_score_adj.unwrap_or(0));
     apply_security_options(&mut process, &security.options)?;
     Ok(process)
 }
