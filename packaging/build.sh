@@ -2,7 +2,7 @@
 # Builds a Debian or RPM package into target/packages/, and prints its path: packaging/build.sh [OPTION...]
 #
 #   --profile PROFILE       builds with this profile of cargo. The default, `dist`, takes twice as long as `release`.
-#   --binary FILE           packages an existing binary instead
+#   --binary FILE           packages an existing binary instead, which needs no Rust
 #   --format deb|rpm|all    default: the format of this machine's distribution
 #   --arch amd64|arm64      default: the architecture of FILE, or of this machine
 #
@@ -30,12 +30,12 @@ declare -A CPUS=([amd64]=x86_64 [arm64]=aarch64)
 OUT=target/packages
 CONTENT=$OUT/content
 
-profile='' binary='' format='' arch='' cpu='' work=''
+profile='' binary='' format='' arch='' cpu='' work='' has_rust=yes
 
 main() {
     parse_options "$@"
     need_all_tools >&2
-    need_cargo
+    if [[ -z $binary ]] || (need_cargo) 2>/dev/null; then need_cargo; else has_rust=''; fi
     if [[ $EUID -eq 0 && ${SUDO_UID:-0} -ne 0 ]]; then
         # Only the installation of tools needs root.
         local script=$PWD/packaging/build.sh
@@ -145,9 +145,20 @@ create_content() {
     run_fizz completion fish | add usr/share/fish/vendor_completions.d/fizz.fish
     add usr/lib/systemd/system/fizz.service <packaging/fizz.service
     add usr/lib/sysusers.d/fizz.conf <packaging/fizz.sysusers
-    python3 packaging/copyright.py "$cpu-unknown-linux-gnu" | add usr/share/doc/fizz/copyright
+    copyright | add usr/share/doc/fizz/copyright
     configuration | add etc/fizz/config.yaml
     run_fizz daemon --check --config "$CONTENT/etc/fizz/config.yaml" >/dev/null
+}
+
+# Only cargo can fetch the licences of the crates in the binary.
+copyright() {
+    if [[ -n $has_rust ]]; then
+        python3 packaging/copyright.py "$cpu-unknown-linux-gnu"
+    else
+        echo "warning: without Rust, the package lacks the licences of Fizz's dependencies; do not distribute it" >&2
+        printf 'Fizz is licensed under the Apache License, Version 2.0: https://www.apache.org/licenses/LICENSE-2.0\n\n'
+        printf 'It has parts by others, whose licences this package lacks. Cargo.lock in its sources lists them.\n'
+    fi
 }
 
 # add PATH: writes standard input to a file of the packages.

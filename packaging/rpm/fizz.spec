@@ -52,7 +52,12 @@ if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
 fi
 if [ "$1" -eq 1 ]; then
-    systemctl --no-reload preset fizz.service || :
+    # A daemon from `fizz node add` may be running already, and must stay enabled.
+    if systemctl --quiet is-active fizz.service 2>/dev/null; then
+        systemctl restart fizz.service || :
+    else
+        systemctl --no-reload preset fizz.service || :
+    fi
 fi
 
 %preun

@@ -58,6 +58,7 @@ use args::DaemonArgs;
 use clock::Clock;
 use components::{Components, assemble};
 use config::Config;
+use containers::container_runtime::runtime;
 pub use containers::pull_times;
 use data::volume_manager::VolumeManager;
 pub use data::volume_pass;
@@ -82,7 +83,7 @@ const WORKER_THREADS: usize = 2;
 const BLOCKING_THREADS_MAX: usize = 12;
 
 /// Tasks that last as long as the daemon.
-const LASTING_TASKS_MAX: usize = 32;
+const LASTING_TASKS_MAX: usize = 64;
 
 /// The capacity of the API's queue of streams from other members (the cluster's nodes).
 const STREAMS_QUEUED_MAX: usize = 16;
@@ -99,8 +100,8 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     exit_code_of("daemon", if args.check { check(args) } else { start(args) })
 }
 
-/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs, the HTTP proxy and
-/// the relay.
+/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs, the HTTP proxy, the
+/// relay, and its own images.
 #[must_use]
 pub fn reset(args: &DaemonArgs) -> ExitCode {
     exit_code_of("reset", if args.check { check(args) } else { remove_kernel_state(args) })
@@ -151,6 +152,7 @@ fn remove_kernel_state(args: &DaemonArgs) -> Result<(), DaemonError> {
     let async_runtime = async_runtime()?;
     async_runtime.block_on(http::stop_proxy(&config))?;
     async_runtime.block_on(federation::stop_relay(&config))?;
+    async_runtime.block_on(async { containers::leftovers::remove(&*runtime(&config)).await });
     Ok(async_runtime.block_on(mesh::remove_mesh(&config))?)
 }
 
@@ -315,6 +317,7 @@ async fn run_incarnation(
             identity::remove_mesh_key(&config.data_dir)?;
             if let Some(mesh) = mesh {
                 mesh.close().await;
+                containers::leftovers::remove(&*runtime(config)).await;
             }
             Ok(StopReason::Restart)
         }

@@ -35,6 +35,16 @@ pub enum RuntimeProbe {
 pub struct RuntimeFacts {
     /// The result of a request to it.
     pub probe: FactResult<RuntimeProbe>,
+    /// The names of the containers that an earlier installation of Fizz has left.
+    pub abandoned_containers: Vec<String>,
+    /// Whether it is a Podman that has netavark and no aardvark-dns.
+    pub lacks_dns_server: bool,
+}
+
+impl From<RuntimeProbe> for RuntimeFacts {
+    fn from(probe: RuntimeProbe) -> Self {
+        Self { probe: Ok(probe), abandoned_containers: vec![], lacks_dns_server: false }
+    }
 }
 
 pub(super) fn check(facts: &RuntimeFacts) -> Check {
@@ -49,8 +59,12 @@ pub(super) fn check(facts: &RuntimeFacts) -> Check {
         }
         RuntimeProbe::Running { name, version, live_restore } => {
             let lacks_live_restore = name == "docker" && !live_restore;
-            let finding = lacks_live_restore.then(no_live_restore);
-            return Check::new(NAME, format!("{name} {version}"), finding.into_iter().collect());
+            let findings = [
+                abandoned(name, &facts.abandoned_containers),
+                facts.lacks_dns_server.then(no_dns_server),
+                lacks_live_restore.then(no_live_restore),
+            ];
+            return Check::new(NAME, format!("{name} {version}"), findings.into_iter().flatten().collect());
         }
         RuntimeProbe::NotFound(error) => add_install_cures(Finding::failed("no container runtime was found").seen(error)),
         RuntimeProbe::PermissionDenied(error) => Finding::failed("permission denied on the runtime's socket")
@@ -83,6 +97,27 @@ fn add_upgrade_cures(finding: Finding) -> Finding {
         .fix("to use another runtime, set `runtime.kind` and `runtime.socket` in /etc/fizz/config.yaml, and restart fizz")
 }
 
+fn abandoned(runtime: &str, containers: &[String]) -> Option<Finding> {
+    let names = Some(containers.join(" ")).filter(|names| !names.is_empty())?;
+    let remove = match runtime {
+        "containerd" => {
+            "remove them with `ctr -n fizz task rm -f` and `ctr -n fizz container rm`".to_owned()
+        }
+        _ => format!("remove them, which keeps their volumes: `{runtime} rm -f {names}`"),
+    };
+    let finding = Finding::warning("containers of an earlier installation of Fizz are left")
+        .seen(names)
+        .why("no node manages them, and they keep their names, ports and volumes from the replicas that come here");
+    Some(finding.fix(remove))
+}
+
+fn no_dns_server() -> Finding {
+    Finding::warning("Podman has no DNS server for its networks")
+        .seen("netavark is installed, and aardvark-dns was not found")
+        .why("containers can't find each other by name, unless they are in a cluster's mesh")
+        .fix("install the package `aardvark-dns`, and then run `fizz up --force-recreate`")
+}
+
 fn no_live_restore() -> Finding {
     Finding::warning("Docker stops all containers when it restarts")
         .seen("`live-restore` is off")
@@ -96,7 +131,7 @@ mod tests {
     use crate::Severity;
 
     fn run_check(probe: RuntimeProbe) -> Check {
-        check(&RuntimeFacts { probe: Ok(probe) })
+        check(&probe.into())
     }
 
     fn running(name: &str, live_restore: bool) -> RuntimeProbe {
@@ -111,6 +146,22 @@ mod tests {
         assert_eq!(docker.summary, "Docker stops all containers when it restarts");
         assert_eq!(run_check(running("podman", false)).severity, Severity::Ok);
         assert_eq!(run_check(RuntimeProbe::Disabled).severity, Severity::Ok);
+    }
+
+    #[test]
+    fn abandoned_containers_and_a_missing_dns_server_are_warnings() {
+        let abandoned_containers = vec!["shop-web-1".to_owned()];
+        let check = check(&RuntimeFacts {
+            abandoned_containers,
+            lacks_dns_server: true,
+            ..running("podman", false).into()
+        });
+        let cures = check.findings.iter().flat_map(|it| it.cure.clone()).collect::<String>();
+        assert!(
+            cures.contains("`podman rm -f shop-web-1`") && cures.contains("aardvark-dns"),
+            "{cures}"
+        );
+        assert_eq!(check.severity, Severity::Warning);
     }
 
     #[test]
@@ -144,7 +195,8 @@ mod tests {
             assert!(check.findings[0].cure.iter().any(|text| text.contains(cure)), "{check:?}");
             assert_eq!(check.findings[0].seen, "error");
         }
-        let unchecked = check(&RuntimeFacts { probe: Err("no".to_owned()) });
+        let unchecked =
+            check(&RuntimeFacts { probe: Err("no".to_owned()), ..RuntimeProbe::Disabled.into() });
         assert_eq!(unchecked.severity, Severity::Unchecked);
     }
 }

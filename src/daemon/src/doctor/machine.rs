@@ -13,6 +13,7 @@ use std::{
 };
 
 use fizz_doctor::{BpfFacts, FactResult, FileSystem, RuntimeFacts, RuntimeProbe};
+use fizz_model::NodeId;
 use fizz_runtime::{Runtime, RuntimeError};
 use nix::{
     libc,
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 
 use crate::{
     config::{Config, RuntimeKind},
+    containers::leftovers,
     host::privileges::{ONLY_ROOT, is_root},
 };
 
@@ -110,9 +112,10 @@ pub(super) fn machine_id_hash() -> FactResult<Option<String>> {
 pub(super) async fn runtime_facts(
     config: &Config,
     runtime: &dyn Runtime,
+    me: Option<NodeId>,
 ) -> (RuntimeFacts, Option<PathBuf>) {
     if config.runtime.kind == RuntimeKind::None {
-        return (RuntimeFacts { probe: Ok(RuntimeProbe::Disabled) }, None);
+        return (RuntimeProbe::Disabled.into(), None);
     }
     let (probe, root) = match timeout(RUNTIME_TIMEOUT, runtime.info()).await {
         Ok(Ok(info)) => {
@@ -126,7 +129,24 @@ pub(super) async fn runtime_facts(
             (RuntimeProbe::Unresponsive(reason), None)
         }
     };
-    (RuntimeFacts { probe: Ok(probe) }, root)
+    let mut facts = RuntimeFacts::from(probe.clone());
+    if let RuntimeProbe::Running { name, .. } = probe {
+        facts.lacks_dns_server =
+            name == "podman" && has_podman_helper("netavark") && !has_podman_helper("aardvark-dns");
+        if let Some(me) = me
+            && let Ok(Ok(names)) =
+                timeout(RUNTIME_TIMEOUT, leftovers::of_other_nodes(runtime, me)).await
+        {
+            facts.abandoned_containers = names;
+        }
+    }
+    (facts, root)
+}
+
+/// Whether a program is in one of the default directories of `helper_binaries_dir` (containers.conf(5)).
+fn has_podman_helper(name: &str) -> bool {
+    let directories = ["/usr/local/libexec", "/usr/local/lib", "/usr/libexec", "/usr/lib"];
+    directories.iter().any(|directory| Path::new(directory).join("podman").join(name).exists())
 }
 
 fn classify_error(error: &RuntimeError) -> RuntimeProbe {

@@ -111,7 +111,11 @@ impl Doctor {
         // These wait for different things, so they run concurrently.
         let (peers, (runtime, runtime_root), dns, wireguard, file_servers) = tokio::join!(
             self.peer_facts(),
-            machine::runtime_facts(config, &*self.runtime),
+            machine::runtime_facts(
+                config,
+                &*self.runtime,
+                self.daemon.as_ref().map(|daemon| daemon.me)
+            ),
             network::dns_facts(mesh),
             network::wireguard_facts(config, self.mesh_mode()),
             self.file_server_facts(),

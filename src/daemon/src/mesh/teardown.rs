@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    host::link_names::{GATEWAY, MESH},
+    host::link_names::{CONTAINER_INTERFACE_PREFIX, GATEWAY, MESH},
 };
 
 /// Removes what is left of a mesh that this node is no longer in: its configuration has changed, or its daemon ended
@@ -49,6 +49,7 @@ pub(super) async fn remove_from_kernel(
     device.remove(host, MESH).await?;
     Gateway::remove(GATEWAY, host).await?;
     forwarding.disable().await?;
+    firewall::remove_from_host_firewalls(CONTAINER_INTERFACE_PREFIX, MESH).await;
     firewall::remove().await?;
     Ok(ingress_result.map_err(IngressProgramsError::Ingress)?)
 }

@@ -24,6 +24,36 @@ pub async fn accept_in_host_firewalls(link_prefix: &str, mesh: &str) {
     }
 }
 
+/// Removes what [`accept_in_host_firewalls`] has added.
+pub async fn remove_from_host_firewalls(link_prefix: &str, mesh: &str) {
+    let links = format!("{link_prefix}+");
+    let own = [
+        forward_rules("DOCKER-USER", &links, mesh),
+        forward_rules("FORWARD", &links, mesh),
+        input_rules(&links, mesh),
+    ]
+    .concat();
+    for program in ["iptables", "ip6tables"] {
+        let printed = run(program, &["-w", "-S"], "").await.unwrap_or_default();
+        let rules = printed.lines().filter_map(|line| line.strip_prefix("-A "));
+        for rule in rules.filter(|rule| own.iter().any(|own| own == rule)) {
+            let arguments: Vec<&str> = ["-w", "-D"].into_iter().chain(rule.split(' ')).collect();
+            if let Err(error) = run(program, &arguments, "").await {
+                warn!(%error, rule, "can't remove a rule from {program}");
+            }
+        }
+    }
+    if run("nft", &["list", "table", "inet", "firewalld"], "").await.is_ok() {
+        for link in [&links, mesh] {
+            // This fails for a link that is not in the zone.
+            drop(
+                run("firewall-cmd", &["--zone=trusted", &format!("--remove-interface={link}")], "")
+                    .await,
+            );
+        }
+    }
+}
+
 /// Adds the links to firewalld's zone `trusted`, until firewalld restarts or reloads its configuration. A rule that others
 /// add to its tables would be lost with its next change.
 async fn trust_in_firewalld(link_prefix: &str, mesh: &str) -> Result<(), FirewallError> {
@@ -69,27 +99,33 @@ fn missing_rules(printed: &str, container_links: &str, mesh: &str) -> Vec<String
         |rule: &str| rule.starts_with("-A FORWARD -j REJECT") || rule == "-A FORWARD -j DROP";
     let forward_drops = has("-P FORWARD DROP") || printed.lines().any(is_drop);
     if let Some(chain) = user_chain.or_else(|| forward_drops.then_some("FORWARD")) {
-        for link in [container_links, mesh] {
-            missing.extend(
-                ["-i", "-o"].map(|direction| format!("{chain} {direction} {link} -j ACCEPT")),
-            );
-        }
+        missing.extend(forward_rules(chain, container_links, mesh));
     }
     if has("-P INPUT DROP") || printed.lines().any(|rule| rule.starts_with("-A INPUT ")) {
-        let dns_rule = |protocol| {
-            format!(
-                "INPUT -i {container_links} -p {protocol} -m {protocol} --dport {} -j ACCEPT",
-                dns::PORT
-            )
-        };
-        missing.extend(["udp", "tcp"].map(dns_rule));
-        let (address, port) = (RELAY_ADDRESS.ip(), RELAY_ADDRESS.port());
-        missing.extend([container_links, mesh].map(|link| {
-            format!("INPUT -d {address}/32 -i {link} -p tcp -m tcp --dport {port} -j ACCEPT")
-        }));
+        missing.extend(input_rules(container_links, mesh));
     }
     missing.retain(|rule| !has(&format!("-A {rule}")));
     missing
+}
+
+fn forward_rules(chain: &str, container_links: &str, mesh: &str) -> Vec<String> {
+    let both_ways =
+        |link| ["-i", "-o"].map(|direction| format!("{chain} {direction} {link} -j ACCEPT"));
+    [container_links, mesh].into_iter().flat_map(both_ways).collect()
+}
+
+/// The rules for DNS queries and imports.
+fn input_rules(container_links: &str, mesh: &str) -> Vec<String> {
+    let dns_rule = |protocol| {
+        format!(
+            "INPUT -i {container_links} -p {protocol} -m {protocol} --dport {} -j ACCEPT",
+            dns::PORT
+        )
+    };
+    let (address, port) = (RELAY_ADDRESS.ip(), RELAY_ADDRESS.port());
+    let import_rule =
+        |link| format!("INPUT -d {address}/32 -i {link} -p tcp -m tcp --dport {port} -j ACCEPT");
+    [["udp", "tcp"].map(dns_rule), [container_links, mesh].map(import_rule)].concat()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use std::{process::Stdio, time::Duration};
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
 pub use forwarding::{Forwarding, ForwardingError};
-pub use host_firewalls::accept_in_host_firewalls;
+pub use host_firewalls::{accept_in_host_firewalls, remove_from_host_firewalls};
 pub use imports::{ImportRule, RELAY_ADDRESS};
 pub use presence::{generation, table_exists};
 pub use rules::Rules;

@@ -8,10 +8,23 @@ directory=$(dirname "$0")
 
 has() { command -v "$1" >/dev/null; }
 
+# A machine that has just booted may still be installing updates. apt itself can wait for only one of its locks.
+patient_apt() {
+    attempts_left=60
+    until output=$(LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -q "$@" 2>&1); do
+        attempts_left=$((attempts_left - 1))
+        case $attempts_left:$output in
+            [1-9]*'Could not get lock'*) sleep 5 ;;
+            *) echo "$output" >&2 && return 1 ;;
+        esac
+    done
+    echo "$output"
+}
+
 install_packages() {
     if has apt-get; then
-        # A machine that has just booted may still be installing updates.
-        DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=300 install -y "$@"
+        patient_apt update
+        patient_apt install -y "$@"
     elif has dnf; then
         dnf install -y "$@"
     else
@@ -41,10 +54,7 @@ if [ -e "$directory/fizz" ]; then
         exit 1
     fi
 fi
-if [ $# -gt 0 ]; then
-    ! has apt-get || apt-get -q update
-    install_packages "$@"
-fi
+[ $# -eq 0 ] || install_packages "$@"
 if [ -e "$directory/fizz" ]; then
     # These are the paths of the packages, so that installing one later replaces the files.
     install -D -m 644 "$directory/fizz.service" /usr/lib/systemd/system/fizz.service

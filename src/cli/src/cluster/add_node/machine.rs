@@ -64,6 +64,11 @@ impl Facts {
             Some(
                 "a node needs Linux, and this command needs systemd; install Fizz yourself, and run `fizz join`",
             )
+        } else if self.flag("has_docker_snap") && !self.flag("has_runtime") {
+            Some(
+                "its Docker is a snap, which can't mount Fizz's files, and a second Docker would break it; save the data of \
+                 its volumes, and run `snap remove docker`",
+            )
         } else if self.is_root() || self.flag("has_sudo_without_password") {
             None
         } else if !self.flag("has_sudo") {
@@ -93,7 +98,8 @@ impl Machine {
     ) -> Result<(), CliError> {
         // `/tmp` may be too small.
         let created = self.run("mktemp -d /var/tmp/fizz-XXXXXXXX", b"").await?;
-        let directory = created.lines().last().unwrap_or_default();
+        let directory =
+            created.rfind("/var/tmp/fizz-").map_or("", |start| created[start..].trim_end());
         let suffix = directory.strip_prefix("/var/tmp/fizz-").unwrap_or_default();
         if suffix.is_empty() || !suffix.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(CliError::Failed(format!("mktemp printed no directory: {created}")));
@@ -147,7 +153,7 @@ impl Machine {
     ) -> Result<T, CliError> {
         let command = format!("fizz --host {DEFAULT_SOCKET} {args} --output json");
         let output = self.0.run(&command, b"").await?;
-        serde_json::from_slice(&output.stdout).map_err(|_| failure(&command, &output))
+        json_at_end(&output.stdout).ok_or_else(|| failure(&command, &output))
     }
 
     /// Runs a command that must succeed, and returns its standard output.
@@ -158,6 +164,12 @@ impl Machine {
             false => Err(failure(command, &output)),
         }
     }
+}
+
+/// The JSON document with which an output ends. The user's shell may print anything before it when it starts.
+fn json_at_end<T: serde::de::DeserializeOwned>(output: &[u8]) -> Option<T> {
+    let mut starts = (0..output.len()).filter(|start| b"{[".contains(&output[*start]));
+    starts.find_map(|start| serde_json::from_slice(&output[start..]).ok())
 }
 
 /// A text with the line endings of Unix. Git may have changed them in a checkout on Windows.
@@ -184,5 +196,15 @@ mod tests {
         assert_eq!(obstacle("has_systemd=yes\nhas_sudo_without_password=yes"), None);
         assert!(obstacle("has_systemd=yes").is_some_and(|text| text.contains("no `sudo`")));
         assert!(obstacle("is_root=yes").is_some_and(|text| text.contains("systemd")));
+        assert!(
+            obstacle("has_systemd=yes\nis_root=yes\nhas_docker_snap=yes")
+                .is_some_and(|text| text.contains("snap"))
+        );
+    }
+
+    #[test]
+    fn a_banner_before_a_document_is_ignored() {
+        assert_eq!(json_at_end(b"[1] *** {Welcome} ***[\n  [2]\n]\n"), Some(vec![vec![2]]));
+        assert_eq!(json_at_end::<Vec<u8>>(b"[1] error"), None);
     }
 }
