@@ -77,7 +77,7 @@ pub(super) struct ReplicaContext<'a> {
     pub(super) me: NodeId,
     /// The dependency that a start waits for, if any, as text for users.
     pub(super) blocked: Option<&'a Arc<str>>,
-    /// Like `blocked`, but `None` if the wait would not end without help. A restart by the restart policy waits for
+    /// Like `blocked`, but `None` if the wait would not end without help. A restart waits for
     /// this instead of `blocked`.
     pub(super) restart_waits_for: Option<&'a Arc<str>>,
     /// What must be created first, if anything.
@@ -134,9 +134,12 @@ pub(super) fn next_step(
         ContainerState::Stopped | ContainerState::Failed => {
             let cause = restart_reason(container, service, ctx)?;
             // After a reboot all containers have stopped and start in dependency order again.
+            // `fizz restart` must not leave a container stopped because a dependency has failed.
+            let is_restart = record.exit_code.is_some()
+                && record.handled_restart_requests < service.restart_requests;
             let blocked = match cause {
-                StartReason::Wanted => ctx.blocked,
-                StartReason::RestartPolicy => ctx.restart_waits_for,
+                StartReason::Wanted if !is_restart => ctx.blocked,
+                StartReason::Wanted | StartReason::RestartPolicy => ctx.restart_waits_for,
             };
             Some(match gate_reason.as_ref().or(blocked) {
                 Some(reason) => Step::Wait(id, reason.clone()),

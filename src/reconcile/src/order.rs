@@ -67,10 +67,11 @@ pub(super) fn blocked(
             JobRequirement::Required | JobRequirement::InitOnNode | JobRequirement::Ignored => None,
         };
         let status = match project.services.get(name) {
+            Some(view) if !is_job && is_waived(view, dependency.condition) => DependencyStatus::Met,
             Some(view) => dependency_status(name, view, dependency.condition, required_node),
             // A later version has fewer init containers.
             None if spec.init_containers.contains(name) => DependencyStatus::Met,
-            None if dependency.required => {
+            None if is_job && dependency.required => {
                 DependencyStatus::Failed(format!("{name}, which is not deployed").into())
             }
             None => DependencyStatus::Met,
@@ -87,6 +88,26 @@ pub(super) fn blocked(
         }
     }
     waiting.or_else(|| stopped_namespace_owner(project, spec))
+}
+
+/// Whether a person has stopped or removed a dependency. Commands start the dependencies before their dependents, so that
+/// person has asked for the service without it, as with `up --no-deps`. A stopped migration must still complete.
+fn is_waived(view: &ServiceView<'_>, condition: DependencyCondition) -> bool {
+    let is_killed = || {
+        let mut replicas =
+            view.containers.iter().filter(|it| it.record.one_off.is_none()).peekable();
+        replicas.peek().is_some()
+            && replicas.all(|it| {
+                it.record.stopped_on_request
+                    && it.matches_template(&view.record.template)
+                    && container_view::has_ended_for_good(it, view.record, view.spec.deploy.restart)
+            })
+    };
+    match view.record.desired_state {
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => true,
+        DesiredState::Stop => condition != DependencyCondition::Completed,
+        DesiredState::Run => condition != DependencyCondition::Completed && is_killed(),
+    }
 }
 
 /// Whether a job of the project has completed.
@@ -384,18 +405,10 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_required_dependency_blocks_and_an_optional_one_does_not() {
-        let dependent = |required: bool| {
-            let dependencies =
-                json!({"db": {"condition": "service_started", "required": required}});
-            services(&json!({"web": {"image": "web", "depends_on": dependencies}})).remove(0)
-        };
+    fn a_service_that_is_not_deployed_holds_back_no_dependent() {
+        let dependencies = json!({"db": {"condition": "service_healthy", "required": true}});
+        let web = services(&json!({"web": {"image": "web", "depends_on": dependencies}})).remove(0);
         let empty_project = Project { me: NodeId(1), services: BTreeMap::new() };
-        let blocked = blocked(&empty_project, &dependent(true), JobRequirement::Required).unwrap();
-        assert_eq!((&*blocked.waiting, blocked.is_permanent), ("db, which is not deployed", true));
-        assert_eq!(
-            super::blocked(&empty_project, &dependent(false), JobRequirement::Required),
-            None
-        );
+        assert_eq!(blocked(&empty_project, &web, JobRequirement::Required), None);
     }
 }

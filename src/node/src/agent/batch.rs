@@ -13,6 +13,7 @@ use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 use fizz_reconcile::{
     self as reconcile, Assignment, ContainerView, Plan, Project, ServiceView, SharedNamespaces,
+    StartReason, Step,
 };
 use fizz_scheduler::PlacementRules;
 
@@ -138,6 +139,7 @@ impl ContainerAgent {
         }
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        hold_back_for_unreadable_dependencies(store, name, &project, &mut plan);
         hold_back_for_snapshots(store, name, services, &mut plan);
         self.hold_back_for_reverts(store, name, services, &mut plan, now);
         self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
@@ -216,4 +218,30 @@ pub(super) fn report_services(
     let api_events =
         store.last_published_status.services_reconciled(project, &batch.services, plan);
     store.pending_output.report(api_events);
+}
+
+/// Drops the starts of services that depend on one whose definition this node cannot read. The plan takes that for a
+/// service that is not deployed.
+fn hold_back_for_unreadable_dependencies(
+    store: &Store,
+    name: &ProjectName,
+    project: &Project<'_>,
+    plan: &mut Plan,
+) {
+    let is_unreadable = |service: &ServiceName| {
+        let key = ServiceKey { project: name.clone(), service: service.clone() };
+        store.state.services().get(&key).is_some() && store.projects.spec_of(&key).is_none()
+    };
+    plan.steps.retain(|(service, step)| {
+        let is_start = matches!(
+            step,
+            Step::Start(_, StartReason::Wanted)
+                | Step::Launch { start: true, cause: StartReason::Wanted, .. }
+        );
+        !is_start
+            || project
+                .services
+                .get(service)
+                .is_none_or(|it| !it.spec.depends_on.keys().any(is_unreadable))
+    });
 }

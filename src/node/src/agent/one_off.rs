@@ -10,7 +10,7 @@ use crate::{
     Now, Refusal, Response, RunRequest,
     data::availability::DataNeeds,
     deployments::{
-        lookup::{refuse_during_removal, service_keys},
+        lookup::{in_dependency_order, refuse_during_removal, service_keys},
         ports::refuse_to_start,
         writer_refusals::refuse_one_off_writer,
     },
@@ -105,7 +105,7 @@ fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(
     }
     let dependencies: Vec<ServiceKey> = dependencies.into_iter().map(service_key).collect();
     refuse_to_start(store, &key.project, &dependencies)?;
-    for key in dependencies {
+    for key in in_dependency_order(store, dependencies) {
         store.update_service(&key, now, |record| {
             record.desired_state = DesiredState::Run;
             record.start_requests += 1;

@@ -14,7 +14,7 @@ use fizz_model::{Millis, ProjectName, ServiceKey, ServiceName};
 use super::{
     cron::resume_cron_schedule,
     init::{init_container_of, keys_with_init_containers, start_init_containers},
-    lookup::{refuse_during_removal, service_keys},
+    lookup::{in_dependency_order, refuse_during_removal, service_keys},
     new_replicas::{ReplicaPlan, plan_new_replicas},
     ports::{refuse_conflicts, refuse_to_start},
     writer_refusals::refuse_old_writers,
@@ -194,7 +194,7 @@ fn is_running(store: &Store, key: &ServiceKey) -> bool {
     })
 }
 
-/// The services that a verb applies to. Refuses a start if others use a port, a name or data that the services need.
+/// The services that a verb applies to, in the order of their writes. Refuses a start if others use a port, a name or data that the services need.
 fn checked_keys(
     store: &Store,
     verb: &ServiceVerb,
@@ -205,8 +205,9 @@ fn checked_keys(
     if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. }) {
         refuse_to_start(store, project, &keys)?;
         refuse_old_writers(store, project, &keys)?;
+        return Ok(in_dependency_order(store, keys));
     }
-    Ok(keys)
+    Ok(in_dependency_order(store, keys).into_iter().rev().collect())
 }
 
 fn scale_services(
@@ -231,7 +232,7 @@ fn scale_services(
     let started = keys.iter().filter(|key| scale.get(&key.service) != Some(&0));
     refuse_old_writers(store, project, &started.cloned().collect::<Vec<_>>())?;
     let time = store.cluster.skew_corrected_time(now);
-    for key in keys {
+    for key in in_dependency_order(store, keys) {
         let replicas = scale.get(&key.service).copied().unwrap_or(1);
         if replicas != 0 {
             start_init_containers(store, &key, now);
@@ -242,7 +243,7 @@ fn scale_services(
             if let Some(planned) = planned {
                 record.target_nodes = planned.target_nodes;
             }
-            record.start_requests += u64::from(record.desired_state != DesiredState::Run);
+            record.start_requests += 1;
             resume_cron_schedule(time, record);
             (record.replicas, record.desired_state) = (replicas, DesiredState::Run);
         });

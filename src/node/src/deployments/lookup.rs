@@ -1,6 +1,6 @@
 //! Finds the services that a request names, those that wait for a job, and whether their project is being removed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::state::{ClusterState, Removal};
 use fizz_model::{
@@ -54,4 +54,27 @@ pub(super) fn dependents_by_job(
         }
     }
     dependents
+}
+
+/// Sorts services so that each follows its dependencies. Other nodes apply writes in their order, and would start a service
+/// at once if they still saw its dependency as stopped.
+pub(crate) fn in_dependency_order(store: &Store, keys: Vec<ServiceKey>) -> Vec<ServiceKey> {
+    let wanted: BTreeSet<ServiceKey> = keys.iter().cloned().collect();
+    let mut pending: Vec<(ServiceKey, bool)> =
+        keys.into_iter().rev().map(|key| (key, false)).collect();
+    let mut visited = BTreeSet::new();
+    let mut sorted = vec![];
+    while let Some((key, has_dependencies_sorted)) = pending.pop() {
+        if has_dependencies_sorted {
+            sorted.push(key);
+        } else if wanted.contains(&key) && visited.insert(key.clone()) {
+            let names =
+                store.projects.spec_of(&key).into_iter().flat_map(|spec| spec.depends_on.keys());
+            let dependencies = names
+                .map(|name| ServiceKey { project: key.project.clone(), service: name.clone() });
+            pending.push((key.clone(), true));
+            pending.extend(dependencies.map(|dependency| (dependency, false)));
+        }
+    }
+    sorted
 }
