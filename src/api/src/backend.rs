@@ -13,7 +13,7 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use zeroize::Zeroizing;
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
 use super::{events::EventLog, metrics::Metrics, volume_backups::BackupJob};
 pub use super::{
@@ -287,6 +287,11 @@ pub trait Host: Send + Sync {
     /// The ports that the daemon is configured to listen on, without those of the HTTP proxy.
     fn configured_ports(&self) -> Vec<u16> {
         vec![]
+    }
+
+    /// Waits until no backup and no copy of a volume has paused containers, and keeps them from that while the guard lives.
+    fn lock_pauses(&self) -> BoxFuture<'_, Option<OwnedMutexGuard<()>>> {
+        Box::pin(std::future::ready(None))
     }
 }
 

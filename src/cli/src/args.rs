@@ -6,24 +6,27 @@
 use std::path::PathBuf;
 
 use clap::{
-    Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource,
+    Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind,
+    parser::ValueSource,
 };
 
 use super::{
-    cluster, completion, context,
+    cluster, completion,
+    compose_options::ComposeOptions,
+    context,
     edition::Edition,
     globals::{Globals, globals_after_command},
     help, manual, version,
 };
 use crate::{
     cluster::{doctor, drain, nodes, rebalance, tokens},
-    containers::{cp, exec, inspect, logs, ps, run, stats, top, wait},
+    containers::{attach, cp, exec, inspect, logs, ps, run, stats, top, wait},
     data::volumes,
     deployment::up,
     images::{build, image, list, pull, push},
     monitoring::MonitoringCommand,
     networking::{certificates, dns, federation, forward, http, ingress, network, port},
-    projects::{actions, deployments, down, events, explain, history, rollout},
+    projects::{actions, deployments, down, events, explain, history, pause, rollout},
     security::{access, secrets},
 };
 
@@ -34,6 +37,9 @@ pub(super) struct Cli<D: Args> {
     /// The global options.
     #[command(flatten)]
     pub(super) globals: Globals,
+    /// The options that may stand only before the command.
+    #[command(flatten)]
+    pub(super) compose: ComposeOptions,
     /// The command.
     #[command(subcommand)]
     pub(super) command: Command<D>,
@@ -44,7 +50,7 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     ("Projects", "up down ls config scale watch history rollback rollout explain"),
     (
         "Containers",
-        "ps logs exec run create start stop restart kill rm cp inspect top stats events port forward wait",
+        "ps logs exec run attach create start stop restart pause unpause kill rm cp inspect top stats events port forward wait",
     ),
     ("Images", "build pull push images image"),
     ("Data", "volume volumes secret"),
@@ -77,12 +83,18 @@ pub(super) enum Command<D: Args> {
     Exec(exec::ExecArgs),
     /// Run a one-off command on a service
     Run(run::RunArgs),
+    /// Attach to the standard streams of a service's running container
+    Attach(attach::AttachArgs),
     /// Start services
     Start(actions::StartArgs),
     /// Stop services
     Stop(actions::StopArgs),
     /// Restart service containers
     Restart(actions::RestartArgs),
+    /// Pause services
+    Pause(pause::PauseArgs),
+    /// Unpause services
+    Unpause(pause::PauseArgs),
     /// Force stop service containers
     Kill(actions::KillArgs),
     /// Remove stopped service containers
@@ -269,9 +281,53 @@ fn with_globals(command: clap::Command, globals: &[Arg]) -> clap::Command {
     command
 }
 
+/// Passes `--dry-run` on to a command. Returns `false` for one that might change something and has no dry run.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a command is refused unless it is known to be safe"
+)]
+fn pass_dry_run<D: Args>(command: &mut Command<D>) -> bool {
+    let option = match command {
+        Command::Up(args) => &mut args.flags.dry_run,
+        Command::Create(args) => &mut args.flags.dry_run,
+        Command::Rollback(args) => &mut args.dry_run,
+        Command::Rebalance(args) => &mut args.dry_run,
+        Command::Down(args) => &mut args.dry_run.is_set,
+        Command::Start(args) => &mut args.dry_run.is_set,
+        Command::Stop(args) => &mut args.dry_run.is_set,
+        Command::Restart(args) => &mut args.dry_run.is_set,
+        Command::Kill(args) => &mut args.dry_run.is_set,
+        Command::Rm(args) => &mut args.dry_run.is_set,
+        Command::Scale(args) => &mut args.dry_run.is_set,
+        Command::Pause(args) | Command::Unpause(args) => &mut args.dry_run.is_set,
+        Command::Build(args) => &mut args.dry_run.is_set,
+        Command::Pull(args) => &mut args.dry_run.is_set,
+        Command::Push(args) => &mut args.dry_run.is_set,
+        Command::Ps(_)
+        | Command::Ls(_)
+        | Command::Logs(_)
+        | Command::Images(_)
+        | Command::Port(_)
+        | Command::Stats(_)
+        | Command::Top(_)
+        | Command::Events(_)
+        | Command::Version(_) => return true,
+        _ => return false,
+    };
+    *option = true;
+    true
+}
+
 /// Builds the arguments from the parsed command line.
 pub(super) fn parse<D: Args>(matches: &ArgMatches) -> Result<Cli<D>, clap::Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
+    if cli.compose.dry_run && !pass_dry_run(&mut cli.command) {
+        let name = matches.subcommand_name().unwrap_or_default();
+        let message = format!(
+            "`--dry-run` can't stand before `{name}`; if `fizz {name} --help` lists it, put it after the command\n"
+        );
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+    }
     let mut innermost = matches;
     while let Some((name, inner)) = innermost.subcommand() {
         innermost = inner;
@@ -326,6 +382,22 @@ mod tests {
         assert!(matches!(cli.command, Command::Up(args) if args.detach));
         for line in ["fizz volume ls -p shop", "fizz volumes -p shop", "fizz volumes ls -p shop"] {
             assert_eq!(parse_line(line).globals.project_name.as_deref(), Some("shop"), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_dry_run_before_the_command_is_passed_on_or_refused() {
+        assert!(
+            matches!(parse_line("fizz --dry-run down -v").command, Command::Down(args) if args.dry_run.is_set)
+        );
+        assert!(
+            matches!(parse_line("fizz --dry-run up").command, Command::Up(args) if args.flags.dry_run)
+        );
+        for line in
+            ["fizz --dry-run volume rm data", "fizz --dry-run run web", "fizz --dry-run reset"]
+        {
+            let matches = command::<DaemonArgs>().get_matches_from(line.split(' '));
+            assert!(parse::<DaemonArgs>(&matches).is_err(), "{line}");
         }
     }
 

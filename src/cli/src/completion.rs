@@ -299,10 +299,10 @@ mod tests {
     }
 
     /// The commands whose services are those of the deployed project.
-    const DEPLOYMENT_COMMANDS: [&str; 27] = [
-        "abort", "down", "events", "exec", "explain", "forward", "history", "images", "kill",
-        "logs", "pause", "port", "promote", "ps", "push", "query", "restart", "resume", "rm",
-        "rollback", "start", "stats", "status", "stop", "top", "volumes", "wait",
+    const DEPLOYMENT_COMMANDS: [&str; 29] = [
+        "abort", "attach", "down", "events", "exec", "explain", "forward", "history", "images",
+        "kill", "logs", "pause", "port", "promote", "ps", "push", "query", "restart", "resume",
+        "rm", "rollback", "start", "stats", "status", "stop", "top", "unpause", "volumes", "wait",
     ];
 
     #[test]

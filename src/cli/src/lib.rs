@@ -3,10 +3,12 @@
 mod args;
 mod cluster;
 mod completion;
+mod compose_options;
 mod containers;
 mod context;
 mod data;
 mod deployment;
+mod dry_run;
 mod edition;
 mod error;
 mod globals;
@@ -127,6 +129,7 @@ fn invoke_edition<D: clap::Args>(
     let globals = cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
+    cli.compose.warnings().for_each(|warning| output.warn(warning));
     let status = match run_command((edition, clap_command), globals, output, cli.command, examine) {
         Ok(()) => 0,
         Err(error) => {
@@ -165,6 +168,7 @@ fn run_command<D: clap::Args>(
     result
 }
 
+#[expect(clippy::too_many_lines, reason = "one line for each command")]
 async fn dispatch<D: clap::Args>(
     invocation: &Invocation,
     command: Command<D>,
@@ -180,6 +184,9 @@ async fn dispatch<D: clap::Args>(
         Command::Logs(args) => Box::pin(containers::logs::logs(invocation, args)),
         Command::Exec(args) => Box::pin(containers::exec::exec(invocation, args)),
         Command::Run(args) => Box::pin(containers::run::run(invocation, args)),
+        Command::Attach(args) => Box::pin(containers::attach::attach(invocation, args)),
+        Command::Pause(args) => Box::pin(projects::pause::set_paused(invocation, args, true)),
+        Command::Unpause(args) => Box::pin(projects::pause::set_paused(invocation, args, false)),
         Command::Start(args) => Box::pin(projects::actions::start(invocation, args)),
         Command::Stop(args) => Box::pin(projects::actions::stop(invocation, args)),
         Command::Restart(args) => Box::pin(projects::actions::restart(invocation, args)),

@@ -17,6 +17,9 @@ pub(super) struct VersionArgs {
     /// Show only the client's version number
     #[arg(long)]
     pub(super) short: bool,
+    /// Docker Compose's name for `--output`
+    #[arg(short = 'f', hide = true)]
+    compose_format: Option<ListFormat>,
     #[command(flatten)]
     pub(super) listing: Listing,
 }
@@ -29,7 +32,7 @@ pub(super) async fn version(invocation: &Invocation, args: VersionArgs) -> Resul
         return output.line(client_version);
     }
     let daemon = invocation.client.get::<Version>(&Route::new(&["version"])).await;
-    match args.listing.format {
+    match args.compose_format.unwrap_or(args.listing.format) {
         ListFormat::Json => {
             output.json(&json!({"version": client_version, "client": client_version, "daemon": daemon.as_ref().ok()}))?
         }

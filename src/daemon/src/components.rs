@@ -245,7 +245,12 @@ fn api_backend(
         http: Arc::new(member_context.http.clone()),
         federation: Arc::new(member_context.federation.clone()),
         acme: Arc::clone(certificates) as _,
-        host: Arc::new(HostStats::new(config, view.clone(), mesh.clone())),
+        host: Arc::new(HostStats::new(
+            config,
+            view.clone(),
+            mesh.clone(),
+            Arc::clone(&member_context.volumes),
+        )),
         images: member_context.images.clone(),
         pull_times: Arc::clone(&shared.pull_times) as _,
         address_order: config.network.dns_order.into(),

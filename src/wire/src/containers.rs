@@ -225,6 +225,12 @@ pub struct RunOneOff {
     /// The working directory.
     #[serde(default)]
     pub working_dir: Option<String>,
+    /// Additional Linux capabilities.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cap_add: Vec<String>,
+    /// Linux capabilities to drop.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cap_drop: Vec<String>,
     /// Allocate a terminal.
     #[serde(default)]
     pub tty: bool,

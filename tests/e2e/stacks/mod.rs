@@ -1,6 +1,7 @@
 //! Compose files through the real command line, daemon and engine: containers match their file, and
 //! failures are reported with their cause.
 
+mod builds;
 mod compose_keys;
 mod compose_keys_limits;
 mod compose_keys_network;
@@ -10,6 +11,7 @@ mod failures;
 mod init;
 mod network_attachment;
 mod secrets;
+mod service_actions;
 mod shared_network;
 
 use std::{

@@ -32,6 +32,18 @@ def restart(shop: Shop, what: str) -> None:
     shop.expect_version()
 
 
+@step(0.7, needs=("pause",), what=("database", "all"), end=("unpause", "unpause", "restart"))
+def pause(shop: Shop, what: str, end: str) -> None:
+    services = [shop.version.database] if what == "database" else []
+    shop.plan_outage()
+    with shop.exposed():
+        shop.fizz.must("pause", *services)
+    if not shop.has_fault and not shop.cluster.containers_on(shop.nodes["owner"], "paused"):
+        raise Violation(5, "`fizz pause` succeeded, but the database is not paused")
+    shop.insist(lambda: shop.fizz.must(end, *services))
+    shop.expect_version()
+
+
 @step(1, replicas=("1", "3", "4"))
 def scale_web(shop: Shop, replicas: str) -> None:
     shop.version = shop.version.changed(webs=int(replicas))

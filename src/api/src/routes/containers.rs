@@ -98,6 +98,33 @@ pub(super) async fn inspect(
     Ok(Json(app.backend.runtime.inspect(&id).await?))
 }
 
+pub(super) async fn pause(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<StatusCode> {
+    set_paused(&app, &id, true).await
+}
+
+pub(super) async fn unpause(
+    State(app): State<App>,
+    PathParams(id): PathParams<String>,
+) -> ApiResult<StatusCode> {
+    set_paused(&app, &id, false).await
+}
+
+async fn set_paused(app: &App, id: &str, is_paused: bool) -> ApiResult<StatusCode> {
+    let view = app.backend.view();
+    let record = lookup::container(&view, id)?;
+    let id = lookup::runtime_id(&view, &record)?;
+    if !record.state.is_up() {
+        return Err(ApiError::Conflict(format!("`{}` is not running", record.name)));
+    }
+    let _guard = app.backend.host.lock_pauses().await;
+    let runtime = &app.backend.runtime;
+    if is_paused { runtime.pause(&id) } else { runtime.unpause(&id) }.await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// The columns of the list of processes.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

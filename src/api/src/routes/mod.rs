@@ -76,6 +76,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(rollouts());
     table.extend(compose_projects::routes());
     table.extend(containers());
+    table.extend(pauses());
     table.push(port_forward::route());
     table.extend(resources());
     table.extend(volume_moves::routes());
@@ -329,6 +330,19 @@ fn containers() -> Vec<Route> {
             .summary("Streams container logs; with `follow`, includes containers that start later")
             .query::<logs::LogsQuery>()
             .stream_response::<wire::LogLine>(NDJSON, "The lines, sorted by time; with `follow`, as they are written"),
+    ]
+}
+
+fn pauses() -> Vec<Route> {
+    vec![
+        Route::post("/v1/containers/{id}/pause", deploy(Container), containers::pause)
+            .on_containers_node()
+            .summary("Suspends a container's processes")
+            .empty_response("204", "The container is paused"),
+        Route::post("/v1/containers/{id}/unpause", deploy(Container), containers::unpause)
+            .on_containers_node()
+            .summary("Resumes a container's processes")
+            .empty_response("204", "The container is not paused"),
     ]
 }
 

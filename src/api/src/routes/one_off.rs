@@ -144,6 +144,10 @@ fn patch(definition: &Value, run: wire::RunOneOff, problems: &mut Vec<String>) -
     if !run.labels.is_empty() {
         set("labels", json!(run.labels));
     }
+    if !(run.cap_add.is_empty() && run.cap_drop.is_empty()) {
+        set("cap_add", capabilities(&definition["cap_add"], &run.cap_add, &run.cap_drop));
+        set("cap_drop", capabilities(&definition["cap_drop"], &run.cap_drop, &run.cap_add));
+    }
     if !run.service_ports {
         set("ports", if run.publish.is_empty() { Value::Null } else { run.publish.into() });
     }
@@ -163,6 +167,13 @@ fn patch(definition: &Value, run: wire::RunOneOff, problems: &mut Vec<String>) -
         }
     }
     Value::Object(patch)
+}
+
+/// A service's list of capabilities with more of them, and without those that the request has in its opposite list.
+fn capabilities(listed: &Value, added: &[String], removed: &[String]) -> Value {
+    let listed = listed.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let kept = listed.filter(|name| !removed.iter().chain(added).any(|other| other == name));
+    kept.chain(added.iter().map(String::as_str)).collect()
 }
 
 /// Applies a merge patch, by the algorithm of RFC 7396, section 2.
@@ -243,6 +254,18 @@ mod tests {
         assert_eq!(definition["volumes"].as_array().unwrap().len(), 2);
         assert_eq!(definition["ports"], service_definition()["ports"]);
         assert_eq!(definition["networks"], service_definition()["networks"]);
+    }
+
+    #[test]
+    fn a_capability_moves_from_one_list_to_the_other() {
+        let service = json!({"image": "app", "cap_drop": ["ALL", "CHOWN"]});
+        let run = wire::RunOneOff { cap_add: vec!["CHOWN".into()], ..wire::RunOneOff::default() };
+        let (request, overrides) =
+            run_request(parse_key("shop", "web").unwrap(), &service, run).unwrap();
+        assert_eq!(
+            (&overrides["cap_add"], &request.definition["cap_drop"]),
+            (&json!(["CHOWN"]), &json!(["ALL"]))
+        );
     }
 
     #[test]

@@ -3,9 +3,11 @@
 //! A *deployment* is a deployed Compose project. A container's *slot* is its replica number, from 1.
 
 pub(crate) mod archive;
+pub(crate) mod attach;
 pub(crate) mod attached;
 pub(crate) mod container_row;
 pub(crate) mod cp;
+mod env_file;
 pub(crate) mod exec;
 pub(crate) mod follow;
 pub(crate) mod inspect;

@@ -1,6 +1,6 @@
 //! `fizz run`: runs a one-off container of a service, in addition to its replicas.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use fizz_client::{
@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::{
     attached::{AttachedStreams, SessionEnd, run_session},
+    env_file,
     exec::resolve_variables,
 };
 use crate::{
@@ -34,6 +35,7 @@ use crate::{
     },
     invocation::Invocation,
     output::terminal,
+    projects::down,
     signals::ShutdownSignals,
 };
 
@@ -49,6 +51,15 @@ pub(crate) struct RunArgs {
     /// Set environment variables
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub(crate) env: Vec<String>,
+    /// Set environment variables from file
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    pub(crate) env_from_file: Vec<PathBuf>,
+    /// Add Linux capabilities
+    #[arg(long, value_name = "CAPABILITY")]
+    pub(crate) cap_add: Vec<String>,
+    /// Drop Linux capabilities
+    #[arg(long, value_name = "CAPABILITY")]
+    pub(crate) cap_drop: Vec<String>,
     /// Run as specified username or uid
     #[arg(short, long)]
     pub(crate) user: Option<String>,
@@ -97,6 +108,15 @@ pub(crate) struct RunArgs {
     /// Pull without printing progress information
     #[arg(long)]
     pub(crate) quiet_pull: bool,
+    /// Suppress the build output
+    #[arg(long)]
+    pub(crate) quiet_build: bool,
+    /// Print no progress of pulls and builds
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    /// Remove containers for services not defined in the Compose file
+    #[arg(long)]
+    pub(crate) remove_orphans: bool,
     /// The service
     pub(crate) service: String,
     /// The command and its arguments
@@ -111,6 +131,9 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     project.service(&args.service)?;
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
     let request = run_request(&args, &project, tty)?;
+    if args.remove_orphans {
+        down::remove_orphans(invocation).await?;
+    }
     deploy_missing(invocation, &project, &args).await?;
     let route = Route::new(&["deployments", &project.name, "services", &args.service, "run"]);
     let mut events = invocation.client.events(Some(&project.name), None);
@@ -237,7 +260,10 @@ fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff
         command: args.command.clone(),
         entrypoint: args.entrypoint.as_deref().map(split_words).transpose()?,
         name: args.name.clone(),
-        environment: resolve_variables(&args.env),
+        environment: [env_file::read_all(&args.env_from_file)?, resolve_variables(&args.env)]
+            .concat(),
+        cap_add: args.cap_add.clone(),
+        cap_drop: args.cap_drop.clone(),
         labels: args.label.iter().map(label).collect::<BTreeMap<_, _>>(),
         user: args.user.clone(),
         working_dir: args.workdir.clone(),
@@ -282,7 +308,10 @@ async fn deploy_missing(
     let catalog = ImageCatalog::read(client, &needed).await?;
     let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
     let images = {
-        let quiet = Quiet::transfers(args.quiet_pull);
+        let quiet = Quiet {
+            transfers: args.quiet_pull || args.quiet,
+            builds: args.quiet_build || args.quiet,
+        };
         let on_event = image_progress::show(&watch.display, invocation.output, quiet);
         pull::prepare(client, project, &needed, &options, sources, &on_event).await?
     };

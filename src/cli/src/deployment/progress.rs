@@ -223,6 +223,17 @@ pub(crate) fn canary_hints(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<S
     canaries.map(hint).collect()
 }
 
+/// Warns of paused containers, which a start does not resume. They are no error, as copies of data pause them, too.
+pub(crate) fn warn_of_pauses(invocation: &Invocation, snapshot: &Snapshot, filter: &ServiceFilter) {
+    for Service { project, name, .. } in snapshot.services(filter) {
+        if snapshot.containers.iter().any(|it| it.paused && it.service == *name) {
+            invocation.output.warn(&format!(
+                "service {name} is paused; unless Fizz is copying its data, resume it with `fizz unpause {name} -p {project}`"
+            ));
+        }
+    }
+}
+
 /// What a service runs after its rollout has failed, and what the user can do. The lines follow the reason.
 pub(crate) async fn failure_details(
     invocation: &Invocation,

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
 use fizz_client::{DeployOptions, Project, deploy::submit};
+use fizz_model::spec::ServiceSpec;
 use fizz_wire::Deployed;
 
 use super::{
@@ -68,6 +69,12 @@ pub(crate) struct UpArgs {
     /// Restrict attaching to the specified services
     #[arg(long, value_name = "SERVICE")]
     pub(crate) attach: Vec<String>,
+    /// Also attach to the services that the named ones depend on
+    #[arg(long, conflicts_with = "attach")]
+    pub(crate) attach_dependencies: bool,
+    /// There is no interactive menu
+    #[arg(long, hide = true, require_equals = true, value_parser = ["false"])]
+    pub(crate) menu: Option<String>,
     /// Do not attach (stream logs) to the specified services
     #[arg(long, value_name = "SERVICE")]
     pub(crate) no_attach: Vec<String>,
@@ -142,6 +149,7 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
             progress::canary_hints(&snapshot, &filter)
                 .iter()
                 .for_each(|text| invocation.output.note(text));
+            progress::warn_of_pauses(invocation, &snapshot, &filter);
         }
         image_volumes::warn(invocation, &project, &deployed.plan).await;
         backup_targets::check(invocation, &project).await;
@@ -196,14 +204,17 @@ async fn adopt(
 
 /// The options of the deployment.
 fn up_options(project: &Project, args: &UpArgs) -> Result<DeployOptions, CliError> {
+    let options = args.flags.options(project, &args.services)?;
     Ok(DeployOptions {
+        // Only a new container can get new volumes.
+        force_recreate: options.force_recreate || (args.renew_anon_volumes && !options.no_recreate),
         no_deps: args.no_deps,
         always_recreate_deps: args.always_recreate_deps,
         no_start: args.no_start,
         timeout_ms: args.timeout.map(|number| number.saturating_mul(1000)),
         renew_anon_volumes: args.renew_anon_volumes,
         adopt: args.adopt,
-        ..args.flags.options(project, &args.services)?
+        ..options
     })
 }
 
@@ -236,13 +247,19 @@ async fn wait_until_up(
 
 /// The services whose output is shown.
 fn attached(project: &Project, args: &UpArgs) -> BTreeSet<String> {
+    let needed = project.with_dependencies(&args.services).unwrap_or_default();
+    let is_dependency = |service: &ServiceSpec| {
+        args.attach_dependencies && needed.iter().any(|it| it.name == service.name)
+    };
     let services = project.spec.services.values();
     let attached = services.filter(|service| {
         let name = service.init_container_of().unwrap_or(service.name.as_str());
         let contains_name = |list: &[String]| list.iter().any(|text| text == name);
         let is_selected = match (args.attach.is_empty(), args.services.is_empty()) {
             (false, _) => contains_name(&args.attach),
-            (true, false) => contains_name(&args.services) && service.attach,
+            (true, false) => {
+                (contains_name(&args.services) || is_dependency(service)) && service.attach
+            }
             (true, true) => service.attach,
         };
         is_selected && !contains_name(&args.no_attach)

@@ -3,18 +3,25 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use fizz_client::Project;
 use fizz_client::images::{
     build::build_all,
     build_request::BuildFlags,
     image_catalog::{self, ImageCatalog},
     image_transfer::ImageTransfers,
 };
+use serde_json::Value;
 
 use super::{
     image_progress::{self, Quiet},
     push::{self, PushFlags},
 };
-use crate::{error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay};
+use crate::{
+    dry_run::{self, DryRun},
+    error::CliError,
+    invocation::Invocation,
+    output::progress_display::ProgressDisplay,
+};
 
 /// `fizz build`.
 #[derive(Args, Debug)]
@@ -24,6 +31,20 @@ pub(crate) struct BuildArgs {
     /// Set build-time variables for services
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) build_arg: Vec<String>,
+    /// Build with this builder of `docker buildx` on this machine
+    #[arg(long, value_name = "NAME", conflicts_with = "on")]
+    pub(crate) builder: Option<String>,
+    /// Set SSH authentications used when building service images (use `default` for your SSH agent)
+    #[arg(long, value_name = "ID[=PATH]", conflicts_with = "on")]
+    pub(crate) ssh: Vec<String>,
+    /// Has no effect, as with BuildKit in Docker Compose
+    #[arg(short, long, hide = true)]
+    pub(crate) memory: Option<String>,
+    /// Images have no attestations
+    #[arg(long, hide = true, value_parser = ["false"])]
+    pub(crate) provenance: Option<String>,
+    #[arg(long, hide = true, value_parser = ["false"])]
+    pub(crate) sbom: Option<String>,
     /// Do not use cache when building the image
     #[arg(long)]
     pub(crate) no_cache: bool,
@@ -42,11 +63,29 @@ pub(crate) struct BuildArgs {
     /// Also build dependencies (transitively)
     #[arg(long)]
     pub(crate) with_dependencies: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
+}
+
+/// Adds the options for `docker buildx` to each `build:` of a project.
+fn add_buildx_options(project: &mut Project, args: &BuildArgs) {
+    let services =
+        project.model.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten();
+    for build in services.filter_map(|(_, service)| service.get_mut("build")?.as_object_mut()) {
+        build.extend(args.builder.iter().map(|name| ("builder".to_owned(), name.as_str().into())));
+        if let Some(keys) = build.entry("ssh").or_insert(Value::Array(vec![])).as_array_mut() {
+            keys.extend(args.ssh.iter().map(|key| key.as_str().into()));
+        }
+    }
 }
 
 /// `fizz build`.
 pub(crate) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<(), CliError> {
-    let project = invocation.load_project(&args.services)?;
+    let mut project = invocation.load_project(&args.services)?;
+    add_buildx_options(&mut project, &args);
+    if args.memory.is_some() {
+        invocation.output.warn("--memory is ignored: BuildKit can't limit the memory of a build");
+    }
     let services = match args.with_dependencies {
         true => project.with_dependencies(&args.services)?,
         false => project.services(&args.services)?,
@@ -54,6 +93,11 @@ pub(crate) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
     let buildable: Vec<_> = services.into_iter().filter(|service| service.has_build).collect();
     if buildable.is_empty() {
         invocation.output.warn("no services to build");
+    }
+    if args.dry_run.is_set {
+        let images: BTreeSet<&String> =
+            buildable.iter().map(|service| &service.container.image).collect();
+        return dry_run::show(invocation, "Image", images, "built");
     }
     let flags = BuildFlags {
         no_cache: args.no_cache,

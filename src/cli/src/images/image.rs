@@ -72,6 +72,9 @@ pub(crate) struct LoadArgs {
     /// Archive in Docker or OCI format, or `-` for standard input
     #[arg(default_value = "-")]
     archive: PathBuf,
+    /// The same as ARCHIVE, as in `docker load`
+    #[arg(short, long, value_name = "ARCHIVE", conflicts_with = "archive")]
+    input: Option<PathBuf>,
     /// Name for the image, instead of the names in the archive
     #[arg(long, value_name = "NAME[:TAG]")]
     name: Option<String>,
@@ -174,12 +177,13 @@ async fn local_node_with(invocation: &Invocation, name: &str) -> Result<Option<S
 
 async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> {
     let name = args.name.as_deref();
-    let images = if args.archive.as_os_str() != "-" {
-        let cannot_read = || CliError::io(format!("can't read {}", args.archive.display()));
-        if args.archive.is_dir() {
+    let archive = args.input.as_ref().unwrap_or(&args.archive);
+    let images = if archive.as_os_str() != "-" {
+        let cannot_read = || CliError::io(format!("can't read {}", archive.display()));
+        if archive.is_dir() {
             return Err(cannot_read()(std::io::ErrorKind::IsADirectory.into()));
         }
-        let file = tokio::fs::File::open(&args.archive).await.map_err(cannot_read())?;
+        let file = tokio::fs::File::open(archive).await.map_err(cannot_read())?;
         image_archive::upload(&invocation.client, file, name).await?
     } else if std::io::stdin().is_terminal() {
         let message = "specify an archive, or pipe one in: `docker save app:7 | fizz image load`";

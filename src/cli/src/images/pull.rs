@@ -1,5 +1,7 @@
 //! `fizz pull`: has the node pull the images of services.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use fizz_client::images::{
     image_catalog::ImageCatalog,
@@ -13,6 +15,7 @@ use fizz_model::spec::{PullPolicy, ServiceSpec};
 
 use super::image_progress::{self, Quiet};
 use crate::{
+    dry_run::{self, DryRun},
     error::CliError,
     invocation::Invocation,
     output::{format::now, progress_display::ProgressDisplay},
@@ -59,6 +62,8 @@ pub(crate) struct PullArgs {
     /// Apply pull policy
     #[arg(long, value_name = "POLICY")]
     pub(crate) policy: Option<PullWhen>,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz pull`.
@@ -94,6 +99,11 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
             let image = &service.container.image;
             invocation.output.note(&format!(" Image {image}  Skipped: it is built from source"));
         }
+    }
+    if args.dry_run.is_set {
+        let images: BTreeSet<&String> =
+            services_to_pull.iter().map(|service| &service.container.image).collect();
+        return dry_run::show(invocation, "Image", images, "pulled");
     }
     let buildable: Vec<_> = services_to_pull.iter().filter(|service| service.has_build).collect();
     let credentials = credentials_for(client, &services_to_pull).await?;

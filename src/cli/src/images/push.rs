@@ -12,7 +12,12 @@ use fizz_wire::Push;
 use futures_util::{StreamExt, stream};
 
 use super::image_progress::{self, Quiet};
-use crate::{error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay};
+use crate::{
+    dry_run::{self, DryRun},
+    error::CliError,
+    invocation::Invocation,
+    output::progress_display::ProgressDisplay,
+};
 
 /// How many images are pushed at once.
 const PUSHES_MAX: usize = 4;
@@ -27,6 +32,8 @@ pub(crate) struct PushArgs {
     /// Also push images of services declared as dependencies
     #[arg(long)]
     pub(crate) include_deps: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// The options of a push.
@@ -47,16 +54,23 @@ pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), 
         true => project.with_dependencies(&args.services)?,
         false => project.services(&args.services)?,
     };
+    if args.dry_run.is_set {
+        return dry_run::show(
+            invocation,
+            "Image",
+            &built_images(invocation, &project, &services),
+            "pushed",
+        );
+    }
     push_all(invocation, &project, &services, args.flags).await
 }
 
-/// Pushes the images that services build, with all their tags.
-pub(crate) async fn push_all(
+/// The tags of the images that services build and name. Prints why the others are skipped.
+fn built_images(
     invocation: &Invocation,
     project: &Project,
     services: &[&ServiceSpec],
-    flags: PushFlags,
-) -> Result<(), CliError> {
+) -> BTreeSet<String> {
     let mut images = BTreeSet::new();
     for service in services {
         match project.build_of(service.name.as_str()) {
@@ -69,6 +83,17 @@ pub(crate) async fn push_all(
             }
         }
     }
+    images
+}
+
+/// Pushes the images that services build, with all their tags.
+pub(crate) async fn push_all(
+    invocation: &Invocation,
+    project: &Project,
+    services: &[&ServiceSpec],
+    flags: PushFlags,
+) -> Result<(), CliError> {
+    let images = built_images(invocation, project, services);
     let references: Vec<&str> = images.iter().map(String::as_str).collect();
     let (credentials, warnings) = credentials::collect(&references).await?;
     warnings.iter().for_each(|warning| invocation.output.warn(warning));

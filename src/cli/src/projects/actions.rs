@@ -8,23 +8,20 @@ use std::{
 use clap::Args;
 use fizz_client::Route;
 use fizz_wire::{
-    Accepted, Container, ContainerState, DataChange, Deployment, Service, ServiceAction,
-    ServiceIntent, ServiceVerb,
+    Accepted, Container, ContainerState, DataChange, Service, ServiceAction, ServiceIntent,
+    ServiceVerb,
 };
 
-use super::{
-    deployments, edited_files,
-    replica_counts::parse_scale,
-    selection::{OnInvalidFile, Selection, Standing, main_services},
-};
+use super::{deployments, edited_files, replica_counts::parse_scale, selected::Selected};
 use crate::{
     containers::{self, operation},
     data::standby_waits::wait_for_last_copies,
     deployment::{
-        data_plan, lost_containers,
+        data_plan, lost_containers, progress,
         readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
         watch::ProjectWatcher,
     },
+    dry_run::{self, DryRun},
     error::CliError,
     invocation::Invocation,
 };
@@ -40,6 +37,8 @@ pub(crate) struct StartArgs {
     /// Maximum time in seconds to wait for the project to be running or healthy
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait_timeout: Option<u64>,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz stop`.
@@ -50,6 +49,8 @@ pub(crate) struct StopArgs {
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
     pub(crate) timeout: Option<u64>,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz restart`.
@@ -63,6 +64,8 @@ pub(crate) struct RestartArgs {
     /// Don't restart dependent services
     #[arg(long)]
     pub(crate) no_deps: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz kill`.
@@ -73,10 +76,15 @@ pub(crate) struct KillArgs {
     /// Signal to send to the containers
     #[arg(short, long, default_value = "SIGKILL")]
     pub(crate) signal: String,
+    /// Also kill the containers of services that are inactive, or not defined in the Compose file
+    #[arg(long)]
+    pub(crate) remove_orphans: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz rm`.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(crate) struct RmArgs {
     /// Services to remove [default: those of the Compose file whose profiles are active]
     pub(crate) services: Vec<String>,
@@ -89,6 +97,11 @@ pub(crate) struct RmArgs {
     /// Remove any anonymous volumes attached to containers
     #[arg(short, long)]
     pub(crate) volumes: bool,
+    /// Has no effect, as in Docker Compose
+    #[arg(short, long, hide = true)]
+    pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz scale`.
@@ -97,12 +110,14 @@ pub(crate) struct ScaleArgs {
     /// Services and their number of replicas
     #[arg(required = true, value_name = "SERVICE=REPLICAS")]
     pub(crate) scale: Vec<String>,
-    /// Don't start linked services (always the case; accepted for compatibility)
+    /// Don't start linked services
     #[arg(long)]
     pub(crate) no_deps: bool,
     /// Do not ask for confirmation of changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }
 
 /// Requests an action on services of a project. Returns an event id: later events in the daemon's stream show the
@@ -116,42 +131,20 @@ pub(crate) async fn request_action(
     invocation.client.post::<Accepted>(&route, action).await.map(|accepted| accepted.event)
 }
 
-/// The deployed services to which a command applies.
-struct Selected {
-    deployment: Deployment,
-    /// Their names. Empty if they are all services of the project.
-    services: Vec<String>,
-}
-
-impl Selected {
-    /// The named services, or else those that the Compose files select. `None` if none of these is deployed.
-    async fn find(invocation: &Invocation, named: &[String]) -> Result<Option<Self>, CliError> {
-        let selection = match named.is_empty() {
-            true => Selection::read(invocation, named, OnInvalidFile::UseName)?,
-            false => Selection::whole(invocation.project_name()?),
-        };
-        let project = &selection.project;
-        let deployment = deployments::get_with_services(&invocation.client, project, named).await?;
-        let (active, others): (Vec<&str>, Vec<&str>) = main_services(&deployment)
-            .into_iter()
-            .partition(|service| selection.standing(service) == Standing::Active);
-        if active.is_empty() && !others.is_empty() {
-            invocation.output.warn(&format!(
-                "no active service of the Compose file is deployed; `-p {project}` without -f selects all services"
-            ));
-            return Ok(None);
-        }
-        let services = match others.is_empty() {
-            true => named.to_vec(),
-            false => active.into_iter().map(str::to_owned).collect(),
-        };
-        Ok(Some(Self { deployment, services }))
-    }
-
-    /// An action on these services, without further options.
-    fn action(&self, action: ServiceVerb) -> ServiceAction {
-        ServiceAction { action, services: self.services.clone(), ..ServiceAction::default() }
-    }
+/// Prints the replicas for which `is_changed` holds, for a dry run.
+async fn show_dry_run(
+    invocation: &Invocation,
+    selected: &Selected,
+    done: &str,
+    is_changed: impl Fn(&Container) -> bool,
+) -> Result<(), CliError> {
+    let replicas = selected.replicas(invocation).await?;
+    dry_run::show(
+        invocation,
+        "Container",
+        replicas.iter().filter(|it| is_changed(it)).map(|it| &it.name),
+        done,
+    )
 }
 
 fn to_millis(seconds: Option<u64>) -> Option<u64> {
@@ -177,6 +170,9 @@ async fn request_and_wait(
             invocation.output.warn(&warning);
         }
     }
+    if matches!(action.action, ServiceVerb::Start | ServiceVerb::Scale) {
+        progress::warn_of_pauses(invocation, &snapshot, &filter);
+    }
     if rereads_files(action) {
         edited_files::warn(invocation, deployment, &action.services).await;
     }
@@ -190,9 +186,22 @@ fn rereads_files(action: &ServiceAction) -> bool {
         || matches!(signal.as_str(), "SIGHUP" | "HUP" | "1")
 }
 
-/// `fizz start`.
+/// The error of a command that would start services of which none is deployed.
+fn nothing_to_start() -> CliError {
+    CliError::Failed(
+        "there is no container to start\n  hint: create the containers with `fizz up -d`".into(),
+    )
+}
+
+/// `fizz start`. It also starts the dependencies.
 pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<(), CliError> {
-    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let mut selected =
+        Selected::find(invocation, &args.services).await?.ok_or_else(nothing_to_start)?;
+    selected.services.extend(selected.dependencies(invocation));
+    if args.dry_run.is_set {
+        return show_dry_run(invocation, &selected, "started", |it| !containers::is_running(it))
+            .await;
+    }
     let action = selected.action(ServiceVerb::Start);
     if !args.wait {
         return request_and_wait(invocation, &selected, &action, None, started).await;
@@ -204,6 +213,9 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
 /// `fizz stop`.
 pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
     let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    if args.dry_run.is_set {
+        return show_dry_run(invocation, &selected, "stopped", containers::is_running).await;
+    }
     let action =
         ServiceAction { timeout_ms: to_millis(args.timeout), ..selected.action(ServiceVerb::Stop) };
     request_and_wait(invocation, &selected, &action, None, stopped).await?;
@@ -212,7 +224,13 @@ pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), 
 
 /// `fizz restart`. It waits until each container that ran has restarted or was replaced.
 pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Result<(), CliError> {
-    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let selected = Selected::find(invocation, &args.services).await?;
+    let Some(selected) = selected.and_then(|it| it.without_removed(invocation)) else {
+        return Ok(());
+    };
+    if args.dry_run.is_set {
+        return show_dry_run(invocation, &selected, "restarted", |_| true).await;
+    }
     let previous = containers::list(&invocation.client, &selected.deployment.name, false).await?;
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
@@ -261,7 +279,17 @@ fn has_restarted(old: &Container, new: &Container) -> bool {
 
 /// `fizz kill`. It waits for the containers to stop only if the signal is SIGKILL, as others need not end a process.
 pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), CliError> {
-    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let selected = match args.remove_orphans && args.services.is_empty() {
+        true => {
+            let deployment = invocation.client.deployment(&invocation.project_name()?).await?;
+            deployment.map(|deployment| Selected { deployment, services: vec![] })
+        }
+        false => Selected::find(invocation, &args.services).await?,
+    };
+    let Some(selected) = selected else { return Ok(()) };
+    if args.dry_run.is_set {
+        return show_dry_run(invocation, &selected, "killed", containers::is_running).await;
+    }
     let is_sigkill = matches!(args.signal.to_ascii_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
     let action = ServiceAction { signal: Some(args.signal), ..selected.action(ServiceVerb::Kill) };
     request_and_wait(invocation, &selected, &action, None, |snapshot, filter| match is_sigkill {
@@ -283,6 +311,14 @@ pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
     if removed_containers.is_empty() {
         output.note("No stopped containers");
         return Ok(());
+    }
+    if args.dry_run.is_set {
+        return dry_run::show(
+            invocation,
+            "Container",
+            removed_containers.iter().map(|it| &it.name),
+            "removed",
+        );
     }
     let names: Vec<_> =
         removed_containers.iter().map(|container| container.name.as_str()).collect();
@@ -336,9 +372,21 @@ fn removable<'a>(
 /// `fizz scale`.
 pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<(), CliError> {
     let scale = parse_scale(&args.scale)?;
-    data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, args.yes)?;
+    let is_confirmed = args.yes || args.dry_run.is_set;
+    data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, is_confirmed)?;
     let services: Vec<String> = scale.keys().cloned().collect();
-    let Some(selected) = Selected::find(invocation, &services).await? else { return Ok(()) };
+    let deployment =
+        deployments::get_with_services(&invocation.client, &invocation.project_name()?, &services)
+            .await?;
+    let selected = Selected { deployment, services };
+    if args.dry_run.is_set {
+        return scale.iter().try_for_each(|(name, count)| {
+            dry_run::show(invocation, "Service", [name], &format!("scaled to {count}"))
+        });
+    }
+    if !args.no_deps && scale.values().any(|count| *count != 0) {
+        start_stopped_dependencies(invocation, &selected).await?;
+    }
     let action = ServiceAction { scale: scale.clone(), ..selected.action(ServiceVerb::Scale) };
     request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
         match is_scaled(snapshot, &scale) {
@@ -347,6 +395,26 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
         }
     })
     .await
+}
+
+/// Asks the nodes to start those dependencies that were stopped, or have ended for good.
+async fn start_stopped_dependencies(
+    invocation: &Invocation,
+    selected: &Selected,
+) -> Result<(), CliError> {
+    let is_stopped =
+        |name: &String| {
+            selected.deployment.services.iter().any(|it| {
+                it.name == *name && (it.intent != ServiceIntent::Run || it.stuck.is_some())
+            })
+        };
+    let services: Vec<String> =
+        selected.dependencies(invocation).into_iter().filter(is_stopped).collect();
+    if !services.is_empty() {
+        let action = ServiceAction { services, ..selected.action(ServiceVerb::Start) };
+        request_action(invocation, &selected.deployment.name, &action).await?;
+    }
+    Ok(())
 }
 
 /// What scaling would do to data. A daemon before version 0.4 has no such plan, and an unknown project or service is
@@ -404,7 +472,7 @@ mod tests {
         };
         let removed_services = |web: &str, services: &[&str], stop: bool| -> Vec<String> {
             let services = services.iter().map(|service| (*service).to_owned()).collect();
-            let args = RmArgs { services, force: false, stop, volumes: false };
+            let args = RmArgs { services, stop, ..RmArgs::default() };
             let containers = containers(web);
             removable(&[], &containers, &args)
                 .into_iter()

@@ -11,6 +11,8 @@ use tokio::{
 };
 use tracing::debug;
 
+use fizz_storage::VolumeStore;
+
 use crate::{config::Config, doctor, mesh::MeshController, tasks};
 
 /// How long the disks may take to answer. After that, the metrics do not include them.
@@ -21,6 +23,7 @@ pub(crate) struct HostStats {
     config: Arc<Config>,
     view: watch::Receiver<Arc<NodeView>>,
     mesh: Option<MeshController>,
+    volumes: Arc<VolumeStore>,
     /// Allows one measurement of the disks at a time, so that a hanging disk blocks only one thread.
     disks: Arc<Semaphore>,
 }
@@ -30,8 +33,15 @@ impl HostStats {
         config: &Config,
         view: watch::Receiver<Arc<NodeView>>,
         mesh: Option<MeshController>,
+        volumes: Arc<VolumeStore>,
     ) -> Self {
-        Self { config: Arc::new(config.clone()), view, mesh, disks: Arc::new(Semaphore::new(1)) }
+        Self {
+            config: Arc::new(config.clone()),
+            view,
+            mesh,
+            volumes,
+            disks: Arc::new(Semaphore::new(1)),
+        }
     }
 
     async fn disks(&self) -> Vec<DiskSpace> {
@@ -84,6 +94,10 @@ impl api::Host for HostStats {
             let (disks, peers) = tokio::join!(self.disks(), self.peers());
             HostStatus { disks, peers }
         })
+    }
+
+    fn lock_pauses(&self) -> BoxFuture<'_, Option<tokio::sync::OwnedMutexGuard<()>>> {
+        Box::pin(async { Some(self.volumes.acquire_pause_mutex().await) })
     }
 
     fn configured_ports(&self) -> Vec<u16> {

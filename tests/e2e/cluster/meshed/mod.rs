@@ -15,10 +15,12 @@ mod http;
 mod ingress;
 mod markers;
 pub(super) mod nat;
+mod neighbours;
 mod netns_client;
 mod published_ports;
 mod single_replica;
 mod upgrade;
+mod website_update;
 
 use std::{
     collections::BTreeSet,

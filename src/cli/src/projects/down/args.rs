@@ -2,6 +2,8 @@
 
 use clap::Args;
 
+use crate::dry_run::DryRun;
+
 /// Which images `down` removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum RemoveImages {
@@ -31,4 +33,6 @@ pub(crate) struct DownArgs {
     /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
 }

@@ -5,7 +5,10 @@ mod plan;
 
 use std::collections::BTreeSet;
 
-use fizz_client::{Route, project::no_such_service};
+use fizz_client::{
+    Route,
+    project::{Outline, no_such_service},
+};
 use fizz_wire::{
     Accepted, DataKind, DataState, Deployment, Node, ProblemKind, RemoveDeployment, RemovedImages,
     Service, Volume,
@@ -22,6 +25,7 @@ use crate::{
         readiness::{self, ServiceFilter},
         watch::ProjectWatcher,
     },
+    dry_run,
     error::CliError,
     invocation::Invocation,
     output::{
@@ -40,6 +44,22 @@ pub(crate) async fn down(invocation: &Invocation, args: DownArgs) -> Result<(), 
     remove(invocation, &Selection::read(invocation, &args.services, on_invalid)?, &args).await
 }
 
+/// Removes the deployed services that the Compose files do not have.
+pub(crate) async fn remove_orphans(invocation: &Invocation) -> Result<(), CliError> {
+    let outline = Outline::load(&invocation.globals.project_options(), true)?;
+    let Some(deployment) = invocation.client.deployment(&outline.name).await? else {
+        return Ok(());
+    };
+    let orphans =
+        main_services(&deployment).into_iter().filter(|name| !outline.services.contains_key(*name));
+    let args = DownArgs { services: orphans.map(str::to_owned).collect(), ..DownArgs::default() };
+    if args.services.is_empty() {
+        return Ok(());
+    }
+    remove(invocation, &Selection { project: outline.name.clone(), outline: Some(outline) }, &args)
+        .await
+}
+
 /// Removes what is selected of a project, and lists what stays.
 pub(crate) async fn remove(
     invocation: &Invocation,
@@ -55,7 +75,16 @@ pub(crate) async fn remove(
     check_names(selection, &inventory, &args.services)?;
     let plan = plan::plan(selection, &inventory, args);
     show_kept(invocation, &plan.kept);
-    data_plan::show_and_confirm(invocation, &plan.data, args.yes)?;
+    data_plan::show_and_confirm(invocation, &plan.data, args.yes || args.dry_run.is_set)?;
+    if args.dry_run.is_set {
+        let removed = [&plan.orphans[..], &plan.services].concat();
+        let images =
+            deployment.iter().zip(args.rmi).flat_map(|(it, which)| images_of(it, &removed, which));
+        let volumes: BTreeSet<&String> = plan.volumes.iter().map(|volume| &volume.name).collect();
+        dry_run::show(invocation, "Service", &removed, "removed")?;
+        dry_run::show(invocation, "Volume", volumes, "removed")?;
+        return dry_run::show(invocation, "Image", &images.collect::<Vec<_>>(), "removed");
+    }
     if deployment.is_none() && plan.volumes.is_empty() {
         let suggestion = match invocation.globals.project_name {
             Some(_) => deployments::did_you_mean(&invocation.client, project).await,

@@ -1,0 +1,24 @@
+//! Reads the files of `run --env-from-file`, which have the syntax of `.env`.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use fizz_compose::{dotenv, interpolate::Environment, problem::Problems};
+
+use crate::error::CliError;
+
+/// The variables of files, as `NAME=value`. A later file overrides an earlier one.
+pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<String>, CliError> {
+    let mut variables = Environment::new();
+    for path in paths {
+        let bytes =
+            fs::read(path).map_err(CliError::io(format!("can't read {}", path.display())))?;
+        let mut problems = Problems::default();
+        let source = problems.add_source(path.display().to_string());
+        let lookup = |name: &str| std::env::var(name).ok();
+        dotenv::parse(&bytes, source, &lookup, &mut variables, &mut BTreeSet::new(), &mut problems);
+        if problems.has_errors() {
+            return Err(CliError::Compose(Box::new(problems)));
+        }
+    }
+    Ok(variables.into_iter().map(|(name, value)| format!("{name}={value}")).collect())
+}

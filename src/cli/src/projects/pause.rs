@@ -1,0 +1,66 @@
+//! `fizz pause` and `fizz unpause`: suspend and resume the processes of containers.
+
+use clap::Args;
+use fizz_client::Route;
+use serde_json::Value;
+
+use super::selected::Selected;
+use crate::{
+    containers,
+    dry_run::{self, DryRun},
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        progress_display::ProgressDisplay,
+        progress_row::{Row, Severity},
+    },
+};
+
+/// `fizz pause` and `fizz unpause`.
+#[derive(Args, Debug)]
+pub(crate) struct PauseArgs {
+    /// Services [default: those of the Compose file whose profiles are active]
+    services: Vec<String>,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
+}
+
+/// Pauses or unpauses the running replicas. After a failure it still tries the others.
+pub(crate) async fn set_paused(
+    invocation: &Invocation,
+    args: PauseArgs,
+    is_paused: bool,
+) -> Result<(), CliError> {
+    let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let (verb, status) = if is_paused { ("pause", "Paused") } else { ("unpause", "Unpaused") };
+    let mut replicas = selected.replicas(invocation).await?;
+    for lost in replicas.iter().filter(|it| it.state.is_up() && containers::is_lost(it)) {
+        invocation.output.warn(&format!("can't {verb} {}, as its node is dead", lost.name));
+    }
+    replicas.retain(containers::is_running);
+    if args.dry_run.is_set {
+        return dry_run::show(
+            invocation,
+            "Container",
+            replicas.iter().map(|it| &it.name),
+            &format!("{verb}d"),
+        );
+    }
+    let display = ProgressDisplay::new(invocation.output);
+    let mut result = Ok(());
+    for replica in replicas {
+        let route = Route::new(&["containers", &replica.id, verb]);
+        let changed = invocation.client.post::<Value>(&route, &Value::Null).await;
+        let (status, severity) =
+            if changed.is_ok() { (status, Severity::Done) } else { ("Error", Severity::Warning) };
+        display.show(&Row {
+            kind: "Container",
+            name: replica.name,
+            status: status.to_owned(),
+            severity,
+        });
+        result = result.and(changed.map(drop));
+    }
+    display.finish();
+    result
+}

@@ -1,0 +1,98 @@
+//! Commands on some services of a project. `tests/differential` compares many more with Docker Compose.
+
+use super::*;
+
+const FILE: &str = r#"
+x-idle: &idle {image: busybox, stop_signal: SIGKILL}
+services:
+  db: {<<: *idle, command: sleep 600, healthcheck: {test: "true", interval: 1s}, volumes: ["data:/data"]}
+  web:
+    <<: *idle
+    command: [sh, -c, "until [ -e /end ]; do echo tick; sleep 0.2; done; exit 7"]
+    depends_on: {db: {condition: service_healthy}}
+volumes: {data: {}}
+"#;
+
+fn states(stack: &Stack) -> String {
+    stack
+        .fizz(&["ps", "-a", "--format", "{{.Service}} {{.State}}"])
+        .expect_success()
+        .stdout
+        .replace('\n', ", ")
+}
+
+#[test]
+fn only_start_needs_the_dependencies_of_a_service() {
+    let stack = Stack::new("nodeps", FILE);
+    stack.fizz(&["stop"]).expect_success();
+    stack.fizz(&["up", "-d", "--no-deps", "web"]).expect_success();
+    assert_eq!(states(&stack), "web running, ");
+    stack.up();
+    stack.fizz(&["stop", "db"]).expect_success();
+    stack.fizz(&["restart", "web"]).expect_success();
+    assert_eq!(states(&stack), "db exited, web running, ");
+    stack.fizz(&["stop"]).expect_success();
+    stack.fizz(&["start", "web"]).expect_success();
+    assert_eq!(states(&stack), "db running, web running, ");
+    stack.down();
+}
+
+#[test]
+fn a_dry_run_changes_nothing_and_a_paused_service_can_be_resumed_or_restarted() {
+    let stack = Stack::new("paused", FILE);
+    stack.up();
+    let before = stack.running();
+    let plan = stack.fizz(&["--dry-run", "down", "-v"]).expect_success().stdout;
+    assert!(plan.contains("Volume paused_data  Would be removed"), "{plan}");
+    for verb in ["stop", "restart", "kill", "pause"] {
+        assert!(
+            stack
+                .fizz(&[verb, "--dry-run"])
+                .expect_success()
+                .stdout
+                .contains("paused-db-1  Would be")
+        );
+    }
+    assert_eq!(stack.changed_since(&before), [""; 0]);
+
+    for end in ["unpause", "restart"] {
+        stack.fizz(&["pause", "db"]).expect_success();
+        assert_eq!(stack.inspect("db-1")["State"]["Paused"], true);
+        stack.fizz(&[end, "db"]).expect_success();
+        stack.fizz(&["exec", "db", "true"]).expect_success();
+    }
+    stack.down();
+}
+
+#[test]
+fn run_takes_capabilities_and_files_of_variables_and_attach_returns_the_status() {
+    let stack = Stack::new("attached", FILE);
+    stack.write("vars", "A='from file'\nB=1\n");
+    let script = "echo $A $B; chown 1 /bin 2>/dev/null || echo denied";
+    let run = [
+        "run",
+        "--rm",
+        "--no-deps",
+        "--env-from-file",
+        "vars",
+        "-e",
+        "B=2",
+        "--cap-drop",
+        "CHOWN",
+        "db",
+        "sh",
+        "-c",
+        script,
+    ];
+    assert_eq!(stack.fizz(&run).expect_success().stdout, "from file 2\ndenied\n");
+
+    stack.up();
+    let mut attach = Command::new(env!("CARGO_BIN_EXE_fizz"));
+    attach.arg("--host").arg(machine().socket()).args(["-p", "attached", "attach", "web"]);
+    let mut child = attach.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut first = [0; 4];
+    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut first).unwrap();
+    engine().docker(&["exec", "-d", "attached-web-1", "touch", "/end"]);
+    assert_eq!((&first, child.wait().unwrap().code()), (b"tick", Some(7)));
+    stack.down();
+}
