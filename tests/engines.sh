@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs test binaries with the engines and tools of a newer Debian: sudo tests/engines.sh COMMAND...
+# Runs test binaries with the engines and tools of a newer Debian: sudo tests/engines.sh [--unstable] COMMAND...
 #
 # COMMAND runs in a root directory of that release, which is created once in the user's cache. It sees the checkout, and
-# its other changes to files are discarded.
+# its other changes to files are discarded. With --unstable, the release is Debian unstable instead of Debian 13, and Docker
+# uses the containerd image store, as new installations do.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/vm/image.sh"
@@ -17,6 +18,10 @@ ROOT_PACKAGES=(
 running=
 
 main() {
+    if [[ ${1:-} == --unstable ]]; then
+        SUITE=sid
+        shift
+    fi
     (($#)) || die "takes a command, such as a test binary and its arguments"
     need_root
     need_packages mmdebstrap:mmdebstrap unshare:util-linux
@@ -26,7 +31,7 @@ main() {
 
     local root
     root=$(ensure_root)
-    mkdir "$work"/{root,upper,overlay,tmp}
+    mkdir "$work"/{root,upper,overlay,tmp,labs}
     chmod 1777 "$work/tmp"
     export -f enter
     unshare --mount --pid --fork --kill-child bash -euc 'enter "$@"' enter "$root" "$work" $$ "$@"
@@ -35,12 +40,18 @@ main() {
 # Prints the path of the root directory. Creates it if it is not in the cache.
 ensure_root() {
     local cache
-    cache=$(cached engines "$SUITE ${ROOT_PACKAGES[*]}" "a root directory of Debian $SUITE" create_engines_root) || exit
+    cache=$(cached "engines_$SUITE" "$SUITE ${ROOT_PACKAGES[*]}" "a root directory of Debian $SUITE" create_engines_root) || exit
     echo "$cache/root"
 }
 
 create_engines_root() {
-    bootstrap_debian "$SUITE" "$1/root" --include="${ROOT_PACKAGES[*]}"
+    bootstrap_debian "$SUITE" "$1/root" --include="${ROOT_PACKAGES[*]}" || return
+    [[ $SUITE == sid ]] || return 0
+    mv "$1"/root/usr/sbin/dockerd "$1"/root/usr/libexec/dockerd
+    install -m 755 /dev/stdin "$1/root/usr/sbin/dockerd" <<'SCRIPT'
+#!/bin/sh
+exec /usr/libexec/dockerd --feature containerd-snapshotter=true "$@"
+SCRIPT
 }
 
 # enter ROOT WORK PID COMMAND...: runs as the first process of new namespaces. Docker does not work under chroot(1).
@@ -53,6 +64,9 @@ enter() {
         mkdir -p "$root$directory"
         mount --rbind "$directory" "$root$directory"
     done
+    # The engines of a lab need a file system on which they can mount overlays.
+    mkdir -p "$root/var/lib/fizz-lab"
+    mount --bind "$work/labs" "$root/var/lib/fizz-lab"
     # Podman keeps its locks there.
     mount -t tmpfs tmpfs "$root/dev/shm"
     cd "$root"

@@ -100,6 +100,10 @@ DEEP=(
     cluster::monitoring::history::three_nodes cluster::monitoring::notifications::
     # The API's tests of status:: have the same faults, with evidence that they record themselves.
     cluster::monitoring::evidence::
+    # The zone's and the doctor's own tests have the same cases, and stacks::builds:: has a base image.
+    cluster::meshed::neighbours:: cluster::images::an_image_of_the_cluster
+    # It is for the newest engines. cluster::meshed::http:: updates a website, too.
+    cluster::meshed::website_update::
     # cluster::meshed::nat::nodes_behind_address_dependent finds peers by the same messages, and has the relay.
     cluster::meshed::nat::nodes_behind_endpoint_independent cluster::meshed::nat::a_rotation
 )
@@ -344,6 +348,7 @@ deep_end_to_end() {
     tests "deep e2e" "${TIMED[@]}" "$e2e" "${TIMES[@]}" "${DEEP[@]}"
     other_engines
     newer_engines
+    newest_engines
 }
 
 # Tests where the engines, rsync and restic of Debian 13 may differ. The old rsync is not in that root.
@@ -355,6 +360,31 @@ newer_engines() {
     tests "newer containerd" "${newer[@]}" FIZZ_E2E_RUNTIME=containerd "$e2e" "${TIMES[@]}" runtime::
     tests "newer podman" "${newer[@]}" FIZZ_E2E_RUNTIME=podman "$e2e" "${TIMES[@]}" runtime:: --skip runtime::images::
     tests "newer podman alone" "${newer[@]}" FIZZ_E2E_RUNTIME=podman "$e2e" "${TIMES[@]}" --test-threads 1 runtime::images::
+}
+
+# Tests with the newest engines and restic, which include updates of a website, and the comparisons with Docker's tools.
+newest_engines() {
+    local newest=(env -u FIZZ_E2E_OLD_RSYNC tests/engines.sh --unstable "${TIMED[@]}") engine
+    tests "newest restic" "${newest[@]}" "$PWD/$(binaries | grep '/fizz_storage-')" "${TIMES[@]}" restic::
+    for engine in docker containerd podman; do
+        tests "newest $engine" "${newest[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" --test-threads 2 \
+            runtime:: cluster::meshed::website_update:: --skip runtime::images::
+    done
+    tests "newest builds" "${newest[@]}" "$e2e" "${TIMES[@]}" runtime::images:: stacks::builds::
+    tests "like buildx" "${newest[@]}" tests/differential/builds.py target/debug/fizz
+    if find_compose; then
+        tests "like compose" "${newest[@]}" tests/differential/commands.py target/debug/fizz target/docker-compose --seeds 0 200
+    fi
+}
+
+# Copies Docker Compose 5 to target/docker-compose. If micromamba is installed, it gets the one from conda-forge.
+find_compose() {
+    if [[ -z ${FIZZ_TEST_COMPOSE:-} ]] &&
+        ! micromamba create -y -q -r "$work/mamba" -p "$work/compose" -c conda-forge 'docker-compose>=5,<6' >"$work/micromamba" 2>&1; then
+        echo "commands compared with Docker Compose 5; set FIZZ_TEST_COMPOSE to the path of its binary" >>"$work/untested"
+        return 1
+    fi
+    as_user cp "${FIZZ_TEST_COMPOSE:-$work/compose/bin/docker-compose}" target/docker-compose
 }
 
 # The test runner reports each test's time only with unstable options.

@@ -38,6 +38,20 @@ fn the_guide_mentions_every_command() {
     assert!(missing.is_empty(), "docs/guide/cli.md lacks {missing:?}");
 }
 
+#[test]
+fn the_guide_has_the_differences_from_compose_that_the_differential_test_accepts() {
+    let list = read("tests/differential/differences.tsv");
+    let rows = list
+        .lines()
+        .map(|line| format!("| {} |\n", line.split('\t').skip(1).collect::<Vec<_>>().join(" | ")));
+    let table = format!("| Command | Difference |\n|---|---|\n{}", rows.collect::<String>());
+    assert_generated(
+        "docs/guide/cli.md",
+        "tests/differential/differences.tsv by tests/documents.rs",
+        &table,
+    );
+}
+
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|command| !command.is_hide_set())
 }

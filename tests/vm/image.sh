@@ -87,6 +87,8 @@ bootstrap_debian() {
     local suite=$1 root=$2
     shift 2
     apt_sources | sed "s/ $(debian_suite)/ $suite/" >"$work/sources.list"
+    # Debian unstable has no separate updates.
+    sed -i '/ sid-/d' "$work/sources.list"
     # This machine's apt settings for downloads apply, too, such as a proxy or an expired snapshot.
     apt-config dump --format '%f "%v";%n' --no-empty | grep -E '^Acquire::(Check-|http)' >"$work/apt.conf" || true
     mmdebstrap --mode=root --variant=minbase --aptopt='APT::Install-Recommends "false"' --aptopt="$work/apt.conf" \
