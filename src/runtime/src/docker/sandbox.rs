@@ -12,6 +12,7 @@ use bollard::{
 use bytes::Bytes;
 use fizz_model::{ContainerId, registry::Digest};
 use futures_util::StreamExt;
+use tokio::sync::Mutex;
 
 use super::{
     connect::{CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
@@ -162,13 +163,19 @@ pub(super) async fn find(
     }
 }
 
-async fn create(engine: &Engine, request: &SandboxRequest, name: &str) -> Result<(), RuntimeError> {
-    let image = engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_image(IMAGE)).await;
-    match image {
-        Ok(_) => {}
-        Err(error) if error.is_missing() => load(engine).await?,
-        Err(error) => return Err(engine.error(error, error_context("inspect", "image", IMAGE))),
+async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
+    // With the containerd image store, one of two concurrent loads of an image fails.
+    static LOADING: Mutex<()> = Mutex::const_new(());
+    let _loading = LOADING.lock().await;
+    match engine.with_timeout(QUERY_TIMEOUT, engine.client.inspect_image(IMAGE)).await {
+        Ok(_) => Ok(()),
+        Err(error) if error.is_missing() => load(engine).await,
+        Err(error) => Err(engine.error(error, error_context("inspect", "image", IMAGE))),
     }
+}
+
+async fn create(engine: &Engine, request: &SandboxRequest, name: &str) -> Result<(), RuntimeError> {
+    ensure_image(engine).await?;
     let non_empty = |list: &[String]| (!list.is_empty()).then(|| list.to_vec());
     let host = HostConfig {
         network_mode: Some("none".to_owned()),
