@@ -6,6 +6,7 @@ use std::{
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
+use fizz_doctor::TaskState;
 use fizz_model::{
     ContainerId, Millis, MonotonicTime, ServiceKey, WallTime,
     federation::ServiceHealth,
@@ -41,6 +42,7 @@ pub struct Evidence {
     /// Why the node does not listen, by what should.
     pub(crate) listeners: BTreeMap<&'static str, String>,
     pub(crate) gateway: Option<Gateway>,
+    pub(crate) tasks: BTreeMap<&'static str, TaskState>,
 }
 
 /// One run of a container: its id, and the number of its restarts.
@@ -244,6 +246,11 @@ impl Evidence {
             Some(failure) => self.listeners.insert(name, failure),
             None => self.listeners.remove(name),
         };
+    }
+
+    /// Records the states of the daemon's background tasks.
+    pub fn record_tasks(&mut self, tasks: BTreeMap<&'static str, TaskState>) {
+        self.tasks = tasks;
     }
 
     /// Records this node's links to other clusters, if it is a gateway.

@@ -1,52 +1,43 @@
-//! Creates the components of a running daemon, and connects them by bounded queues. The [`Node`] is the state machine
-//! that makes all decisions. The other components read its *view*, a snapshot of its state. *Members* are the nodes of
-//! the cluster.
+//! Creates the components of a running daemon, and connects them by bounded queues.
 
-use std::{fs, net::SocketAddr, path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
-use fizz_api::{self as api, DaemonHandle, EventLog, Metrics, PendingRequest, Sealer};
+use fizz_api::{self as api, BackupJob, DaemonHandle, EventLog, Metrics, Sealer};
 use fizz_cluster::{access::Authority, state::ClusterState};
-use fizz_node::{ClusterConfig, Event, Node, NodeView, Now};
+use fizz_node::{ClusterConfig, Node, Now};
 use fizz_registry::NodeImages;
-use fizz_runtime::Runtime;
 use fizz_storage::VolumeStore;
 use rand_core::{OsRng, RngCore};
 use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
-use super::{
-    alerts::{AlertManager, AlertMemory, UndeliveredAlerts},
-    certificate_manager::{CertificateContext, CertificateManager},
+use crate::{
+    alerts::{AlertManager, AlertMemory},
+    background::Background,
+    certificate_manager::CertificateStore,
     clock::Clock,
     config::Config,
-    doctor::{DaemonContext, Doctor},
-    duty,
+    containers::{
+        container_inspector::ContainerInspector, container_runtime::runtime, executor::Executor,
+        prober::Prober, pull_times::PullTimes,
+    },
+    data::{data_watcher::DataWatcher, volume_backups},
+    doctor::Doctor,
     error::DaemonError,
     event_loop::EventLoop,
     federation::{FederationController, GatewayLoop},
     history::Recorder,
+    host::{host_info, host_stats::HostStats, own_address, systemd},
     http::{HttpController, HttpLoop},
-    images::{self, ImageCollector, ImageCopies},
-    members::{self, ClusterHandle, MemberClient, MemberContext, MemberListener, StartCheck},
-    mesh::{self, MeshController},
+    images,
+    members::{self, ClusterAdmin, Peers, StartCheck},
+    mesh::{self, MeshController, ingress_stats::IngressStats},
+    node_handle::NodeHandle,
+    persistence::{commits::Commits, data_directory::DataDirectory},
+    services::Services,
     shared_vault::SharedVault,
     tasks::Tasks,
     upgrade,
-};
-use crate::{
-    containers::{
-        bridged_hosts::BridgedHosts,
-        container_inspector::ContainerInspector,
-        container_runtime::runtime,
-        executor::{Executor, ExecutorContext},
-        observer::Observer,
-        prober::Prober,
-        pull_times::PullTimes,
-    },
-    data::{data_watcher::DataWatcher, volume_backups},
-    host::{allocator, disks, host_info, host_stats::HostStats, own_address, systemd},
-    mesh::ingress_stats::IngressStats,
-    persistence::{commits::Commits, data_directory::DataDirectory},
 };
 
 /// The capacity of the node's queues of requests and of events.
@@ -56,18 +47,7 @@ const EVENTS_QUEUED_MAX: usize = 1024;
 /// The capacity of the node's queue of datagrams. Further ones are dropped.
 const DATAGRAMS_QUEUED_MAX: usize = 2048;
 
-/// The components of a running daemon.
-pub(super) struct Components {
-    pub(super) event_loop: EventLoop,
-    pub(super) backend: DaemonHandle,
-    pub(super) observer: Observer,
-    pub(super) context: MemberContext,
-    pub(super) listener: Option<MemberListener>,
-    pub(super) http_loop: HttpLoop,
-    pub(super) gateway: GatewayLoop,
-}
-
-/// Creates the components and connects them.
+/// Creates the components and connects them. Nothing runs yet.
 pub(super) async fn assemble(
     config: &Config,
     data: &DataDirectory,
@@ -75,212 +55,158 @@ pub(super) async fn assemble(
     clock: Clock,
     alert_memory: AlertMemory,
     tasks: &Tasks,
-) -> Result<Components, DaemonError> {
-    let (me, now, runtime) = (data.identity.id(), clock.now(), runtime(config));
+) -> Result<(EventLoop, Services, Background), DaemonError> {
     let mesh = open_mesh(config, data).await?;
-    let node = create_node(config, data, state, mesh.as_ref(), now)?;
-    let (view_sender, view) = watch::channel(Arc::new(node.view()));
+    let node = create_node(config, data, state, mesh.as_ref(), clock.now())?;
+    let (view_sender, views) = watch::channel(Arc::new(node.view()));
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (datagrams, datagram_receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
-    let (log, vault) = (Arc::new(EventLog::starting_at(now.wall)), Arc::clone(&data.vault));
-    let inspector = Arc::new(ContainerInspector::new(config, runtime.clone(), view.clone()));
-    let admin = Arc::new(ClusterHandle::new(config, data, &view, &requests, &events, clock, tasks));
-    let (http, http_loop) =
-        HttpController::new(config, me, Arc::clone(&vault), Arc::clone(&log), clock);
-    let (context, start_checks) =
-        member_context(config, admin, &runtime, &view, &events, mesh, http)?;
-    let (federation, mesh) = (context.federation.clone(), context.mesh.clone());
-    let gateway =
-        GatewayLoop::new(config, federation, &data.identity, mesh, &requests, &log, clock);
-    let recorder = Recorder::new(config, view.clone(), runtime.clone(), vault.clone(), clock);
-    let executor_context = ExecutorContext {
-        node: me,
-        runtime: Arc::clone(&runtime),
-        mesh: context.mesh.clone(),
-        member_context: context.clone(),
-        inspector,
-        recorder: Arc::new(recorder),
-        vault,
-        view,
-        credential_helpers: config.runtime.credential_helpers.clone(),
-        pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
-        log: Arc::clone(&log),
-        events,
+    let (job_sender, backup_jobs) = mpsc::channel(volume_backups::JOBS_MAX);
+    let handle = NodeHandle { views, requests, events };
+    let (services, http_loop, start_checks) =
+        shared_services(config, data, handle, mesh, clock, tasks)?;
+    let Services { mesh, federation, log, metrics, .. } = &services;
+    let mesh_address = mesh.as_ref().map(|mesh| mesh.address_and_mtu(services.me).0);
+    let (member_client, members) = match data.credentials {
+        Some(_) => Some(
+            members::open(config, mesh_address, services.peers.clone(), datagrams, tasks).await?,
+        ),
+        None => None,
+    }
+    .unzip();
+    let requests = &services.node.requests;
+    let gateway = GatewayLoop::new(
+        config,
+        federation.clone(),
+        &data.identity,
+        mesh.clone(),
+        requests,
+        log,
         clock,
-        data_dir: config.data_dir.clone(),
-        run_dir: config.run_dir.clone(),
-    };
-    let certificates = certificate_context(&executor_context);
-    let alerts = alert_manager(&executor_context, alert_memory);
-    let observer = observer(&executor_context, &alerts);
-    let backend =
-        api_backend(config, data, &executor_context, requests, &certificates, alerts, tasks);
-    start_background_tasks(config, &executor_context, certificates, tasks);
-    let (members, listener) =
-        open_members(config, data, context.clone(), datagrams, tasks).await?.unzip();
-    let prober = Prober::new(&executor_context, config.runtime.direct_checks, tasks);
-    let executor = Executor::new(executor_context, tasks);
-    tasks.spawn("start checks", executor.clone().serve_start_checks(start_checks));
+    );
+    let alerts = Arc::new(AlertManager::new(&services, alert_memory));
+    let certificates = Arc::new(CertificateStore::new(&services));
+    let executor = Executor::new(&services, tasks);
     let event_loop = EventLoop {
         node,
         name: config.node.name.clone(),
-        commits: Commits::new(Arc::clone(&data.store), Arc::clone(&backend.metrics)),
-        members,
-        executor,
-        prober,
+        commits: Commits::new(Arc::clone(&data.store), Arc::clone(metrics)),
+        members: member_client,
+        executor: executor.clone(),
+        prober: Prober::new(&services, tasks),
         view: view_sender,
-        log,
-        metrics: Arc::clone(&backend.metrics),
+        log: Arc::clone(log),
+        metrics: Arc::clone(metrics),
         clock,
         requests: request_receiver,
         events: event_receiver,
         datagrams: datagram_receiver,
         watchdog: systemd::watchdog_interval(),
     };
-    Ok(Components { event_loop, backend, observer, context, listener, http_loop, gateway })
+    let background = Background {
+        backend: api_backend(&services, data, job_sender, &alerts, &certificates),
+        alerts,
+        certificates,
+        executor,
+        start_checks,
+        backup_jobs,
+        http_loop,
+        gateway,
+        members,
+    };
+    Ok((event_loop, services, background))
 }
 
-/// The context of requests between members, and the queue of the checks that it asks the executor for.
-fn member_context(
-    config: &Config,
-    admin: Arc<ClusterHandle>,
-    runtime: &Arc<dyn Runtime>,
-    view: &watch::Receiver<Arc<NodeView>>,
-    events: &mpsc::Sender<Event>,
-    mesh: Option<MeshController>,
-    http: HttpController,
-) -> Result<(MemberContext, mpsc::Receiver<StartCheck>), DaemonError> {
-    let volumes = Arc::new(VolumeStore::new(view.borrow().me, Arc::clone(runtime)));
-    let data = Arc::new(DataWatcher::new(Arc::clone(runtime), view.clone(), events.clone()));
-    let images = NodeImages::new(images::open_registry(config, &admin)?, Arc::clone(runtime));
-    let ((start_checks, queue), events) = (mpsc::channel(REQUESTS_QUEUED_MAX), events.clone());
-    let federation = FederationController::new(config);
-    Ok((
-        MemberContext {
-            admin,
-            events,
-            mesh,
-            http,
-            federation,
-            volumes,
-            data,
-            images,
-            start_checks,
-        },
-        queue,
-    ))
-}
-
-fn certificate_context(shared: &ExecutorContext) -> Arc<CertificateContext> {
-    Arc::new(CertificateContext {
-        daemon: shared.member_context.clone(),
-        views: shared.view.clone(),
-        vault: Arc::clone(&shared.vault),
-        runtime: Arc::clone(&shared.runtime),
-        clock: shared.clock,
-    })
-}
-
-/// Starts the work that no request waits for. A new binary that an upgrade runs as a test (a trial) does none of it.
-fn start_background_tasks(
-    config: &Config,
-    shared: &ExecutorContext,
-    certificates: Arc<CertificateContext>,
-    tasks: &Tasks,
-) {
-    if upgrade::is_trial() {
-        return;
-    }
-    tasks.spawn("data", Arc::clone(&shared.member_context.data).run());
-    let (images, views) = (shared.member_context.images.clone(), shared.view.clone());
-    let manager = CertificateManager { context: certificates, due_since: <_>::default() };
-    duty::spawn("certificates", Arc::new(manager), views.clone(), tasks);
-    let (registry, copies) = (images.registry().clone(), usize::from(config.images.copies));
-    let copies = ImageCopies { registry, copies, fetching: <_>::default() };
-    duty::spawn("image copies", Arc::new(copies), views.clone(), tasks);
-    let hosts = BridgedHosts { runtime: Arc::clone(&shared.runtime) };
-    duty::spawn("bridged hosts", Arc::new(hosts), views.clone(), tasks);
-    let (runtime, pull_times) = (Arc::clone(&shared.runtime), Arc::clone(&shared.pull_times));
-    let collector = ImageCollector { images, runtime, pull_times, views, keep: config.images.keep };
-    tasks.spawn("image gc", collector.run());
-    tasks.group(1).spawn("free memory", allocator::release_periodically());
-}
-
-/// The API's backend, which shares most of its parts with the executor.
-fn api_backend(
+/// The services, the loop behind their HTTP proxy, and the queue of the checks that other members ask for.
+fn shared_services(
     config: &Config,
     data: &DataDirectory,
-    shared: &ExecutorContext,
-    requests: mpsc::Sender<PendingRequest>,
-    certificates: &Arc<CertificateContext>,
-    alerts: Arc<AlertManager>,
+    node: NodeHandle,
+    mesh: Option<MeshController>,
+    clock: Clock,
     tasks: &Tasks,
+) -> Result<(Services, HttpLoop, mpsc::Receiver<StartCheck>), DaemonError> {
+    let me = data.identity.id();
+    let runtime = runtime(config);
+    let vault = Arc::clone(&data.vault);
+    let views = || node.views.clone();
+    let log = Arc::new(EventLog::starting_at(clock.now().wall));
+    let admin = Arc::new(ClusterAdmin::new(config, data, node.clone(), clock, tasks));
+    let (http, http_loop) = HttpController::new(config, me, vault.clone(), log.clone(), clock);
+    let (start_checks, check_queue) = mpsc::channel(REQUESTS_QUEUED_MAX);
+    let federation = FederationController::new(config);
+    let volumes = Arc::new(VolumeStore::new(me, runtime.clone()));
+    let images = NodeImages::new(images::open_registry(config, &admin)?, runtime.clone());
+    let services = Services {
+        config: config.clone(),
+        me,
+        clock,
+        metrics: Arc::new(Metrics::new()),
+        evidence: <_>::default(),
+        activities: <_>::default(),
+        recorder: Arc::new(Recorder::new(config, views(), runtime.clone(), vault.clone(), clock)),
+        inspector: Arc::new(ContainerInspector::new(config, runtime.clone(), views())),
+        pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
+        data: Arc::new(DataWatcher::new(runtime.clone(), views(), node.events.clone())),
+        peers: Peers {
+            admin: Arc::clone(&admin),
+            node: node.clone(),
+            mesh: mesh.clone(),
+            http: http.clone(),
+            federation: federation.clone(),
+            volumes: Arc::clone(&volumes),
+            images: images.clone(),
+            start_checks,
+        },
+        node,
+        runtime,
+        vault,
+        log,
+        volumes,
+        images,
+        admin,
+        mesh,
+        http,
+        federation,
+    };
+    Ok((services, http_loop, check_queue))
+}
+
+fn api_backend(
+    services: &Services,
+    data: &DataDirectory,
+    backup_jobs: mpsc::Sender<BackupJob>,
+    alerts: &Arc<AlertManager>,
+    certificates: &Arc<CertificateStore>,
 ) -> DaemonHandle {
-    let ExecutorContext { runtime, mesh, member_context, view, .. } = shared;
-    let clock = shared.clock;
-    let daemon = DaemonContext::new(shared.node, member_context.clone(), clock);
-    let metrics = Arc::new(Metrics::new());
-    let disks = disks::watch(config, Arc::clone(runtime), tasks);
-    // A new binary that an upgrade runs as a test sends no notifications.
-    if !upgrade::is_trial() {
-        alerts.start(disks.clone(), &shared.recorder.history, tasks);
-    }
-    let backend = DaemonHandle {
-        requests,
-        backup_jobs: volume_backups::start(config, shared, &metrics, tasks),
-        view: view.clone(),
-        events: Arc::clone(&shared.log),
-        history: shared.recorder.history.clone(),
-        alerts,
-        runtime: Arc::clone(runtime),
-        taken_ports_and_names: query_external_uses(&shared.inspector),
-        seal: sealer(&data.vault),
-        cluster: Arc::clone(&member_context.admin) as _,
+    let Services { config, node, mesh, .. } = services;
+    let clock = services.clock;
+    let volumes = Arc::clone(&services.volumes);
+    DaemonHandle {
+        requests: node.requests.clone(),
+        backup_jobs,
+        view: node.views.clone(),
+        events: Arc::clone(&services.log),
+        history: services.recorder.history.clone(),
+        alerts: Arc::clone(alerts) as _,
+        runtime: Arc::clone(&services.runtime),
+        taken_ports_and_names: query_external_uses(&services.inspector),
+        seal: sealer(&services.vault),
+        cluster: Arc::clone(&services.admin) as _,
         authority: Arc::new(Authority::new(&data.authority_key)),
         clock: Arc::new(move || clock.now()),
-        metrics,
-        doctor: Arc::new(Doctor::for_daemon(config.clone(), Arc::clone(runtime), daemon)),
-        ingress: Arc::new(IngressStats::new(view.clone(), mesh.clone())),
-        http: Arc::new(member_context.http.clone()),
-        federation: Arc::new(member_context.federation.clone()),
+        metrics: Arc::clone(&services.metrics),
+        doctor: Arc::new(Doctor::for_daemon(services)),
+        ingress: Arc::new(IngressStats::new(node.views.clone(), mesh.clone())),
+        http: Arc::new(services.http.clone()),
+        federation: Arc::new(services.federation.clone()),
         acme: Arc::clone(certificates) as _,
-        host: Arc::new(HostStats::new(
-            config,
-            view.clone(),
-            mesh.clone(),
-            Arc::clone(&member_context.volumes),
-        )),
-        images: member_context.images.clone(),
-        pull_times: Arc::clone(&shared.pull_times) as _,
+        host: Arc::new(HostStats::new(config, node.views.clone(), mesh.clone(), volumes)),
+        images: services.images.clone(),
+        pull_times: Arc::clone(&services.pull_times) as _,
         address_order: config.network.dns_order.into(),
-    };
-    shared.recorder.start(config, &backend, disks, tasks);
-    backend
-}
-
-fn observer(shared: &ExecutorContext, alerts: &AlertManager) -> Observer {
-    Observer {
-        node: shared.node,
-        runtime: Arc::clone(&shared.runtime),
-        inspector: Arc::clone(&shared.inspector),
-        events: shared.events.clone(),
-        evidence: alerts.evidence.clone(),
     }
-}
-
-fn alert_manager(shared: &ExecutorContext, memory: AlertMemory) -> Arc<AlertManager> {
-    Arc::new(AlertManager {
-        memory,
-        undelivered: UndeliveredAlerts::open(&shared.data_dir),
-        evidence: <_>::default(),
-        daemon: shared.member_context.clone(),
-        runtime: Arc::clone(&shared.runtime),
-        view: shared.view.clone(),
-        vault: Arc::clone(&shared.vault),
-        log: Arc::clone(&shared.log),
-        clock: shared.clock,
-    })
 }
 
 /// Opens this node's part of the WireGuard mesh, if its cluster has one. Otherwise removes what an earlier mesh has
@@ -348,22 +274,6 @@ fn has_rebooted(config: &Config) -> bool {
         had_mark.ok()
     };
     (had_mark(&config.data_dir), had_mark(&config.run_dir)) == (Some(true), Some(false))
-}
-
-/// Opens the sockets for other members, if this node is in a cluster.
-async fn open_members(
-    config: &Config,
-    data: &DataDirectory,
-    context: MemberContext,
-    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
-    tasks: &Tasks,
-) -> Result<Option<(MemberClient, MemberListener)>, DaemonError> {
-    if data.credentials.is_none() {
-        return Ok(None);
-    }
-    let mesh =
-        context.mesh.as_ref().map(|controller| controller.address_and_mtu(data.identity.id()).0);
-    Ok(Some(members::open(config, mesh, context, datagrams, tasks).await?))
 }
 
 fn sealer(vault: &Arc<SharedVault>) -> Sealer {

@@ -8,8 +8,10 @@
 //! Signals: SIGTERM and SIGINT stop the daemon. SIGHUP only logs a warning: the configuration is read at the start, and
 //! a restart does not affect containers.
 
+mod activity;
 mod alerts;
 pub mod args;
+mod background;
 mod backup;
 mod certificate_manager;
 pub mod clock;
@@ -32,64 +34,50 @@ mod images;
 mod listeners;
 mod members;
 mod mesh;
+mod node_handle;
 mod persistence;
 mod redaction;
+mod services;
 mod shared_vault;
 pub mod store;
 pub mod stream;
 pub mod tasks;
 mod upgrade;
 
-use std::{
-    io::Write as _, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration,
-};
+use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use fizz_api::{self as api, Limits, RemoteClient};
 use fizz_cluster::state::ClusterState;
 use nix::sys::prctl::set_dumpable;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::{mpsc, watch},
-};
+use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
 use alerts::AlertMemory;
 use args::DaemonArgs;
 use clock::Clock;
-use components::{Components, assemble};
+use components::assemble;
 use config::Config;
 use containers::container_runtime::runtime;
 pub use containers::pull_times;
-use data::volume_manager::VolumeManager;
 pub use data::volume_pass;
 pub use error::DaemonError;
 use event_loop::StopReason;
-use evidence::SharedEvidence;
 pub use host::host_info;
-use listeners::api_listener::{CertificateSource, Certificates};
 pub use listeners::socket;
 use listeners::socket::ApiSocket;
-use members::MemberContext;
 use persistence::commits::FailedWrite;
 use persistence::data_directory::DataDirectory;
 use persistence::disk::DirectoryLock;
 use tasks::Tasks;
 use upgrade::binaries::BinaryStore;
-use upgrade::{Candidate, PendingCandidate, TrialResult, Upgrader};
+use upgrade::{Candidate, PendingCandidate, TrialResult};
 
 /// The threads that run tasks, and the threads for blocking work: commits, the history and small files. A
 /// disk that hangs blocks up to six of them.
 const WORKER_THREADS: usize = 2;
 const BLOCKING_THREADS_MAX: usize = 12;
 
-/// Tasks that last as long as the daemon.
-const LASTING_TASKS_MAX: usize = 64;
-
-/// The capacity of the API's queue of streams from other members (the cluster's nodes).
-const STREAMS_QUEUED_MAX: usize = 16;
-
-/// The capacity of the API's queue of remote clients.
-const CLIENTS_QUEUED_MAX: usize = 16;
+/// The limit of the tasks that belong to no group of their own.
+const LASTING_TASKS_MAX: usize = 32;
 
 /// How long the daemon's tasks may take to end.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -263,35 +251,10 @@ async fn run_incarnation(
 ) -> Result<StopReason, DaemonError> {
     let me = data.identity.id();
     let tasks = Tasks::new(LASTING_TASKS_MAX);
-    let Components { mut event_loop, backend, observer, context, listener, http_loop, gateway } =
+    let (mut event_loop, services, background) =
         assemble(config, &data, state, clock, alerts, &tasks).await?;
-    let history = backend.history.clone();
-    let (MemberContext { admin, events, mesh, .. }, view) = (context.clone(), backend.view.clone());
     event_loop.commits.set_outage(outage);
-    let evidence = observer.evidence.clone();
-    tasks.spawn("observer", observer.run());
-    if !upgrade::is_trial() {
-        let (binaries, candidate) = (BinaryStore::at(&config.data_dir), pending_candidate.clone());
-        let volumes = VolumeManager::new(context.clone(), &backend, &config.data_dir, clock);
-        duty::spawn("volumes", Arc::new(volumes), view.clone(), &tasks);
-        tasks.spawn("upgrade", Upgrader { context, view: view.clone(), binaries, candidate }.run());
-        tasks.spawn("duplicates", members::duplicate::watch(config.clone(), Arc::clone(&admin)));
-        tasks.spawn("federation", gateway.run(view.clone()));
-    }
-    let (console_sender, console_address) = watch::channel(None);
-    tasks.spawn("http", http_loop.run(view.clone(), console_address));
-    if let Some(mesh) = mesh.clone() {
-        tasks.spawn_graceful("mesh", mesh.run(view, events, tasks.clone(), tasks.stopping()));
-    }
-    let (stream_sender, member_streams) = mpsc::channel(STREAMS_QUEUED_MAX);
-    if let Some(listener) = listener {
-        listener.start(&stream_sender, &tasks);
-    }
-    let remote_clients = listen_on_tcp(config, &backend, console_sender, evidence, clock, &tasks);
-    let (listener, shutdown) = (Arc::clone(&socket.listener), tasks.stopping().cancelled_owned());
-    let api =
-        api::serve(listener, member_streams, remote_clients, backend, Limits::default(), shutdown);
-    tasks.spawn_graceful("api", api);
+    background.start(&services, Arc::clone(&socket.listener), pending_candidate.clone(), &tasks);
     listen_for_signals(&tasks)?;
     info!(
         node = %me,
@@ -303,21 +266,21 @@ async fn run_incarnation(
         "fizz is running"
     );
     host::systemd::ready(&format!("node {}", config.node.name));
-    let stop_reason = event_loop.run(tasks.stopping(), admin.restart_requested()).await;
+    let stop_reason = event_loop.run(tasks.stopping(), services.admin.restart_requested()).await;
     if stop_reason == StopReason::Stopped {
         host::systemd::stopping();
         socket.remove_file();
     }
     tasks.stop(STOP_TIMEOUT).await;
-    history::close(&history, stop_reason == StopReason::LeftCluster).await;
+    history::close(&services.recorder.history, stop_reason == StopReason::LeftCluster).await;
     match stop_reason {
         StopReason::LeftCluster => {
             data.store.remove()?;
             identity::write_vault(&config.data_dir, None)?;
             identity::remove_mesh_key(&config.data_dir)?;
-            if let Some(mesh) = mesh {
+            if let Some(mesh) = &services.mesh {
                 mesh.close().await;
-                containers::leftovers::remove(&*runtime(config)).await;
+                containers::leftovers::remove(&*services.runtime).await;
             }
             Ok(StopReason::Restart)
         }
@@ -325,43 +288,6 @@ async fn run_incarnation(
             Ok(stop_reason)
         }
     }
-}
-
-/// Serves the metrics, and accepts clients of the API from other machines: at `api.listen` if that is set, and through
-/// the published console.
-fn listen_on_tcp(
-    config: &Config,
-    backend: &api::DaemonHandle,
-    console_address: watch::Sender<Option<SocketAddr>>,
-    evidence: SharedEvidence,
-    clock: Clock,
-    tasks: &Tasks,
-) -> mpsc::Receiver<RemoteClient> {
-    let (client_sender, remote_clients) = mpsc::channel(CLIENTS_QUEUED_MAX);
-    let (authority, views) = (&backend.authority, backend.view.clone());
-    if config.http.enabled && !upgrade::is_trial() {
-        tasks.spawn("console", http::console::run(views, client_sender.clone(), console_address));
-    }
-    if let Some(address) = config.metrics.listen {
-        let metrics = listeners::metrics_listener::run(address, backend.clone(), evidence.clone());
-        tasks.spawn("metrics", metrics);
-    }
-    if let Some(address) = config.api.listen {
-        let source = match &config.api.tls {
-            Some(files) => CertificateSource::Files(files.clone()),
-            None => {
-                let advertised = config.cluster.advertise.map(|address| address.ip());
-                let name = config.node.name.clone();
-                CertificateSource::Authority(Arc::clone(authority), name, advertised)
-            }
-        };
-        let certificates = Certificates::new(source, clock);
-        tasks.spawn(
-            "api.listen",
-            listeners::api_listener::run(address, certificates, client_sender, evidence),
-        );
-    }
-    remote_clients
 }
 
 /// Stops the daemon on SIGTERM and SIGINT.

@@ -20,9 +20,12 @@ mod peer;
 mod range;
 mod ruleset;
 mod runtime;
+mod tasks;
 mod udp;
 mod volumes;
 mod wireguard;
+
+use std::collections::BTreeMap;
 
 pub use backups::{BackupFacts, VolumeBackupFacts};
 pub use bpf::BpfFacts;
@@ -41,6 +44,7 @@ pub use peer::{MeshPath, Peer, PeerReport};
 pub use range::{RangeFacts, Route};
 pub use ruleset::{BlockingChain, Hook, blocking_chains, legacy_blocking_chains};
 pub use runtime::{RuntimeFacts, RuntimeProbe};
+pub use tasks::TaskState;
 pub use udp::{Holder, PortClients, PortFacts};
 pub use volumes::FileServerFacts;
 pub use wireguard::{MeshMode, WireguardFacts};
@@ -82,6 +86,8 @@ pub struct Facts {
     pub backups: FactResult<BackupFacts>,
     /// The links to other clusters, or the reason why they are unknown: no daemon.
     pub federation: FactResult<FederationFacts>,
+    /// The daemon's background tasks by name, if there is a daemon.
+    pub tasks: Option<BTreeMap<&'static str, TaskState>>,
 }
 
 /// Runs all checks.
@@ -106,5 +112,6 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         data::check(&facts.data),
         backups::check(&facts.backups),
         federation::check(&facts.federation),
+        tasks::check(facts.tasks.as_ref()),
     ]
 }

@@ -64,6 +64,8 @@ text_enum! {
         ListenerFailed = "listener_failed",
         /// All replicas of a service run on one node, although another node could run some.
         ReplicasOnOneNode = "replicas_on_one_node",
+        /// A background task of a node's daemon has ended or hangs.
+        TaskFailed = "task_failed",
     }
 }
 

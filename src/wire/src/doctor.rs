@@ -51,6 +51,8 @@ text_enum! {
         Backups = "backups",
         /// The links to other clusters.
         Federation = "federation",
+        /// The daemon's background tasks.
+        Tasks = "tasks",
     }
 }
 

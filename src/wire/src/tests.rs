@@ -128,7 +128,7 @@ fn the_texts_of_values_are_unchanged() {
         (Examiner::SPELLINGS, "daemon command"),
         (
             CheckName::SPELLINGS,
-            "udp mtu wireguard bpf clock range identity runtime forwarding dns http disk volumes data backups federation",
+            "udp mtu wireguard bpf clock range identity runtime forwarding dns http disk volumes data backups federation tasks",
         ),
         (CheckState::SPELLINGS, "ok unchecked warning failed"),
         (IngressCarrier::SPELLINGS, "programs firewall runtime"),

@@ -178,6 +178,11 @@ pub(super) fn own_problems(
         let title = format!("{listener} does not listen");
         all.push(problem(AlertKind::ListenerFailed, listener, &title).because(cause, &doctor));
     }
+    for (name, state) in &evidence.tasks {
+        let Some(finding) = state.problem(name) else { continue };
+        let failed = problem(AlertKind::TaskFailed, &format!("task {name}"), &finding.fault);
+        all.push(failed.because(finding.seen, &doctor));
+    }
     if let Some((cause, hint)) = &facts.history_problem {
         all.push(
             problem(AlertKind::HistoryFailing, "history", "the history is incomplete")

@@ -52,7 +52,7 @@ impl Duty for AlertManager {
     }
 
     async fn run(&self, channel: &Self::Item, _: &CancellationToken) -> Option<Duration> {
-        let (view, name) = (self.view(), &channel.0);
+        let (view, name) = (self.node.view(), &channel.0);
         let turn = Turn::of(name.as_str(), view.me, &view.alive_peers(), 0);
         let kind =
             view.state.channels().get(name).map(|record| ChannelKind::from(record.kind.as_str()));
@@ -109,7 +109,7 @@ impl AlertManager {
         // The failure of this node says nothing about the channel if another node has reached it meanwhile.
         let last_delivery =
             |view: &NodeView| view.state.channels().get(name).and_then(|it| it.last_delivery);
-        let is_outdated = last_delivery(view) != last_delivery(&self.view());
+        let is_outdated = last_delivery(view) != last_delivery(&self.node.view());
         if let Some(action) =
             action.filter(|it| !(is_outdated && matches!(it, ChannelAction::Failed(_))))
         {
@@ -124,7 +124,7 @@ impl AlertManager {
             return;
         };
         let result = self.deliver(&destination, &Message::default()).await;
-        let Some(channel) = self.view().state.channels().get(name).cloned() else { return };
+        let Some(channel) = self.node.view().state.channels().get(name).cloned() else { return };
         let age = Millis(
             self.clock.now().wall.0.saturating_sub(channel.last_delivery.unwrap_or_default().0),
         );
@@ -139,7 +139,7 @@ impl AlertManager {
     }
 
     pub(super) async fn send_test(&self, name: &ChannelName) -> Result<(), String> {
-        let destination = self.open(&self.view(), name)?;
+        let destination = self.open(&self.node.view(), name)?;
         let message =
             Message { id: format!("msg_test{}", self.clock.now().wall.0), ..Message::default() };
         let result = self.deliver(&destination, &message).await;
@@ -156,9 +156,9 @@ impl AlertManager {
     }
 
     async fn deliver(&self, destination: &Destination, message: &Message) -> Result<(), Rejection> {
-        let view = self.view();
+        let view = self.node.view();
         let notification = Notification {
-            cluster: self.daemon.admin.name_and_id().0,
+            cluster: self.admin.name_and_id().0,
             node: view.name_of(view.me),
             firing: message.firing.clone(),
             resolved: message.resolved.clone(),
@@ -176,7 +176,7 @@ impl AlertManager {
 
     async fn record(&self, name: &ChannelName, action: ChannelAction) {
         let request = Request::Channel(Box::new(ChannelRequest { name: name.clone(), action }));
-        if let Ok(Err(why)) = timeout(RECORD_TIMEOUT, self.daemon.ask_local_node(request)).await {
+        if let Ok(Err(why)) = timeout(RECORD_TIMEOUT, self.node.request(request)).await {
             warn!(%name, %why, "can't record a notification, so another node may send it again");
         }
     }

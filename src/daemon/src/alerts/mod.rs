@@ -24,24 +24,25 @@ use fizz_node::NodeView;
 use fizz_runtime::Runtime;
 use fizz_wire::{Alert, Event, EventKind};
 use futures_util::future::BoxFuture;
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::info;
 
-pub(crate) use self::undelivered::UndeliveredAlerts;
+use self::undelivered::UndeliveredAlerts;
 use crate::{
+    activity::{Activities, Activity},
     clock::Clock,
     containers::main_process::MainProcess,
-    duty,
     evidence::SharedEvidence,
+    federation::FederationController,
     host::disks::Disks,
-    members::MemberContext,
+    http::HttpController,
+    members::ClusterAdmin,
     mesh::MeshController,
+    node_handle::NodeHandle,
     redaction::Redactor,
+    services::Services,
     shared_vault::SharedVault,
-    tasks::{self, Tasks},
+    tasks,
 };
 
 /// The time between two searches for problems.
@@ -68,38 +69,41 @@ struct Memory {
 
 /// Watches for problems, and sends notifications about them.
 pub(crate) struct AlertManager {
-    pub(crate) memory: AlertMemory,
-    pub(crate) undelivered: UndeliveredAlerts,
-    pub(crate) evidence: SharedEvidence,
-    pub(crate) daemon: MemberContext,
-    pub(crate) runtime: Arc<dyn Runtime>,
-    pub(crate) view: watch::Receiver<Arc<NodeView>>,
-    pub(crate) vault: Arc<SharedVault>,
-    pub(crate) log: Arc<EventLog>,
-    pub(crate) clock: Clock,
+    memory: AlertMemory,
+    undelivered: UndeliveredAlerts,
+    evidence: SharedEvidence,
+    activities: Activities,
+    node: NodeHandle,
+    admin: Arc<ClusterAdmin>,
+    federation: FederationController,
+    runtime: Arc<dyn Runtime>,
+    vault: Arc<SharedVault>,
+    log: Arc<EventLog>,
+    clock: Clock,
 }
 
 impl AlertManager {
-    pub(crate) fn start(self: &Arc<Self>, disks: Disks, history: &History, tasks: &Tasks) {
-        tasks.spawn("alert facts", Arc::clone(self).gather_facts(disks, history.clone()));
-        let manager = Arc::clone(self);
-        tasks.spawn("alerts", async move {
-            loop {
-                manager.check(&manager.view());
-                sleep(tick::until_next(CHECK_INTERVAL)).await;
-            }
-        });
-        tasks.spawn("ports", Arc::clone(self).watch_ports());
-        tasks.spawn("oom kills", Arc::clone(self).watch_oom_kills());
-        if let Some(mesh) = self.daemon.mesh.clone() {
-            tasks.spawn("taken ports", Arc::clone(self).watch_published_ports(mesh));
+    pub(crate) fn new(services: &Services, memory: AlertMemory) -> Self {
+        Self {
+            memory,
+            undelivered: UndeliveredAlerts::open(&services.config.data_dir),
+            evidence: services.evidence.clone(),
+            activities: services.activities.clone(),
+            node: services.node.clone(),
+            admin: Arc::clone(&services.admin),
+            federation: services.federation.clone(),
+            runtime: Arc::clone(&services.runtime),
+            vault: Arc::clone(&services.vault),
+            log: Arc::clone(&services.log),
+            clock: services.clock,
         }
-        tasks.spawn("requests", Arc::clone(self).watch_proxy());
-        duty::spawn("notifications", Arc::clone(self), self.view.clone(), tasks);
     }
 
-    fn view(&self) -> Arc<NodeView> {
-        self.view.borrow().clone()
+    pub(crate) async fn watch_problems(self: Arc<Self>, activity: Activity) {
+        loop {
+            activity.run(async { self.check(&self.node.view()) }).await;
+            sleep(tick::until_next(CHECK_INTERVAL)).await;
+        }
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
@@ -111,10 +115,16 @@ impl AlertManager {
     }
 
     /// Follows the measurements of the disks, and looks at the history after each.
-    async fn gather_facts(self: Arc<Self>, mut measurements: Disks, history: History) {
+    pub(crate) async fn gather_facts(
+        self: Arc<Self>,
+        mut measurements: Disks,
+        history: History,
+        activity: Activity,
+    ) {
         while measurements.changed().await.is_ok() {
             let (disks, history) = (measurements.borrow_and_update().clone(), history.clone());
-            let problem = tasks::blocking(move || history.problem()).await.ok().flatten();
+            let problem =
+                activity.run(tasks::blocking(move || history.problem())).await.ok().flatten();
             // A full disk is the cause of a history that can't be written, and has its own alert.
             let has_space = disks.iter().all(|disk| disk.problem().is_none());
             self.memory().facts =
@@ -122,21 +132,24 @@ impl AlertManager {
         }
     }
 
-    async fn watch_published_ports(self: Arc<Self>, mesh: MeshController) {
+    pub(crate) async fn watch_published_ports(
+        self: Arc<Self>,
+        mesh: MeshController,
+        activity: Activity,
+    ) {
         loop {
-            let taken = mesh.taken_ports(&self.view()).await;
+            let taken = activity.run(mesh.taken_ports(&self.node.view())).await;
             self.evidence.lock().record_taken_ports(taken);
             sleep(tick::until_next(TAKEN_PORTS_INTERVAL)).await;
         }
     }
 
-    async fn watch_proxy(self: Arc<Self>) {
-        let http = &self.daemon.http;
+    pub(crate) async fn watch_proxy(self: Arc<Self>, http: HttpController, activity: Activity) {
         loop {
             self.evidence.lock().record_listener(PROXY_LISTENER, http.listener_failure());
-            if let Some(routes) = http.request_counts().await {
+            if let Some(routes) = activity.run(http.request_counts()).await {
                 self.evidence.lock().record_requests(
-                    &self.view(),
+                    &self.node.view(),
                     routes,
                     self.clock.now().monotonic,
                 );
@@ -148,7 +161,8 @@ impl AlertManager {
     /// The state of everything now. It also publishes the kills for lack of memory since the last call.
     fn assess(&self, view: &NodeView, facts: &LocalFacts, now: WallTime) -> Assessment {
         let mut evidence = self.evidence.lock();
-        evidence.record_gateway(self.daemon.federation.gateway());
+        evidence.record_tasks(self.activities.states());
+        evidence.record_gateway(self.federation.gateway());
         for (id, count) in evidence.advance(view, now) {
             let Some(container) = view.state.container(id) else { continue };
             self.log.append(Event {
@@ -213,7 +227,7 @@ impl api::Alerts for AlertManager {
     }
 
     fn report(&self) -> Report {
-        self.check(&self.view())
+        self.check(&self.node.view())
     }
 
     fn test<'a>(&'a self, channel: &'a ChannelName) -> BoxFuture<'a, Result<(), String>> {

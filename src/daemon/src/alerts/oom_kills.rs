@@ -1,7 +1,7 @@
 //! Counts the processes that the kernel kills for lack of memory in Podman's containers. The other runtimes report each
 //! kill as an event.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use fizz_alerts::Run;
 use fizz_io::tick;
@@ -9,7 +9,7 @@ use fizz_model::WallTime;
 use tokio::time::sleep;
 
 use super::AlertManager;
-use crate::containers::counters::Source;
+use crate::{activity::Activity, containers::counters::Source};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -23,18 +23,18 @@ struct Watched {
 }
 
 impl AlertManager {
-    pub(super) async fn watch_oom_kills(self: Arc<Self>) {
+    pub(crate) async fn watch_oom_kills(self: Arc<Self>, activity: Activity) {
         let started = self.clock.now().wall;
         loop {
             match self.runtime.info().await {
                 Ok(runtime) if runtime.name == "podman" => break,
-                Ok(_) => return,
+                Ok(_) => return pending().await,
                 Err(_) => sleep(INTERVAL).await,
             }
         }
         let mut watched = BTreeMap::new();
         loop {
-            watched = self.count_oom_kills(watched, started).await;
+            watched = activity.run(self.count_oom_kills(watched, started)).await;
             sleep(tick::until_next(INTERVAL)).await;
         }
     }
@@ -44,7 +44,7 @@ impl AlertManager {
         mut before: BTreeMap<Run, Watched>,
         started: WallTime,
     ) -> BTreeMap<Run, Watched> {
-        let view = self.view();
+        let view = self.node.view();
         let running: Vec<_> =
             view.state.containers().filter(|it| it.node == view.me && it.state.is_up()).collect();
         let mut watched = BTreeMap::new();

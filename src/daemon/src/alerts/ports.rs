@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use super::{AlertManager, CHECK_INTERVAL};
-use crate::containers::main_process::MainProcess;
+use crate::{activity::Activity, containers::main_process::MainProcess};
 
 /// How long a replica has before its ports are first looked at.
 const FIRST_DELAY: Millis = Millis::from_secs(2);
@@ -43,17 +43,17 @@ struct Watched {
 }
 
 impl AlertManager {
-    pub(super) async fn watch_ports(self: Arc<Self>) {
+    pub(crate) async fn watch_ports(self: Arc<Self>, activity: Activity) {
         let mut watch = PortWatch::default();
         loop {
-            self.look_at_ports(&mut watch).await;
+            activity.run(self.look_at_ports(&mut watch)).await;
             sleep(tick::until_next(CHECK_INTERVAL)).await;
         }
     }
 
     /// Looks at the ports that are due.
     async fn look_at_ports(&self, watch: &mut PortWatch) {
-        let view = self.view();
+        let view = self.node.view();
         let mut before = std::mem::take(&mut watch.0);
         let servers: Vec<Server<'_>> = servers(&view).collect();
         for server in servers {

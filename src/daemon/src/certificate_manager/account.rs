@@ -7,9 +7,9 @@ use fizz_node::{CERTIFICATES, CertificateRequest, Refusal};
 use fizz_wire as wire;
 use futures_util::future::BoxFuture;
 
-use super::context::CertificateContext;
+use super::store::CertificateStore;
 
-impl api::Acme for CertificateContext {
+impl api::Acme for CertificateStore {
     fn account(&self) -> Result<Option<wire::AcmeAccount>, Refusal> {
         Ok(self.stored_account().map_err(Refusal::Conflict)?.map(wire_account))
     }
@@ -21,7 +21,7 @@ impl api::Acme for CertificateContext {
         Box::pin(async move {
             let conflict = |why: &dyn std::fmt::Display| Refusal::Conflict(why.to_string());
             // Check first that the account can be stored, so that none is created in vain.
-            self.view().state.supports(CERTIFICATES).map_err(|error| conflict(&error))?;
+            self.node.view().state.supports(CERTIFICATES).map_err(|error| conflict(&error))?;
             let vault = self.vault.get().map_err(|error| conflict(&error))?;
             let current = self.stored_account().map_err(Refusal::Conflict)?;
             let is_new_authority =

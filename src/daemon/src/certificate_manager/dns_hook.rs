@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::context::CertificateContext;
+use super::store::CertificateStore;
 use crate::{mesh::RESOLV_CONF, redaction::Redactor};
 
 /// How long one run may take. The wait until the record is on all name servers ends at the same time.
@@ -54,9 +54,9 @@ impl DnsRecord {
     }
 
     /// Publishes the record, and waits until its name servers have it.
-    pub(super) async fn present(&self, context: &CertificateContext) -> Result<(), HookError> {
+    pub(super) async fn present(&self, store: &CertificateStore) -> Result<(), HookError> {
         let started = Instant::now();
-        self.run(context, "present").await?;
+        self.run(store, "present").await?;
         let limit = RUN_TIMEOUT.saturating_sub(started.elapsed());
         if !self.dns.wait_for_record(&self.name, &self.value, limit).await {
             warn!(
@@ -68,26 +68,26 @@ impl DnsRecord {
     }
 
     /// Removes the record.
-    pub(super) async fn clean_up(&self, context: &CertificateContext) {
-        if let Err(error) = self.run(context, "cleanup").await {
+    pub(super) async fn clean_up(&self, store: &CertificateStore) {
+        if let Err(error) = self.run(store, "cleanup").await {
             warn!(%error, record = self.name, "can't remove a challenge's DNS record");
         }
     }
 
-    async fn run(&self, context: &CertificateContext, verb: &str) -> Result<(), HookError> {
+    async fn run(&self, store: &CertificateStore, verb: &str) -> Result<(), HookError> {
         let failed =
             |why: &dyn std::fmt::Display| HookError::Failed(format!("{}: {why}", self.job));
         let request =
-            self.request(&context.view(), verb).ok_or_else(|| failed(&"it is not deployed"))?;
-        let container = match context.daemon.ask_local_node(Request::Run(Box::new(request))).await {
+            self.request(&store.node.view(), verb).ok_or_else(|| failed(&"it is not deployed"))?;
+        let container = match store.node.request(Request::Run(Box::new(request))).await {
             Ok(Response::Recorded(container)) => container,
             Ok(_) => return Err(failed(&"the node returned no container id")),
             Err(Refusal::Elsewhere(node)) => return Err(HookError::Elsewhere(node)),
             Err(error) => return Err(failed(&error)),
         };
-        let result = wait_for_success(context, container).await;
+        let result = wait_for_success(store, container).await;
         let removal = Request::Remove { container, force: true, volumes: true };
-        if let Err(error) = context.daemon.ask_local_node(removal).await {
+        if let Err(error) = store.node.request(removal).await {
             warn!(%error, %container, "can't remove the DNS job's container");
         }
         result.map_err(|why| failed(&why))
@@ -106,30 +106,29 @@ impl DnsRecord {
 }
 
 /// Waits until a container has ended. The error says how it failed.
-async fn wait_for_success(context: &CertificateContext, id: ContainerId) -> Result<(), String> {
+async fn wait_for_success(store: &CertificateStore, id: ContainerId) -> Result<(), String> {
     let has_ended = |view: &Arc<NodeView>| {
         view.state.container(id).is_none_or(|container| container.state.has_ended())
     };
-    if timeout(RUN_TIMEOUT, context.views.clone().wait_for(has_ended)).await.is_err() {
+    if timeout(RUN_TIMEOUT, store.node.views.clone().wait_for(has_ended)).await.is_err() {
         return Err(format!("it did not finish within {} s", RUN_TIMEOUT.as_secs()));
     }
     let container =
-        context.view().state.container(id).cloned().ok_or("its container was removed")?;
+        store.node.view().state.container(id).cloned().ok_or("its container was removed")?;
     match container.exit_code {
         Some(0) => Ok(()),
-        Some(status) => Err(format!(
-            "it exited with status {status}: {}",
-            last_lines(context, &container).await
-        )),
+        Some(status) => {
+            Err(format!("it exited with status {status}: {}", last_lines(store, &container).await))
+        }
         None => Err(container.reason.as_deref().unwrap_or("it did not start").to_owned()),
     }
 }
 
-async fn last_lines(context: &CertificateContext, container: &ContainerRecord) -> String {
+async fn last_lines(store: &CertificateStore, container: &ContainerRecord) -> String {
     let Some(runtime_id) = &container.runtime_id else { return String::new() };
     let request = LogsRequest { follow: false, tail: Some(QUOTED_LINES), since: None, until: None };
     let lines =
-        timeout(LOGS_TIMEOUT, context.runtime.logs(runtime_id, request).collect::<Vec<_>>()).await;
+        timeout(LOGS_TIMEOUT, store.runtime.logs(runtime_id, request).collect::<Vec<_>>()).await;
     let lines = lines.unwrap_or_default().into_iter().flatten();
     let mut text = String::new();
     for line in lines {
@@ -137,7 +136,7 @@ async fn last_lines(context: &CertificateContext, container: &ContainerRecord) -
         // A secret may span the parts of a long line.
         text.extend((!line.partial).then_some(' '));
     }
-    Redactor::for_project(&context.view(), &context.vault, &container.service.project)
+    Redactor::for_project(&store.node.view(), &store.vault, &container.service.project)
         .redact(&mut text);
     text.trim_end().to_owned()
 }

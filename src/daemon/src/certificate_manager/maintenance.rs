@@ -7,26 +7,26 @@ use fizz_node::{CertificateRequest, CertificateSource, Issuer, ORDER_TIME_MAX};
 use rand_core::{OsRng, RngCore};
 use tracing::debug;
 
-use super::context::CertificateContext;
+use super::store::CertificateStore;
 
 /// Checks a host's certificate once, if that is this node's turn.
-pub(super) async fn run(context: &CertificateContext, host: &HostName) {
-    let (view, key) = (context.view(), CertificateId::managed(host));
+pub(super) async fn run(store: &CertificateStore, host: &HostName) {
+    let (view, key) = (store.node.view(), CertificateId::managed(host));
     let record = view.state.certificates().get(&key).filter(|_| view.maintains_certificate(host));
     let Some(record) = record.cloned() else { return };
     let source =
-        view.certificate_needs(context.clock.now().wall).remove(host).map(|need| need.source);
+        view.certificate_needs(store.clock.now().wall).remove(host).map(|need| need.source);
     drop(view);
     let request = match (source, &record.issued) {
         (Some(CertificateSource::Ordered(Issuer::Acme { .. })), Some(issued)) => {
-            suggested_renewal(context, &key, issued).await
+            suggested_renewal(store, &key, issued).await
         }
         (Some(CertificateSource::Ordered(_)), _) => None,
-        (_, _) => is_removable(&record, context.clock.now().wall)
+        (_, _) => is_removable(&record, store.clock.now().wall)
             .then(|| CertificateRequest::Remove(key.clone())),
     };
     if let Some(request) = request
-        && let Err(error) = context.request(request).await
+        && let Err(error) = store.request(request).await
     {
         debug!(%error, host = %key.name, "can't update a certificate; retrying at the next check");
     }
@@ -41,11 +41,11 @@ fn is_removable(record: &CertificateRecord, now: WallTime) -> bool {
 
 /// Asks the authority when to renew a certificate. Returns a request if the planned time is outside its window.
 async fn suggested_renewal(
-    context: &CertificateContext,
+    store: &CertificateStore,
     key: &CertificateId,
     issued: &CertificateInfo,
 ) -> Option<CertificateRequest> {
-    let (account, bundle) = (context.stored_account().ok()??, context.stored_bundle(key).ok()??);
+    let (account, bundle) = (store.stored_account().ok()??, store.stored_bundle(key).ok()??);
     let (start, end) = account.connect().await.ok()?.renewal_window(&bundle.pem).await?;
     // A random time spreads the load on the authority.
     let renew_at = WallTime(start.0 + OsRng.next_u64() % (end.0 - start.0));

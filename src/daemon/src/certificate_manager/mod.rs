@@ -2,7 +2,7 @@
 //! ([`NodeView::order_delay`]) before it starts an order that is due, so that usually only one node does.
 
 mod account;
-mod context;
+mod store;
 mod dns_hook;
 mod maintenance;
 mod order;
@@ -13,10 +13,10 @@ use std::{
     time::Duration,
 };
 
-pub(super) use context::CertificateContext;
 use fizz_cluster::state::CertificateKind;
 use fizz_model::{HostName, MonotonicTime, WallTime};
 use fizz_node::{CertificateSource, Issuer, NodeView};
+pub(super) use store::CertificateStore;
 use tokio_util::sync::CancellationToken;
 
 use crate::duty::Duty;
@@ -29,9 +29,9 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 /// The duty to order and maintain certificates.
 pub(super) struct CertificateManager {
-    pub(super) context: Arc<CertificateContext>,
+    store: Arc<CertificateStore>,
     /// For each due order: when this node first saw that it is due, on the monotonic clock.
-    pub(super) due_since: Mutex<BTreeMap<HostName, MonotonicTime>>,
+    due_since: Mutex<BTreeMap<HostName, MonotonicTime>>,
 }
 
 /// What is to be done for a host.
@@ -45,6 +45,7 @@ pub(super) enum Job {
 impl Duty for CertificateManager {
     type Item = (HostName, Job);
 
+    const RUN_TIME_MAX: Option<Duration> = Some(Duration::from_secs(2 * 3600));
     const DEBOUNCE: Duration = Duration::from_millis(200);
     const LIST_INTERVAL: Option<Duration> = Some(Duration::from_secs(5));
 
@@ -64,12 +65,12 @@ impl Duty for CertificateManager {
     async fn run(&self, (host, job): &Self::Item, _: &CancellationToken) -> Option<Duration> {
         match job {
             Job::Order(issuer) => {
-                order::run(Arc::clone(&self.context), host.clone(), issuer.clone()).await;
+                order::run(Arc::clone(&self.store), host.clone(), issuer.clone()).await;
                 // All nodes share the backoff after a failure: it is in the record, and unlists the order.
                 Some(Duration::ZERO)
             }
             Job::Maintain(_) => {
-                maintenance::run(&self.context, host).await;
+                maintenance::run(&self.store, host).await;
                 Some(MAINTENANCE_INTERVAL)
             }
         }
@@ -77,10 +78,14 @@ impl Duty for CertificateManager {
 }
 
 impl CertificateManager {
+    pub(super) fn new(store: Arc<CertificateStore>) -> Self {
+        Self { store, due_since: Mutex::default() }
+    }
+
     /// The orders for which this node's turn has come.
     fn orders(&self, view: &NodeView) -> Vec<(HostName, Job)> {
         let mut due_since = self.due_since.lock().unwrap_or_else(PoisonError::into_inner);
-        let (due_before, now) = (std::mem::take(&mut *due_since), self.context.clock.now());
+        let (due_before, now) = (std::mem::take(&mut *due_since), self.store.clock.now());
         let mut orders = vec![];
         for (host, need) in view.certificate_needs(now.wall) {
             let CertificateSource::Ordered(issuer) = need.source else { continue };

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{
-    context::CertificateContext,
     dns_hook::{DnsRecord, HookError},
+    store::CertificateStore,
 };
 
 /// How long an order may take. It ends well before its claim does.
@@ -46,17 +46,17 @@ impl From<OrderError> for Abort {
 
 /// An order in progress.
 struct OrderJob {
-    context: Arc<CertificateContext>,
+    store: Arc<CertificateStore>,
     key: CertificateId,
     /// The DNS record that must be removed afterwards.
     dns_record: Option<DnsRecord>,
 }
 
 /// Claims the order of a host's certificate, and carries it out unless another node's claim wins.
-pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer: Issuer) {
-    let mut job = OrderJob { context, key: CertificateId::managed(&host), dns_record: None };
+pub(super) async fn run(store: Arc<CertificateStore>, host: HostName, issuer: Issuer) {
+    let mut job = OrderJob { store, key: CertificateId::managed(&host), dns_record: None };
     let was_handed_over = job.own_attempt().is_some();
-    if let Err(error) = job.context.request(CertificateRequest::Claim(host.clone())).await {
+    if let Err(error) = job.store.request(CertificateRequest::Claim(host.clone())).await {
         debug!(%error, %host, "can't claim a certificate order");
         return sleep(REFUSAL_PAUSE).await;
     }
@@ -73,34 +73,34 @@ pub(super) async fn run(context: Arc<CertificateContext>, host: HostName, issuer
         Ok(request) => request,
         Err(Abort::Elsewhere(node)) if !was_handed_over => CertificateRequest::HandOver(host, node),
         Err(Abort::Elsewhere(node)) => {
-            let why = format!("the job can run only on {}", job.context.view().name_of(node));
+            let why = format!("the job can run only on {}", job.store.node.view().name_of(node));
             CertificateRequest::Failed(host, OrderError::new(OrderProblem::DnsRecord, why))
         }
         Err(Abort::Failed(error)) => CertificateRequest::Failed(host, error),
     };
     job.record(request).await;
     if let Some(record) = &job.dns_record {
-        record.clean_up(&job.context).await;
+        record.clean_up(&job.store).await;
     }
 }
 
 impl OrderJob {
     /// The claim in the certificate's record, if it is this node's.
     fn own_attempt(&self) -> Option<OrderAttempt> {
-        let view = self.context.view();
+        let view = self.store.node.view();
         view.state.certificates().get(&self.key)?.attempt.filter(|attempt| attempt.node == view.me)
     }
 
     /// The URL of the ACME directory of the account's authority.
     fn directory(&self) -> Option<String> {
-        self.context.stored_account().ok().flatten().map(|account| account.directory)
+        self.store.stored_account().ok().flatten().map(|account| account.directory)
     }
 
     /// Waits until the proxies of all nodes know of this node's claim, and so can answer its challenge. Returns whether
     /// this node still has the claim. If several nodes claim at once, the same claim wins on all nodes.
     async fn confirm(&self) -> bool {
         let Some(attempt) = self.own_attempt() else { return false };
-        self.context.daemon.confirm_order(&self.key.name, attempt).await;
+        self.store.peers.confirm_order(&self.key.name, attempt).await;
         self.own_attempt().is_some()
     }
 
@@ -109,13 +109,13 @@ impl OrderJob {
         let dns_hook = match issuer {
             Issuer::Acme { dns_hook } => dns_hook,
             Issuer::Authority(key) => {
-                let authority = self.context.stored_bundle(key).map_err(OrderError::other)?;
+                let authority = self.store.stored_bundle(key).map_err(OrderError::other)?;
                 let authority = authority.ok_or_else(|| OrderError::other("the CA was removed"))?;
-                let issued = certificates::issue(&authority, &host, self.context.clock.now().wall);
+                let issued = certificates::issue(&authority, &host, self.store.clock.now().wall);
                 return Ok(issued.map_err(OrderError::other)?);
             }
         };
-        let account = self.context.stored_account().map_err(OrderError::other)?;
+        let account = self.store.stored_account().map_err(OrderError::other)?;
         let account = account.ok_or_else(|| OrderError::other("the account was removed"))?;
         if account.has_public_authority() && !host.is_public() {
             return Err(
@@ -129,14 +129,14 @@ impl OrderJob {
     }
 
     async fn begin(&self, account: &Account, kind: ChallengeKind) -> Result<Order, OrderError> {
-        let current = self.context.stored_bundle(&self.key).ok().flatten();
+        let current = self.store.stored_bundle(&self.key).ok().flatten();
         let chain = current.as_ref().map(|bundle| bundle.pem.as_str());
-        Order::begin(account, &self.key.name, kind, chain, self.context.clock.now().wall).await
+        Order::begin(account, &self.key.name, kind, chain, self.store.clock.now().wall).await
     }
 
     /// Orders with HTTP-01. If port 80 does not lead to a proxy, orders again with TLS-ALPN-01.
     async fn prove_by_proxy(&self, account: &Account) -> Result<Bundle, OrderError> {
-        let view = self.context.view();
+        let view = self.store.node.view();
         let failure =
             view.state.certificates().get(&self.key).and_then(|record| record.failure.as_ref());
         let may_fall_back = failure.is_none_or(|failure| !QUICK_RETRIES.contains(&failure.count));
@@ -155,7 +155,7 @@ impl OrderJob {
         if let Some(challenge) = order.challenge().await.map_err(|_| by_http.clone())? {
             let request =
                 CertificateRequest::PresentChallenge(self.key.name.clone(), challenge.digest);
-            self.context.request(request).await.map_err(OrderError::other)?;
+            self.store.request(request).await.map_err(OrderError::other)?;
             self.confirm().await;
         }
         // TLS-ALPN-01 always fails behind a load balancer that terminates TLS, so its error is only a detail.
@@ -179,7 +179,7 @@ impl OrderJob {
         if let Some(challenge) = order.challenge().await? {
             let record = DnsRecord::new(hook, &self.key.name, challenge.dns_value).await;
             let record = self.dns_record.insert(record);
-            match record.present(&self.context).await {
+            match record.present(&self.store).await {
                 Ok(()) => {}
                 Err(HookError::Elsewhere(node)) => {
                     self.dns_record = None;
@@ -198,11 +198,11 @@ impl OrderJob {
     fn issued(&self, bundle: Bundle, is_outdated: bool) -> Result<CertificateRequest, OrderError> {
         let path = SecretPath::Certificate(self.key.clone());
         let sealed =
-            self.context.vault.seal(&path, bundle.pem.as_bytes()).map_err(OrderError::other)?;
+            self.store.vault.seal(&path, bundle.pem.as_bytes()).map_err(OrderError::other)?;
         let mut info = bundle.info;
         // If this node's clock is far ahead, a new certificate must not be due at once, again and again.
         let lifetime = Millis(info.not_after.0.saturating_sub(info.not_before.0));
-        let now = self.context.clock.now().wall;
+        let now = self.store.clock.now().wall;
         info.renew_at =
             if is_outdated { now } else { info.renew_at.max(now + Millis(lifetime.0 / 3)) };
         Ok(CertificateRequest::Issued(self.key.name.clone(), info, sealed))
@@ -211,7 +211,7 @@ impl OrderJob {
     /// Records the result. Retries as long as this node has the claim, because another order would count against the
     /// authority's rate limits.
     async fn record(&self, request: CertificateRequest) {
-        while let Err(error) = self.context.request(request.clone()).await {
+        while let Err(error) = self.store.request(request.clone()).await {
             if self.own_attempt().is_none() {
                 return;
             }

@@ -15,7 +15,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::container_inspector::ContainerInspector;
-use crate::evidence::SharedEvidence;
+use crate::{activity::Activity, evidence::SharedEvidence, services::Services};
 
 /// Events of a container within this time cause a single inspection.
 const DEBOUNCE: Duration = Duration::from_millis(15);
@@ -36,18 +36,14 @@ const LIST_ATTEMPTS_MAX: u32 = 4;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// Reports the containers of the runtime to the node, the state machine that makes all decisions.
+/// Reports the containers of the runtime to the node.
 pub(crate) struct Observer {
-    /// The node whose containers to observe.
-    pub(crate) node: NodeId,
-    /// The runtime.
-    pub(crate) runtime: Arc<dyn Runtime>,
-    /// Inspects containers and the node's inventory: its volumes, images and devices.
-    pub(crate) inspector: Arc<ContainerInspector>,
-    /// Where events for the node are sent.
-    pub(crate) events: mpsc::Sender<Event>,
-    /// Where kills for lack of memory are counted.
-    pub(crate) evidence: SharedEvidence,
+    node: NodeId,
+    runtime: Arc<dyn Runtime>,
+    inspector: Arc<ContainerInspector>,
+    events: mpsc::Sender<Event>,
+    /// Counts the kills for lack of memory.
+    evidence: SharedEvidence,
 }
 
 /// Why the observer lost a connection.
@@ -65,13 +61,24 @@ impl From<RuntimeError> for Disconnected {
 }
 
 impl Observer {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            node: services.me,
+            runtime: Arc::clone(&services.runtime),
+            inspector: Arc::clone(&services.inspector),
+            events: services.node.events.clone(),
+            evidence: services.evidence.clone(),
+        }
+    }
+
     /// Follows the runtime until the node stops.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, activity: Activity) {
         let mut retry_delay = RETRY_DELAY_MIN;
         let mut last_reason = None;
         loop {
             let mut has_connected = false;
-            match self.follow(&mut has_connected).await {
+            let Err(disconnected) = self.follow_events(&mut has_connected, &activity).await;
+            match disconnected {
                 Disconnected::Node => return,
                 Disconnected::Runtime(why) => {
                     if has_connected {
@@ -95,15 +102,12 @@ impl Observer {
         }
     }
 
-    async fn follow(&self, has_connected: &mut bool) -> Disconnected {
-        let Err(disconnected) = self.follow_events(has_connected).await;
-        disconnected
-    }
-
     async fn follow_events(
         &self,
         has_connected: &mut bool,
+        activity: &Activity,
     ) -> Result<std::convert::Infallible, Disconnected> {
+        let first_run = activity.begin_run();
         let runtime = self.query_version().await?;
         let inventory = self.query_inventory().await?;
         let evidence = self.evidence.clone();
@@ -120,6 +124,7 @@ impl Observer {
         self.send(listed).await?;
         info!(%runtime, "connected to the container runtime");
         *has_connected = true;
+        drop(first_run);
         let mut second_list_at = Some(Instant::now() + SECOND_LIST_DELAY);
         let mut next_check = Instant::now() + CHECK_INTERVAL;
         let mut due = Instant::now() + DEBOUNCE;
@@ -132,12 +137,14 @@ impl Observer {
                     record_event(&mut pending, event)?;
                 }
                 () = sleep_until(due), if !pending.is_empty() => {
+                    let _run = activity.begin_run();
                     for (container, id) in std::mem::take(&mut pending) {
                         let observation = self.inspector.inspect(&id).await?;
                         self.send(Event::ContainerObserved(container, observation)).await?;
                     }
                 }
                 () = sleep_until(second_list_at.unwrap_or(next_check)) => {
+                    let _run = activity.begin_run();
                     if second_list_at.take().is_some() {
                         let listed = self.list_containers(&mut stream, &mut pending).await?;
                         self.send(listed).await?;

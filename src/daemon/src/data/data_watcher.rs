@@ -25,7 +25,7 @@ use tokio::{
 use tracing::debug;
 
 use super::data_paths;
-use crate::tasks;
+use crate::{activity::Activity, tasks};
 
 /// How often all data is looked at.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ impl DataWatcher {
     }
 
     /// Reports until the daemon stops.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>, activity: Activity) {
         let mut last_report: Option<(Instant, Situation)> = None;
         let mut views = self.view.clone();
         loop {
@@ -81,6 +81,7 @@ impl DataWatcher {
                 drop(timeout_at(*time + REPORT_INTERVAL - CHANGE_INTERVAL, views.changed()).await);
             }
             sleep(CHANGE_INTERVAL).await;
+            let _run = activity.begin_run();
             let view = self.view();
             if view.runtime != RuntimeStatus::Up {
                 last_report = None;

@@ -33,27 +33,28 @@ use super::{
     config::{Config, NetworkDriver},
     federation::FederationController,
     http::HttpController,
-    members::{ClusterHandle, MemberContext},
+    members::ClusterAdmin,
     mesh::MeshController,
 };
-use crate::host::port_holders;
+use crate::{activity::Activities, host::port_holders, services::Services};
 
 /// Examines a machine.
 pub struct Doctor {
     config: Config,
     runtime: Arc<dyn Runtime>,
     /// The running daemon, if it examines its own machine.
-    daemon: Option<DaemonContext>,
+    daemon: Option<DaemonChecks>,
 }
 
-/// What the checks use of a running daemon. `mesh` controls the WireGuard overlay network, if there is one.
-pub(super) struct DaemonContext {
+/// The checks that need a running daemon.
+struct DaemonChecks {
     me: NodeId,
-    admin: Arc<ClusterHandle>,
+    admin: Arc<ClusterAdmin>,
     mesh: Option<MeshController>,
     http: HttpController,
     federation: FederationController,
     events: mpsc::Sender<Event>,
+    activities: Activities,
     clock: Clock,
     /// A random id of this run of the daemon.
     run_id: String,
@@ -69,14 +70,6 @@ pub fn examine_without_daemon(
     })
 }
 
-impl DaemonContext {
-    pub(super) fn new(me: NodeId, context: MemberContext, clock: Clock) -> Self {
-        let MemberContext { admin, events, mesh, http, federation, .. } = context;
-        let run_id = format!("{:016x}", OsRng.next_u64());
-        Self { me, admin, mesh, http, federation, events, clock, run_id }
-    }
-}
-
 impl Doctor {
     /// Examines a machine from outside its daemon, if it has one.
     #[must_use]
@@ -86,12 +79,23 @@ impl Doctor {
     }
 
     /// Examines the machine of this daemon.
-    pub(super) fn for_daemon(
-        config: Config,
-        runtime: Arc<dyn Runtime>,
-        daemon: DaemonContext,
-    ) -> Self {
-        Self { config, runtime, daemon: Some(daemon) }
+    pub(super) fn for_daemon(services: &Services) -> Self {
+        let daemon = DaemonChecks {
+            me: services.me,
+            admin: Arc::clone(&services.admin),
+            mesh: services.mesh.clone(),
+            http: services.http.clone(),
+            federation: services.federation.clone(),
+            events: services.node.events.clone(),
+            activities: services.activities.clone(),
+            clock: services.clock,
+            run_id: format!("{:016x}", OsRng.next_u64()),
+        };
+        Self {
+            config: services.config.clone(),
+            runtime: Arc::clone(&services.runtime),
+            daemon: Some(daemon),
+        }
     }
 
     async fn run_checks(&self) -> wire::Examination {
@@ -129,7 +133,7 @@ impl Doctor {
             Some(mesh) => mesh.degraded().await,
             None => None,
         };
-        let ahead_ms = self.daemon.as_ref().and_then(DaemonContext::clock_error_ms);
+        let ahead_ms = self.daemon.as_ref().and_then(DaemonChecks::clock_error_ms);
         Facts {
             ports: port_holders::inspect(config, self.mesh_mode()),
             peers,
@@ -155,6 +159,7 @@ impl Doctor {
                 .ok_or_else(|| "checking data requires the daemon".to_owned()),
             backups: self.backup_facts(),
             federation: self.federation_facts(),
+            tasks: self.daemon.as_ref().map(|daemon| daemon.activities.states()),
         }
     }
 
@@ -162,7 +167,7 @@ impl Doctor {
         doctor::IdentityFacts {
             machine_id_hash: machine::machine_id_hash(),
             held_copy: crate::members::duplicate::held_copy(&self.config),
-            refused_copies: self.daemon.iter().flat_map(DaemonContext::refused_copies).collect(),
+            refused_copies: self.daemon.iter().flat_map(DaemonChecks::refused_copies).collect(),
         }
     }
 

@@ -15,7 +15,7 @@ use fizz_wire as wire;
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use super::{DaemonContext, machine};
+use super::{DaemonChecks, machine};
 use crate::config::Config;
 
 /// The largest number of members that are checked at the same time.
@@ -37,7 +37,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a datagram from another address with a member's identity counts.
 const REPLAY_AGE_MAX: Millis = Millis(60_000);
 
-impl DaemonContext {
+impl DaemonChecks {
     pub(super) fn clock_error_ms(&self) -> Option<i64> {
         self.admin.view().cluster.as_ref()?.clock_error_ms
     }

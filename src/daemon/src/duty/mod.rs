@@ -18,12 +18,15 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::tasks::Tasks;
+use crate::activity::Activity;
 
 /// Work that a node repeats for as long as its view (the snapshot of its state) asks for it.
 pub(crate) trait Duty: Send + Sync + 'static {
     /// What one run works on. The runs for an item follow each other for as long as it stays listed.
     type Item: Clone + Ord + Send + Sync;
+
+    /// A run that takes longer is reported as hanging. `None` if its time depends on the amount of data.
+    const RUN_TIME_MAX: Option<Duration> = Some(Duration::from_secs(10 * 60));
 
     /// How long to wait for further changes of the view before the items are listed again.
     const DEBOUNCE: Duration = Duration::ZERO;
@@ -66,21 +69,18 @@ struct Listed {
 }
 
 /// Drives a duty until the daemon stops.
-pub(crate) fn spawn(
-    name: &'static str,
+pub(crate) async fn run(
     duty: Arc<impl Duty>,
     views: watch::Receiver<Arc<NodeView>>,
-    tasks: &Tasks,
+    activity: Activity,
+    stopping: CancellationToken,
 ) {
-    let stopping = tasks.stopping();
-    tasks.group(1).spawn_graceful(name, async move {
-        stopping.run_until_cancelled(drive(&*duty, views)).await;
-        duty.shut_down().await;
-    });
+    stopping.run_until_cancelled(drive(&*duty, views, &activity)).await;
+    duty.shut_down().await;
 }
 
-async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>) {
-    duty.recover().await;
+async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, activity: &Activity) {
+    activity.run(duty.recover()).await;
     let mut listed: BTreeMap<D::Item, Listed> = BTreeMap::new();
     let (mut running, mut runs) = (Vec::new(), FuturesUnordered::new());
     loop {
@@ -96,7 +96,9 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>) {
                     let unlisted = state.unlisted.clone();
                     state.next_run = None;
                     running.push(item.clone());
-                    runs.push(async move { (duty.run(&item, &unlisted).await, item, unlisted) });
+                    runs.push(async move {
+                        (activity.run(duty.run(&item, &unlisted)).await, item, unlisted)
+                    });
                 }
             }
         }

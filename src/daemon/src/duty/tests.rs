@@ -7,6 +7,7 @@ use fizz_model::{NodeId, NodeState, WallTime};
 use fizz_node::Node;
 
 use super::*;
+use crate::{activity::Activities, tasks::Tasks};
 
 /// A duty that recovers for 1 s and allows two runs at a time. A run takes 10 s, and the next one follows after 20 s,
 /// except for the items `once` and `eager`. Only the item `interruptible` stops when it is unlisted.
@@ -91,7 +92,8 @@ async fn record<const DEBOUNCE_S: u64, const INTERVAL_S: u64>(
     let (sender, views) = watch::channel(Arc::new(node.view()));
     let (start, tasks, (items, log)) = (Instant::now(), Tasks::new(1), <_>::default());
     let duty = Arc::new(Recorder::<DEBOUNCE_S, INTERVAL_S> { start, items, log });
-    spawn("recorder", Arc::clone(&duty), views, &tasks);
+    let activity = Activities::default().add("recorder", None);
+    tasks.spawn_graceful("recorder", run(Arc::clone(&duty), views, activity, tasks.stopping()));
     for (second, step) in steps {
         sleep_until(start + seconds(*second)).await;
         *duty.items.lock().unwrap() = match step {

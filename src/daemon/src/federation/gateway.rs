@@ -24,7 +24,10 @@ use super::{
     records::Records,
     status,
 };
-use crate::{clock::Clock, config::Config, event_log, identity::Identity, mesh::MeshController};
+use crate::{
+    activity::Activity, clock::Clock, config::Config, event_log, identity::Identity,
+    mesh::MeshController,
+};
 
 /// How long to wait for further changes before they are applied together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -99,10 +102,13 @@ impl GatewayLoop {
     }
 
     /// Runs until the daemon stops. The relay continues after that.
-    pub(crate) async fn run(self, views: watch::Receiver<Arc<NodeView>>) {
+    pub(crate) async fn run(self, views: watch::Receiver<Arc<NodeView>>, activity: Activity) {
         let ((names, wanted), (found, resolved)) =
             (watch::channel(<_>::default()), watch::channel(<_>::default()));
-        tokio::join!(self.follow(views, names, resolved), addresses::follow(wanted, found));
+        tokio::join!(
+            self.follow(views, names, resolved, &activity),
+            addresses::follow(wanted, found)
+        );
     }
 
     async fn follow(
@@ -110,6 +116,7 @@ impl GatewayLoop {
         mut views: watch::Receiver<Arc<NodeView>>,
         names: watch::Sender<BTreeSet<LinkAddress>>,
         mut resolved: watch::Receiver<Resolved>,
+        activity: &Activity,
     ) {
         let mut last: Option<(Arc<NodeView>, FederationSnapshot, Instant)> = None;
         loop {
@@ -131,7 +138,7 @@ impl GatewayLoop {
                         (Some((Arc::clone(&view), observed, Instant::now())), None);
                 }
                 let addresses = resolved.borrow_and_update().clone();
-                self.reconcile(&view, &addresses).await;
+                activity.run(self.reconcile(&view, &addresses)).await;
                 let dialled = view.state.neighbours().iter().filter(|_| self.last_chosen.is_some());
                 let dialled = dialled
                     .flat_map(|(_, record)| gateway_config::invited_addresses(record))

@@ -1,9 +1,9 @@
 //! Sends copies of this node's history to its *holders*: the first live nodes in an order that follows from its id.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use fizz_api::{COPIES_PATH, DaemonHandle, post_bytes_to_member};
-use fizz_history::{CopyCursor, Kind};
+use fizz_api::{COPIES_PATH, Cluster, post_bytes_to_member};
+use fizz_history::{CopyCursor, History, Kind};
 use fizz_model::NodeId;
 use fizz_node::{NOTIFICATIONS, NodeView};
 use futures_util::future::join_all;
@@ -24,9 +24,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(backend: DaemonHandle) {
-    let send = |node, kinds, cursor| send_all(&backend, node, kinds, cursor);
-    send_rounds(backend.history.written(), backend.view.clone(), |view| holders(view), send).await;
+pub(crate) async fn run(
+    history: History,
+    views: watch::Receiver<Arc<NodeView>>,
+    cluster: Arc<impl Cluster>,
+) {
+    let send = |node, kinds, cursor| send_all(&history, &*cluster, node, kinds, cursor);
+    send_rounds(history.written(), views, |view| holders(view), send).await;
 }
 
 /// Calls `send` after each write. Each holder has its own rounds, so that one that hangs does not delay the other.
@@ -86,19 +90,19 @@ fn holders(view: &NodeView) -> Vec<NodeId> {
 
 /// Sends batches until the holder has all entries, and returns its cursor then.
 async fn send_all(
-    backend: &DaemonHandle,
+    history: &History,
+    cluster: &impl Cluster,
     node: NodeId,
     kinds: &'static [Kind],
     mut cursor: Option<CopyCursor>,
 ) -> Result<CopyCursor, String> {
     loop {
-        let next = backend.history.next_copies(kinds, cursor.clone()).await;
+        let next = history.next_copies(kinds, cursor.clone()).await;
         let Some((batch, after)) = next.map_err(|error| error.to_string())? else {
             return Ok(cursor.unwrap_or_default());
         };
-        let request = async {
-            post_bytes_to_member(backend.cluster.dial(node).await?, COPIES_PATH, batch).await
-        };
+        let request =
+            async { post_bytes_to_member(cluster.dial(node).await?, COPIES_PATH, batch).await };
         let reported =
             timeout(BATCH_TIMEOUT, request).await.map_err(|_| "no response".to_owned())??;
         // Only the first answer counts. A holder that drops entries for lack of space must not get them again and again.

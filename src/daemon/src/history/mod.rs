@@ -1,13 +1,13 @@
 //! Records what happens on this node in its [`History`], and sends copies to other nodes.
 
-mod copies;
+pub(crate) mod copies;
 mod exits;
 mod removal_reason;
-mod sampler;
+pub(crate) mod sampler;
 
 use std::{sync::Arc, time::Duration};
 
-use fizz_api::{DaemonHandle, EventLog, events::LogEntry};
+use fizz_api::{EventLog, events::LogEntry};
 use fizz_history::{History, is_recorded};
 use fizz_model::NodeName;
 use fizz_node::NodeView;
@@ -19,8 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    clock::Clock, config::Config, host::disks::Disks, redaction::Redactor,
-    shared_vault::SharedVault, tasks::Tasks,
+    clock::Clock, config::Config, redaction::Redactor, shared_vault::SharedVault, tasks::Tasks,
 };
 
 /// How many logs are read from the runtime at the same time. Each may take 10 MiB of memory.
@@ -62,29 +61,12 @@ impl Recorder {
         Self { history, name, view, runtime, vault, clock, log_reads, unsaved_bytes }
     }
 
-    /// Starts the tasks that record events and resource usage, write them, and copy them.
-    pub(crate) fn start(
-        self: &Arc<Self>,
-        config: &Config,
-        backend: &DaemonHandle,
-        disks: Disks,
-        tasks: &Tasks,
-    ) {
-        let history = self.history.clone();
-        tasks.spawn("history", async move { history.run().await });
-        tasks.spawn_graceful(
-            "history events",
-            Arc::clone(self).record_events(Arc::clone(&backend.events), tasks.clone()),
-        );
-        tasks.spawn("history samples", sampler::run(config.clone(), backend.clone(), disks));
-        tasks.spawn("history copies", copies::run(backend.clone()));
-    }
-
     fn view(&self) -> Arc<NodeView> {
         self.view.borrow().clone()
     }
 
-    async fn record_events(self: Arc<Self>, log: Arc<EventLog>, tasks: Tasks) {
+    /// Records the log's events until the daemon stops.
+    pub(crate) async fn record_events(self: Arc<Self>, log: Arc<EventLog>, tasks: Tasks) {
         let (mut events, stopping, failures) =
             (log.subscribe(Some(0)), tasks.stopping(), tasks.group(FAILURES_MAX));
         log.append(Event {

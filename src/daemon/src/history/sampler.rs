@@ -6,15 +6,24 @@ use std::{
     time::Duration,
 };
 
-use fizz_api::DaemonHandle;
+use fizz_api::Http;
 use fizz_cluster::state::ContainerRecord;
-use fizz_history::{SAMPLE_INTERVAL, Sample};
+use fizz_history::{History, SAMPLE_INTERVAL, Sample};
 use fizz_model::{ContainerId, MonotonicTime, WallTime};
+use fizz_node::NodeView;
+use fizz_runtime::Runtime;
 use fizz_wire::Usage;
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use crate::containers::counters::{self, Counters, Source};
+use crate::{
+    activity::Activity,
+    clock::Clock,
+    containers::counters::{self, Counters, Source},
+    http::HttpController,
+    node_handle::NodeHandle,
+    services::Services,
+};
 use crate::{config::Config, containers::main_process::MainProcess, host::disks::Disks, tasks};
 
 /// How long the runtime and the proxy may take to answer.
@@ -34,7 +43,7 @@ struct Watched {
 
 /// What the next sample is compared with.
 #[derive(Default)]
-struct Sampler {
+struct Readings {
     at: MonotonicTime,
     machine: Option<Counters>,
     containers: BTreeMap<Run, Watched>,
@@ -42,29 +51,61 @@ struct Sampler {
     requests: Option<BTreeMap<String, [u64; 2]>>,
 }
 
-pub(super) async fn run(config: Config, backend: DaemonHandle, disks: Disks) {
-    let (config, mut sampler) = (Arc::new(config), Sampler::default());
-    loop {
-        sampler.watch_containers(&backend).await;
-        let requests = timeout(QUERY_TIMEOUT, count_requests(&backend)).await.ok().flatten();
-        let (now, config) = ((backend.clock)(), Arc::clone(&config));
-        let measure = move || (sampler.measure(&config, requests, now.monotonic), sampler);
-        let Ok((sample, measured)) = tasks::blocking(measure).await else { return };
-        sampler = measured;
-        // All nodes measure at the same times, so that each step of a chart has the same number of samples.
-        let interval = SAMPLE_INTERVAL.0;
-        if let Some(mut sample) = sample {
-            let disks =
-                disks.borrow().clone().into_iter().filter(|disk| disk.setting != Some("run_dir"));
-            sample.node.disk_free_bytes = disks.map(|disk| disk.bytes.0).min().unwrap_or(0);
-            backend.history.record_sample(WallTime(now.wall.0 / interval * interval), &sample);
+/// Adds a sample to the history at each interval.
+pub(crate) struct Sampler {
+    config: Arc<Config>,
+    clock: Clock,
+    node: NodeHandle,
+    runtime: Arc<dyn Runtime>,
+    http: HttpController,
+    history: History,
+    disks: Disks,
+}
+
+impl Sampler {
+    pub(crate) fn new(services: &Services, disks: Disks) -> Self {
+        Self {
+            config: Arc::new(services.config.clone()),
+            clock: services.clock,
+            node: services.node.clone(),
+            runtime: Arc::clone(&services.runtime),
+            http: services.http.clone(),
+            history: services.recorder.history.clone(),
+            disks,
         }
-        sleep(Duration::from_millis(interval - (backend.clock)().wall.0 % interval + 10)).await;
+    }
+
+    pub(crate) async fn run(self, activity: Activity) {
+        let mut readings = Readings::default();
+        loop {
+            let run = activity.begin_run();
+            readings.watch_containers(&self.node.view(), &*self.runtime).await;
+            let requests = timeout(QUERY_TIMEOUT, count_requests(&self.http)).await.ok().flatten();
+            let now = self.clock.now();
+            let config = Arc::clone(&self.config);
+            let measure = move || (readings.measure(&config, requests, now.monotonic), readings);
+            let Ok((sample, measured)) = tasks::blocking(measure).await else { return };
+            readings = measured;
+            // All nodes measure at the same times, so that each step of a chart has the same number of samples.
+            let interval = SAMPLE_INTERVAL.0;
+            if let Some(mut sample) = sample {
+                let disks = self
+                    .disks
+                    .borrow()
+                    .clone()
+                    .into_iter()
+                    .filter(|disk| disk.setting != Some("run_dir"));
+                sample.node.disk_free_bytes = disks.map(|disk| disk.bytes.0).min().unwrap_or(0);
+                self.history.record_sample(WallTime(now.wall.0 / interval * interval), &sample);
+            }
+            drop(run);
+            sleep(Duration::from_millis(interval - self.clock.now().wall.0 % interval + 10)).await;
+        }
     }
 }
 
-async fn count_requests(backend: &DaemonHandle) -> Option<BTreeMap<String, [u64; 2]>> {
-    let proxy = Some(backend.http.status().await).filter(|proxy| proxy.error.is_none())?;
+async fn count_requests(http: &impl Http) -> Option<BTreeMap<String, [u64; 2]>> {
+    let proxy = Some(http.status().await).filter(|proxy| proxy.error.is_none())?;
     let mut counts: BTreeMap<String, [u64; 2]> = BTreeMap::new();
     for route in proxy.routes {
         let [requests, errors] = counts.entry(route.service).or_default();
@@ -74,17 +115,16 @@ async fn count_requests(backend: &DaemonHandle) -> Option<BTreeMap<String, [u64;
     Some(counts)
 }
 
-impl Sampler {
+impl Readings {
     /// Follows the running containers. The runtime is asked once for each run.
-    async fn watch_containers(&mut self, backend: &DaemonHandle) {
-        let view = backend.view.borrow().clone();
+    async fn watch_containers(&mut self, view: &NodeView, runtime: &dyn Runtime) {
         let running = view.state.containers().filter(|it| it.node == view.me && it.state.is_up());
         let mut running: BTreeMap<Run, Arc<ContainerRecord>> =
             running.map(|it| ((it.id, it.restart_count), Arc::clone(it))).collect();
         self.containers.retain(|run, _| running.remove(run).is_some());
         let found = stream::iter(running).filter_map(|(run, record)| async move {
             let id = record.runtime_id.as_ref()?;
-            let description = backend.runtime.inspect(id).await.ok()?;
+            let description = runtime.inspect(id).await.ok()?;
             let process = MainProcess::of(id, &description);
             let source = process.and_then(|process| Source::find(&process, &id.0));
             Some((run, Watched { service: record.service.to_string(), source, previous: None }))

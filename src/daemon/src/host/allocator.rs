@@ -9,6 +9,8 @@ use std::time::Duration;
 use nix::libc;
 use tokio::time::sleep;
 
+use crate::activity::Activity;
+
 /// When the free pages are returned: once the state is read and reconciled, and then at an interval.
 const FIRST_RELEASE_DELAY: Duration = Duration::from_secs(3);
 const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,10 +29,10 @@ pub(crate) fn configure() {
 }
 
 /// Returns free pages until the daemon stops.
-pub(crate) async fn release_periodically() {
+pub(crate) async fn release_periodically(activity: Activity) {
     sleep(FIRST_RELEASE_DELAY).await;
     loop {
-        release_free_memory();
+        activity.run(async { release_free_memory() }).await;
         sleep(RELEASE_INTERVAL).await;
     }
 }

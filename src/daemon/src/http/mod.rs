@@ -35,6 +35,8 @@ use super::{
 use listeners::Listeners;
 use served_certificates::ServedCertificates;
 
+use crate::activity::Activity;
+
 /// How long to wait for further changes before they are applied together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
@@ -143,6 +145,7 @@ impl HttpLoop {
         mut self,
         mut views: watch::Receiver<Arc<NodeView>>,
         mut console: watch::Receiver<Option<SocketAddr>>,
+        activity: Activity,
     ) {
         let mut last: Option<Arc<NodeView>> = None;
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
@@ -154,7 +157,7 @@ impl HttpLoop {
                     routes::desired(&view, &self.inner.settings, *console.borrow_and_update());
             }
             if has_changed || next_check.is_elapsed() {
-                let state = self.apply(&view).await;
+                let state = activity.run(self.apply(&view)).await;
                 if !state.is_outdated {
                     self.inner.applied.send_replace(Some(Arc::clone(&view)));
                 }

@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::duty::Duty;
+use crate::{duty::Duty, services::Services};
 
 /// The time before an image that could not be fetched is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -20,16 +20,24 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The duty to fetch the images that are assigned to this node.
 pub(crate) struct ImageCopies {
-    pub(crate) registry: Registry,
+    registry: Registry,
     /// The number of nodes to which each image is assigned.
-    pub(crate) copies: usize,
+    copies: usize,
     /// Held during a fetch. The lock is fair, so images that keep failing do not hold back the others.
-    pub(crate) fetching: Mutex<()>,
+    fetching: Mutex<()>,
+}
+
+impl ImageCopies {
+    pub(crate) fn new(services: &Services) -> Self {
+        let registry = services.images.registry().clone();
+        Self { registry, copies: services.config.images.copies.into(), fetching: Mutex::default() }
+    }
 }
 
 impl Duty for ImageCopies {
     type Item = BlobDigest;
 
+    const RUN_TIME_MAX: Option<Duration> = None;
     const DEBOUNCE: Duration = Duration::from_secs(1);
 
     fn list(&self, view: &NodeView) -> Option<Vec<BlobDigest>> {

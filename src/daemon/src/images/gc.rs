@@ -18,7 +18,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use crate::containers::pull_times::PullTimes;
+use crate::{activity::Activity, containers::pull_times::PullTimes, services::Services};
 
 /// How long an image of the cluster stays after the last deployment that names it.
 const GRACE: Duration = Duration::from_secs(24 * 3600);
@@ -28,12 +28,12 @@ const INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The garbage collector of images.
 pub(crate) struct ImageCollector {
-    pub(crate) images: NodeImages,
-    pub(crate) runtime: Arc<dyn Runtime>,
-    pub(crate) pull_times: Arc<PullTimes>,
-    pub(crate) views: watch::Receiver<Arc<NodeView>>,
+    images: NodeImages,
+    runtime: Arc<dyn Runtime>,
+    pull_times: Arc<PullTimes>,
+    views: watch::Receiver<Arc<NodeView>>,
     /// How long a pulled image may be unused. `None`: pulled images are never removed.
-    pub(crate) keep: Option<Duration>,
+    keep: Option<Duration>,
 }
 
 /// The part of a service's definition that names its image.
@@ -43,11 +43,22 @@ struct Definition {
 }
 
 impl ImageCollector {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            images: services.images.clone(),
+            runtime: Arc::clone(&services.runtime),
+            pull_times: Arc::clone(&services.pull_times),
+            views: services.node.views.clone(),
+            keep: services.config.images.keep,
+        }
+    }
+
     /// Collects until the daemon stops.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self, activity: Activity) {
         let mut unused_since = BTreeMap::new();
         loop {
             sleep(self.keep.map_or(INTERVAL, |keep| keep.min(INTERVAL))).await;
+            let _run = activity.begin_run();
             let view = Arc::clone(&self.views.borrow());
             // A node that has not caught up may not know all deployments.
             if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {

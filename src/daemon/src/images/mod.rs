@@ -10,7 +10,7 @@ use fizz_model::NodeId;
 use fizz_registry::{PeerStream, Peers, Registry, Store};
 use futures_util::future::BoxFuture;
 
-use super::{config::Config, error::DaemonError, members::ClusterHandle, stream::Purpose};
+use super::{config::Config, error::DaemonError, members::ClusterAdmin, stream::Purpose};
 pub(super) use copies::ImageCopies;
 pub(super) use gc::ImageCollector;
 
@@ -20,14 +20,14 @@ const DIRECTORY: &str = "images";
 /// Opens this node's registry.
 pub(super) fn open_registry(
     config: &Config,
-    admin: &Arc<ClusterHandle>,
+    admin: &Arc<ClusterAdmin>,
 ) -> Result<Registry, DaemonError> {
     let store = Store::open(&config.data_dir.join(DIRECTORY)).map_err(std::io::Error::other)?;
     Ok(Registry::new(store, Arc::new(Members(Arc::clone(admin)))))
 }
 
 /// The other members, as sources of blobs.
-struct Members(Arc<ClusterHandle>);
+struct Members(Arc<ClusterAdmin>);
 
 impl Peers for Members {
     fn me(&self) -> NodeId {

@@ -17,7 +17,7 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    context::MemberContext,
+    peers::Peers,
     sync::{receive, send},
 };
 use crate::{
@@ -47,7 +47,7 @@ struct BinaryRequest {
 #[derive(Serialize, Deserialize)]
 struct BinaryResponse(Option<u64>);
 
-impl MemberContext {
+impl Peers {
     /// Fetches a binary of this size from the other members. Then it deletes the binaries of earlier upgrades.
     pub(crate) async fn fetch_binary(&self, binary: BlobDigest, bytes: u64) -> Result<(), String> {
         if BINARY_BYTES_MAX < bytes {
@@ -114,10 +114,10 @@ impl MemberContext {
 }
 
 /// Serves a member that requests a binary.
-pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
+pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
     let io_error = |error: std::io::Error| error.to_string();
     let BinaryRequest { binary, offset } = receive(&mut stream).await?;
-    let binaries = BinaryStore::at(&context.admin.config().data_dir);
+    let binaries = BinaryStore::at(&peers.admin.config().data_dir);
     let path = binaries.path(BlobDigest(binary));
     let opened = std::fs::File::open(path).and_then(|mut file| {
         let bytes = file.seek(SeekFrom::End(0))?;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::{
-    context::MemberContext,
+    peers::Peers,
     sync::{receive, send},
 };
 use crate::stream::{Purpose, SecureStream};
@@ -23,7 +23,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Serialize, Deserialize)]
 struct Confirmation(bool);
 
-impl MemberContext {
+impl Peers {
     /// Waits until this node has `applied` a change, and the other living members have confirmed the same. Returns the
     /// number of nodes that did not in time.
     pub(super) async fn confirm_with_all(

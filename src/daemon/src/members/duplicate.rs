@@ -4,7 +4,7 @@
 //! request with the cause. The cause is stored in the data directory, so that the copy does not take the node's place
 //! when the original is restarted. Only a person ends the hold, by removing that file or the whole directory.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{future::pending, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use fizz_api as api;
 use fizz_cluster::state::ClusterState;
@@ -15,8 +15,9 @@ use fizz_wire as wire;
 use tokio::time::{interval, sleep};
 use tracing::{error, info};
 
-use super::{ClusterHandle, PresenceCheck};
+use super::{ClusterAdmin, PresenceCheck};
 use crate::{
+    activity::Activity,
     config::Config,
     host::systemd,
     listeners::socket::ApiSocket,
@@ -141,11 +142,12 @@ impl Hold {
 
 /// Restarts a running daemon into a hold if the members ignore it because another daemon runs as its node. That happens
 /// if it could reach none of them at its start.
-pub(crate) async fn watch(config: Config, admin: Arc<ClusterHandle>) {
+pub(crate) async fn watch(admin: Arc<ClusterAdmin>, activity: Activity) {
     // A copy soon writes its own host name into the node's record.
     let name = admin.view().name_of(admin.view().me);
     loop {
         sleep(tick::until_next(WATCH_INTERVAL)).await;
+        let _run = activity.begin_run();
         let view = admin.view();
         let is_cut_off = view.cluster.as_ref().is_some_and(|cluster| {
             !cluster.members.is_empty()
@@ -153,8 +155,9 @@ pub(crate) async fn watch(config: Config, admin: Arc<ClusterHandle>) {
         });
         let Some(check) = is_cut_off.then(|| admin.presence_check()).flatten() else { continue };
         if let Some(running_at) = check.ask_members().await {
-            mark(&config, &name, running_at);
-            return admin.restart_requested().cancel();
+            mark(admin.config(), &name, running_at);
+            admin.restart_requested().cancel();
+            return pending().await;
         }
     }
 }

@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::{
     confirmation::{confirm, is_in_time},
-    context::MemberContext,
+    peers::Peers,
     sync::receive,
 };
 use crate::stream::{Purpose, SecureStream};
@@ -18,7 +18,7 @@ use crate::stream::{Purpose, SecureStream};
 #[derive(Serialize, Deserialize)]
 struct WithdrawalRequest(u128);
 
-impl MemberContext {
+impl Peers {
     /// Waits until neither this node nor any other node that is not dead routes clients to a container.
     pub(crate) async fn withdraw_endpoint(&self, container: ContainerId) {
         let withdrawn = self.until_withdrawn(container);
@@ -53,7 +53,7 @@ impl MemberContext {
 }
 
 /// Serves another node that is about to stop a container.
-pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
+pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
     let WithdrawalRequest(container) = receive(&mut stream).await?;
-    confirm(&mut stream, context.until_withdrawn(ContainerId(container))).await
+    confirm(&mut stream, peers.until_withdrawn(ContainerId(container))).await
 }

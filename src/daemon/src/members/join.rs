@@ -15,7 +15,7 @@ use fizz_model::{ClusterId, NodeName, WallTime};
 use fizz_node::{AdmitNodeRequest, Request};
 use rand_core::{OsRng, RngCore};
 
-use super::{ClusterHandle, context::MemberContext, sync};
+use super::{ClusterAdmin, peers::Peers, sync};
 use crate::{
     store::{Credentials, Store},
     stream::{self, Credential, Peer, Preamble, Purpose, SecureStream},
@@ -36,7 +36,7 @@ pub(super) enum JoinCredential {
 /// Admits a joining node, and sends it the keys and the state. `preamble` is the stream's unencrypted header, which
 /// names the token or secret that the node has.
 pub(super) async fn introduce(
-    context: &MemberContext,
+    peers: &Peers,
     mut stream: SecureStream,
     peer: &Peer,
     preamble: &Preamble,
@@ -48,11 +48,11 @@ pub(super) async fn introduce(
     } else {
         join_request.address
     };
-    match admit(context, peer, preamble, &join_request, address).await {
+    match admit(peers, peer, preamble, &join_request, address).await {
         Ok(()) => {}
         Err(why) => return sync::send(&mut stream, &JoinResponse::Refused(why)).await,
     }
-    let admin = &context.admin;
+    let admin = &peers.admin;
     let credentials = admin.credentials().ok_or("this node is not in a cluster")?;
     let (id, name) = (credentials.id.0, credentials.name.clone());
     let secrets_key_file = admin.stored_vault().map_err(|error| error.to_string())?;
@@ -66,13 +66,13 @@ pub(super) async fn introduce(
 }
 
 async fn admit(
-    context: &MemberContext,
+    peers: &Peers,
     peer: &Peer,
     preamble: &Preamble,
     join_request: &JoinRequest,
     address: SocketAddr,
 ) -> Result<(), String> {
-    let admin = &context.admin;
+    let admin = &peers.admin;
     let now = admin.clock().now().wall;
     let token = match preamble.credential {
         Credential::Token(fields) => {
@@ -111,7 +111,7 @@ async fn admit(
         address,
         admission,
     };
-    match admin.ask_local_node(Request::Admit(Box::new(request))).await {
+    match peers.node.request(Request::Admit(Box::new(request))).await {
         Ok(_) => Ok(()),
         Err(refusal) => Err(refusal.to_string()),
     }
@@ -127,7 +127,7 @@ fn describe_clock_difference(clock_difference: u64) -> String {
 /// Joins a cluster through the member at this address, and returns the cluster's name. The keys and the state are
 /// stored on disk then, and are used after the node restarts.
 pub(super) async fn join(
-    admin: &ClusterHandle,
+    admin: &ClusterAdmin,
     address: &str,
     join_credential: JoinCredential,
 ) -> Result<String, String> {

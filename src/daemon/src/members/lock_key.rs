@@ -13,8 +13,8 @@ use tracing::debug;
 use zeroize::Zeroizing;
 
 use super::{
-    cluster_admin::ClusterHandle,
-    context::MemberContext,
+    cluster_admin::ClusterAdmin,
+    peers::Peers,
     sync::{receive, send},
 };
 use crate::stream::{Purpose, SecureStream};
@@ -36,7 +36,7 @@ struct LockKeyRequest(u32);
 #[derive(Serialize, Deserialize)]
 struct LockKeyResponse(Option<[u8; 32]>);
 
-impl MemberContext {
+impl Peers {
     /// Asks the other members for a lock's key, until this node has it or the lock was replaced. The key may also come
     /// from people who unlock the secrets on this node.
     pub(super) async fn fetch_lock_key(&self, lock: SecretsLockId) {
@@ -47,7 +47,7 @@ impl MemberContext {
         };
         let request = |node| self.admin.request_lock_key(node, lock);
         while let Some(key) = ask_members(members, request).await {
-            self.send_event(Event::SecretsLockKeyReceived(lock, key)).await;
+            self.node.send(Event::SecretsLockKeyReceived(lock, key)).await;
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -88,7 +88,7 @@ async fn ask_members<Response: Future<Output = Result<Key, String>>>(
     }
 }
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Requests the key of a lock from another member.
     pub(super) async fn request_lock_key(
         &self,
@@ -103,9 +103,9 @@ impl ClusterHandle {
 }
 
 /// Serves a member that requests the key of a lock.
-pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
+pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
     let LockKeyRequest(lock) = receive(&mut stream).await?;
-    let view = context.admin.view();
+    let view = peers.admin.view();
     send(&mut stream, &LockKeyResponse(view.lock_keys.get(SecretsLockId(lock)).map(|key| **key)))
         .await
 }

@@ -8,7 +8,7 @@ mod join;
 mod endpoint_withdrawal;
 mod cluster_admin;
 mod confirmation;
-mod context;
+mod peers;
 mod lock_key;
 mod order_confirmation;
 mod presence;
@@ -23,6 +23,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
@@ -30,8 +31,8 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-pub(super) use cluster_admin::ClusterHandle;
-pub(super) use context::{MemberContext, StartCheck};
+pub(super) use cluster_admin::ClusterAdmin;
+pub(super) use peers::{Peers, StartCheck};
 pub(super) use presence::PresenceCheck;
 pub(super) use volume_transfer::{OutgoingPass, Source};
 
@@ -85,17 +86,19 @@ pub enum MembersError {
 
 /// Sends datagrams and requests to other members.
 pub(super) struct MemberClient {
-    context: MemberContext,
+    peers: Peers,
     socket: Arc<UdpSocket>,
     requests: Tasks,
     /// Separate from `requests`, as each may wait until people have unlocked the secrets.
     lock_key_fetches: Tasks,
 }
 
-/// Accepts streams from other members.
+/// Receives datagrams and streams from other members.
 pub(super) struct MemberListener {
-    context: MemberContext,
+    peers: Peers,
     listeners: Vec<TcpListener>,
+    socket: Arc<UdpSocket>,
+    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
 }
 
 /// Opens the sockets for datagrams and streams. If the node has an address in the WireGuard mesh, it also accepts
@@ -103,7 +106,7 @@ pub(super) struct MemberListener {
 pub(super) async fn open(
     config: &Config,
     mesh_address: Option<Ipv6Addr>,
-    context: MemberContext,
+    peers: Peers,
     datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
     tasks: &Tasks,
 ) -> Result<(MemberClient, MemberListener), MembersError> {
@@ -123,14 +126,13 @@ pub(super) async fn open(
             why,
         })?);
     }
-    tasks.spawn("datagrams", receive_datagrams(Arc::clone(&socket), datagrams));
     let members = MemberClient {
-        context: context.clone(),
-        socket,
+        peers: peers.clone(),
+        socket: Arc::clone(&socket),
         requests: tasks.group(REQUESTS_MAX),
         lock_key_fetches: tasks.group(LOCK_KEYS_MAX),
     };
-    Ok((members, MemberListener { context, listeners }))
+    Ok((members, MemberListener { peers, listeners, socket, datagrams }))
 }
 
 /// Listens at an address that this machine may not have yet (ip(7), `IP_FREEBIND`).
@@ -167,29 +169,29 @@ impl MemberClient {
 
     /// Fetches state from a member and passes it to this node's state machine.
     pub(super) fn fetch(&self, fetch: Fetch) {
-        let context = self.context.clone();
+        let peers = self.peers.clone();
         self.requests.spawn("fetch", async move {
             let from = fetch.from;
-            let fetched = match sync::fetch(&context, fetch).await {
+            let fetched = match sync::fetch(&peers, fetch).await {
                 Ok(fetched) => Some(fetched),
                 Err(error) => {
                     debug!(node = %from, %error, "can't fetch the state");
                     None
                 }
             };
-            context.send_event(Event::FetchEnded(from, fetched)).await;
+            peers.node.send(Event::FetchEnded(from, fetched)).await;
         });
     }
 
     /// Decrypts the cluster's key of an epoch (a generation of keys), and stores it.
     pub(super) fn unwrap_key(&self, epoch: Epoch, sealed: Arc<SealedSecret>) {
-        let context = self.context.clone();
+        let peers = self.peers.clone();
         self.requests.spawn("unwrap", async move {
-            let key = context.admin.unwrap_key(epoch, &sealed).await;
+            let key = peers.admin.unwrap_key(epoch, &sealed).await;
             if let Err(error) = &key {
                 warn!(%epoch, %error, "can't decrypt a cluster key");
             }
-            context.send_event(Event::KeyUnwrapped(epoch, key.ok())).await;
+            peers.node.send(Event::KeyUnwrapped(epoch, key.ok())).await;
         });
     }
 }
@@ -197,15 +199,15 @@ impl MemberClient {
 impl MemberClient {
     /// Fetches the key of a lock of the cluster's secrets. Retries until a member has it.
     pub(super) fn fetch_lock_key(&self, lock: SecretsLockId) {
-        let context = self.context.clone();
-        self.lock_key_fetches.spawn("lock key", async move { context.fetch_lock_key(lock).await });
+        let peers = self.peers.clone();
+        self.lock_key_fetches.spawn("lock key", async move { peers.fetch_lock_key(lock).await });
     }
 
     /// Loads the private key that decrypts the cluster's secrets into the vault, which holds it in memory.
     pub(super) fn open_vault(&self, opened: SetSecretsKey) {
-        let context = self.context.clone();
+        let peers = self.peers.clone();
         self.requests.spawn("vault", async move {
-            if let Err(error) = context.admin.open_vault(opened).await {
+            if let Err(error) = peers.admin.open_vault(opened).await {
                 error!(error, "can't open the cluster's secrets vault");
             }
         });
@@ -213,9 +215,9 @@ impl MemberClient {
 
     /// Rotates the cluster's key, which a removed node has. If that fails, the node asks again.
     pub(super) fn rotate_key(&self) {
-        let context = self.context.clone();
+        let peers = self.peers.clone();
         self.requests.spawn("rotate", async move {
-            match context.admin.rotate().await {
+            match peers.admin.rotate().await {
                 Ok(epoch) => info!(%epoch, "rotated the cluster key because a removed node had it"),
                 Err(error) => {
                     warn!(%error, "can't rotate the cluster key, which a removed node still has")
@@ -226,9 +228,9 @@ impl MemberClient {
 
     /// Encrypts one of the cluster's keys for a member that does not have it yet.
     pub(super) fn wrap_key(&self, epoch: Epoch, node: NodeId, age_recipient: String) {
-        let context = self.context.clone();
+        let peers = self.peers.clone();
         self.requests.spawn("wrap", async move {
-            if let Err(error) = context.admin.wrap_key(epoch, node, &age_recipient).await {
+            if let Err(error) = peers.admin.wrap_key(epoch, node, &age_recipient).await {
                 warn!(%epoch, %node, %error, "can't share a cluster key with a node");
             }
         });
@@ -236,26 +238,25 @@ impl MemberClient {
 }
 
 impl MemberListener {
-    /// Accepts streams until the daemon stops.
-    pub(super) fn start(self, api: &mpsc::Sender<(MemberStream, NodeId)>, tasks: &Tasks) {
+    /// Receives until the daemon stops.
+    pub(super) async fn run(self, api: mpsc::Sender<(MemberStream, NodeId)>, tasks: Tasks) {
+        // With its own task, the failure detector does not wait for the work on streams.
+        let datagrams = receive_datagrams(Arc::clone(&self.socket), self.datagrams.clone());
+        tasks.group(1).spawn("datagrams", datagrams);
         let streams = tasks.group(STREAMS_MAX);
         let handshakes = Arc::new(Semaphore::new(stream::HANDSHAKES_MAX));
-        for listener in self.listeners {
-            let (context, api) = (self.context.clone(), api.clone());
-            let (streams, handshakes) = (streams.clone(), Arc::clone(&handshakes));
-            tasks.spawn("members", async move {
-                loop {
-                    let (context, api) = (context.clone(), api.clone());
-                    accept_next(&listener, context, api, &streams, &handshakes).await;
-                }
-            });
-        }
+        join_all(self.listeners.iter().map(|listener| async {
+            loop {
+                accept_next(listener, self.peers.clone(), api.clone(), &streams, &handshakes).await;
+            }
+        }))
+        .await;
     }
 }
 
 async fn accept_next(
     listener: &TcpListener,
-    context: MemberContext,
+    peers: Peers,
     api: mpsc::Sender<(MemberStream, NodeId)>,
     streams: &Tasks,
     handshakes: &Arc<Semaphore>,
@@ -271,17 +272,17 @@ async fn accept_next(
         return stream::reject_as_busy(tcp);
     };
     streams.spawn("stream", async move {
-        serve(context, api, tcp, permit).await;
+        serve(peers, api, tcp, permit).await;
     });
 }
 
 async fn serve(
-    context: MemberContext,
+    peers: Peers,
     api: mpsc::Sender<(MemberStream, NodeId)>,
     tcp: TcpStream,
     handshake_permit: tokio::sync::OwnedSemaphorePermit,
 ) {
-    let admin = &context.admin;
+    let admin = &peers.admin;
     let accepted = stream::accept(tcp, admin.identity(), |preamble| admin.psk(preamble)).await;
     drop(handshake_permit);
     let (secure_stream, peer, preamble) = match accepted {
@@ -289,35 +290,35 @@ async fn serve(
         Err(error) => return debug!(%error, "can't accept a stream"),
     };
     let result = match preamble.purpose {
-        Purpose::Join => join::introduce(&context, secure_stream, &peer, &preamble).await,
+        Purpose::Join => join::introduce(&peers, secure_stream, &peer, &preamble).await,
         Purpose::Sync if admin.is_admitted(peer.id) => {
-            sync::serve(&context, secure_stream, &peer).await
+            sync::serve(&peers, secure_stream, &peer).await
         }
         Purpose::Api if admin.is_admitted(peer.id) => {
             let stream: MemberStream = Box::new(secure_stream);
             api.send((stream, peer.id)).await.map_err(|_| "the daemon is stopping".to_owned())
         }
         Purpose::WithdrawEndpoint if admin.is_admitted(peer.id) => {
-            endpoint_withdrawal::serve(&context, secure_stream).await
+            endpoint_withdrawal::serve(&peers, secure_stream).await
         }
         Purpose::Binary if admin.is_admitted(peer.id) => {
-            binary_transfer::serve(&context, secure_stream).await
+            binary_transfer::serve(&peers, secure_stream).await
         }
         Purpose::ConfirmOrder if admin.is_admitted(peer.id) => {
-            order_confirmation::serve(&context, secure_stream).await
+            order_confirmation::serve(&peers, secure_stream).await
         }
         Purpose::Images if admin.is_admitted(peer.id) => {
-            context.images.registry().serve_peer(Box::new(secure_stream)).await;
+            peers.images.registry().serve_peer(Box::new(secure_stream)).await;
             Ok(())
         }
         Purpose::Presence if admin.is_admitted(peer.id) => {
-            presence::serve(&context, secure_stream, peer.id).await
+            presence::serve(&peers, secure_stream, peer.id).await
         }
         Purpose::LockKey if admin.is_admitted(peer.id) => {
-            lock_key::serve(&context, secure_stream).await
+            lock_key::serve(&peers, secure_stream).await
         }
         Purpose::Volume if admin.is_admitted(peer.id) => {
-            volume_transfer::serve(&context, secure_stream, peer.id).await
+            volume_transfer::serve(&peers, secure_stream, peer.id).await
         }
         Purpose::Sync
         | Purpose::Volume

@@ -13,7 +13,7 @@ use fizz_node::NodeView;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::{confirmation::confirm, context::MemberContext, sync::receive};
+use super::{confirmation::confirm, peers::Peers, sync::receive};
 use crate::stream::{Purpose, SecureStream};
 
 /// A claim, and the account that it orders with.
@@ -48,7 +48,7 @@ impl ClaimRequest {
     }
 }
 
-impl MemberContext {
+impl Peers {
     /// Waits until the proxies of all living nodes can answer the challenge of this node's order.
     pub(crate) async fn confirm_order(&self, host: &HostName, attempt: OrderAttempt) {
         let account = account_version(&self.admin.view());
@@ -63,7 +63,7 @@ impl MemberContext {
 }
 
 /// Serves a member that is about to order a certificate.
-pub(super) async fn serve(context: &MemberContext, mut stream: SecureStream) -> Result<(), String> {
+pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
     let request: ClaimRequest = receive(&mut stream).await?;
-    confirm(&mut stream, context.http.wait_until_applied(|view| request.is_known_in(view))).await
+    confirm(&mut stream, peers.http.wait_until_applied(|view| request.is_known_in(view))).await
 }

@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
-    ClusterHandle,
-    context::MemberContext,
+    ClusterAdmin,
+    peers::Peers,
     sync::{receive, send},
 };
 use crate::{
@@ -162,7 +162,7 @@ impl PresenceCheck {
     }
 }
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// A check with the current members and keys. `None` if this node is in no cluster.
     pub(crate) fn presence_check(&self) -> Option<PresenceCheck> {
         let (identity, cluster) = (Arc::new(self.identity().clone()), self.credentials()?.id);
@@ -172,29 +172,29 @@ impl ClusterHandle {
 
 /// Answers a request of the member `peer`, which may have this node's own identity.
 pub(super) async fn serve(
-    context: &MemberContext,
+    peers: &Peers,
     mut stream: SecureStream,
     peer: NodeId,
 ) -> Result<(), String> {
-    let me = context.admin.identity().id();
+    let me = peers.admin.identity().id();
     match receive(&mut stream).await? {
         PresenceRequest::Find { run_id } => {
             let address = stream.peer_address().map_err(|error| error.to_string())?.ip();
             let found = if peer == me {
-                let own = context.admin.state().nodes().get(&me).and_then(|node| node.address);
+                let own = peers.admin.state().nodes().get(&me).and_then(|node| node.address);
                 own.map(|own| own.ip()).filter(|_| run_id != *RUN_ID)
             } else {
-                find_other_daemon(context, peer, run_id, address).await
+                find_other_daemon(peers, peer, run_id, address).await
             };
             if found.is_some() {
-                context.send_event(Event::DuplicateFound(peer, address)).await;
+                peers.node.send(Event::DuplicateFound(peer, address)).await;
             }
             send(&mut stream, &found).await
         }
         PresenceRequest::Identify { run_id, address } => {
             let is_other = run_id != *RUN_ID;
             if is_other {
-                context.send_event(Event::DuplicateFound(me, address)).await;
+                peers.node.send(Event::DuplicateFound(me, address)).await;
             }
             send(&mut stream, &is_other).await
         }
@@ -203,12 +203,12 @@ pub(super) async fn serve(
 
 /// The address at which this member knows a node, if the daemon there has another run id than the one at `address`.
 async fn find_other_daemon(
-    context: &MemberContext,
+    peers: &Peers,
     node: NodeId,
     run_id: u64,
     address: IpAddr,
 ) -> Option<IpAddr> {
-    let view = context.admin.view();
+    let view = peers.admin.view();
     let cluster = view.cluster.as_ref()?;
     // A node that reboots must not wait for a connection to its old address to time out.
     if cluster.members.get(&node)?.state != NodeState::Alive {
@@ -216,9 +216,9 @@ async fn find_other_daemon(
     }
     let known = cluster.endpoints.get(&node).copied();
     let known = known.or_else(|| view.state.nodes().get(&node)?.address)?;
-    let reachable = context.admin.addresses_of(node, Some(known)).first().copied();
+    let reachable = peers.admin.addresses_of(node, Some(known)).first().copied();
     let is_other = async {
-        let mut stream = context.admin.open_stream_at(node, reachable, Purpose::Presence).await?;
+        let mut stream = peers.admin.open_stream_at(node, reachable, Purpose::Presence).await?;
         send(&mut stream, &PresenceRequest::Identify { run_id, address }).await?;
         receive::<bool>(&mut stream).await
     };

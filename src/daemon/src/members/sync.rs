@@ -18,7 +18,7 @@ use fizz_node::{Event, Fetch, Request};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use super::context::MemberContext;
+use super::peers::Peers;
 use crate::stream::{Peer, Purpose, SecureStream, read_message, write_message};
 
 /// A batch is sent once it has this size.
@@ -32,9 +32,9 @@ const _: () = assert!(INVENTORY_BYTES_MAX + VECTOR_BYTES_MAX < MESSAGE_BYTES_MAX
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Fetches the writes that a member has and this node lacks.
-pub(super) async fn fetch(context: &MemberContext, fetch: Fetch) -> Result<Fetched, String> {
+pub(super) async fn fetch(peers: &Peers, fetch: Fetch) -> Result<Fetched, String> {
     let mut stream =
-        context.admin.open_stream_with_fallback(fetch.from, fetch.address, Purpose::Sync).await?;
+        peers.admin.open_stream_with_fallback(fetch.from, fetch.address, Purpose::Sync).await?;
     let sync_request = SyncRequest::new(&fetch.version_vector, fetch.rejoin_as)
         .map_err(|error| error.to_string())?;
     send(&mut stream, &sync_request).await?;
@@ -43,7 +43,7 @@ pub(super) async fn fetch(context: &MemberContext, fetch: Fetch) -> Result<Fetch
         match receive_step(&mut stream).await? {
             SyncStep::Writes(writes, unreadable_writes) => {
                 skipped_writes.append(unreadable_writes);
-                context.send_event(Event::WritesFetched(fetch.from, writes)).await;
+                peers.node.send(Event::WritesFetched(fetch.from, writes)).await;
             }
             SyncStep::Ended(fetched) => {
                 let why = "it has records that this version can't read; upgrade fizz";
@@ -61,23 +61,23 @@ pub(super) async fn receive_step(stream: &mut SecureStream) -> Result<SyncStep, 
 
 /// Serves a member that fetches writes.
 pub(super) async fn serve(
-    context: &MemberContext,
+    peers: &Peers,
     mut stream: SecureStream,
     peer: &Peer,
 ) -> Result<(), String> {
     let sync_request: SyncRequest = receive(&mut stream).await?;
-    if context.admin.has_uncommitted_view() {
+    if peers.admin.has_uncommitted_view() {
         let why = "this node's disk is not writable, so it has no durable state to send";
         return send(&mut stream, &SyncResponse::Refused(why.to_owned())).await;
     }
     let seen = sync_request.version_vector().map_err(|error| error.to_string())?;
     if let Some(writer) = sync_request.rejoin_as() {
         let readmission = Request::Readmit(peer.id, writer);
-        if let Err(refusal) = context.admin.ask_local_node(readmission).await {
+        if let Err(refusal) = peers.node.request(readmission).await {
             return send(&mut stream, &SyncResponse::Refused(refusal.to_string())).await;
         }
     }
-    let state = context.admin.state();
+    let state = peers.admin.state();
     let is_full = sync_request.rejoin_as().is_some() || !state.can_send_delta(&seen);
     send_state(&mut stream, peer.id, &state, &seen, is_full).await
 }

@@ -17,7 +17,7 @@ use tokio::{sync::oneshot, time::timeout};
 use tokio_util::io::{InspectReader, InspectWriter};
 
 use super::{
-    context::{MemberContext, StartCheck},
+    peers::{Peers, StartCheck},
     sync,
 };
 use crate::{
@@ -96,7 +96,7 @@ impl<'a> OutgoingPass<'a> {
     }
 }
 
-impl MemberContext {
+impl Peers {
     /// Asks a member whether it could take a volume. Returns whether it has a verified standby copy of it.
     pub(crate) async fn check_receiver(&self, to: NodeId, volume: &str) -> Result<bool, String> {
         self.request_check(to, volume, Request::CheckVolume).await
@@ -360,13 +360,13 @@ fn needs_upgrade(node: &str) -> String {
 
 /// Serves a member that sends a volume.
 pub(super) async fn serve(
-    context: &MemberContext,
+    peers: &Peers,
     mut stream: SecureStream,
     sender: NodeId,
 ) -> Result<(), String> {
     let offer = sync::receive(&mut stream).await?;
-    let result = context.answer(&mut stream, offer, sender).await;
-    result.map_err(|error| context.describe_error(sender, error))
+    let result = peers.answer(&mut stream, offer, sender).await;
+    result.map_err(|error| peers.describe_error(sender, error))
 }
 
 #[cfg(test)]

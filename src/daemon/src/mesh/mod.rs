@@ -46,14 +46,17 @@ use tokio::{
     sync::{mpsc, watch},
     time::{Instant, Interval, MissedTickBehavior},
 };
-use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::{
     config::{ClusterSettings, Config, IngressDriver, NetworkDriver},
     tasks::Tasks,
 };
-use crate::host::{link_names::is_own_link, systemd};
+use crate::{
+    activity::Activity,
+    host::{link_names::is_own_link, systemd},
+    node_handle::NodeHandle,
+};
 use attachments::Attachments;
 use device::MeshDevice;
 pub(super) use device::userspace;
@@ -224,16 +227,12 @@ impl MeshController {
     }
 
     /// Keeps the network configuration up to date until the daemon stops.
-    pub(super) async fn run(
-        self,
-        view: watch::Receiver<Arc<NodeView>>,
-        events: mpsc::Sender<Event>,
-        tasks: Tasks,
-        stop: CancellationToken,
-    ) {
+    pub(super) async fn run(self, node: NodeHandle, tasks: Tasks, activity: Activity) {
+        let NodeHandle { views: view, events, .. } = node;
+        let stop = tasks.stopping();
         let ingress_health = self.watch_ingress_health(view.clone(), &events, &stop);
         let ip_families = self.watch_ip_families(view.clone(), &events, &stop);
-        tokio::join!(self.run_loop(view, &events, tasks, &stop), ingress_health, ip_families);
+        tokio::join!(self.run_loop(view, &events, tasks, &activity), ingress_health, ip_families);
     }
 
     /// Applies each new view (snapshot of this node's state), and reports changes of the underlay (the physical
@@ -243,8 +242,9 @@ impl MeshController {
         mut views: watch::Receiver<Arc<NodeView>>,
         events: &mpsc::Sender<Event>,
         tasks: Tasks,
-        stop: &CancellationToken,
+        activity: &Activity,
     ) {
+        let stop = tasks.stopping();
         let mut applied = AppliedState::default();
         let mut dns = DnsService::new(tasks, self.0.address_order);
         // Loading the eBPF programs takes a while, so the mesh is set up first.
@@ -254,6 +254,7 @@ impl MeshController {
         let (mut resync, mut firewall_check) =
             (new_interval(RESYNC_INTERVAL), new_interval(FIREWALL_CHECK_INTERVAL));
         loop {
+            let run = activity.begin_run();
             let view = views.borrow_and_update().clone();
             if self.0.device.renew_key(key_epoch(&view)).await {
                 (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
@@ -283,6 +284,7 @@ impl MeshController {
                     (applied.mesh, applied.inputs) = (None, None);
                 }
             }
+            drop(run);
             let next_underlay_check = applied.next_underlay_check.unwrap_or_else(Instant::now);
             tokio::select! {
                 () = stop.cancelled() => return,

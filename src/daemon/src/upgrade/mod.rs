@@ -1,6 +1,6 @@
 //! Upgrades this node during a rolling upgrade of the cluster's Fizz binary, which handles one node at a time.
 //!
-//! Each node derives which node is next from the upgrade's replicated record ([`NodeView::upgrade_step`]). That
+//! Each node derives which node is next from the upgrade's replicated record (`NodeView::upgrade_step`). That
 //! node fetches the new binary from another one and checks it. Then its daemon stops the node's state machine and
 //! starts a [trial]: the new binary runs as a child process until it is ready. Only then does the new binary replace
 //! the daemon's process. Later starts also run it instead of the installed binary ([`BinaryStore`]).
@@ -10,6 +10,7 @@ mod step;
 mod trial;
 
 use std::{
+    future::pending,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -17,12 +18,20 @@ use std::{
 use fizz_api::Cluster as _;
 use fizz_cluster::state::UpgradeRecord;
 use fizz_model::{BlobDigest, WallTime};
-use fizz_node::{NodeView, Request, UpgradeRequest, UpgradeStep};
-use tokio::{sync::watch, time::sleep};
+use fizz_node::{Request, UpgradeRequest, UpgradeStep};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{members::MemberContext, tasks};
-use crate::upgrade::binaries::{BinaryStore, Failure};
+use super::{
+    members::{ClusterAdmin, Peers},
+    tasks,
+};
+use crate::{
+    activity::Activity,
+    node_handle::NodeHandle,
+    services::Services,
+    upgrade::binaries::{BinaryStore, Failure},
+};
 use step::{Step, next_step};
 pub(super) use trial::{TrialResult, encoding_version, is_trial, run_trial};
 
@@ -58,33 +67,43 @@ impl PendingCandidate {
 
 /// Follows the upgrade's record, and upgrades this node once it is next.
 pub(super) struct Upgrader {
-    /// Sends requests to this node's state machine and to other nodes.
-    pub(super) context: MemberContext,
-    /// The latest snapshot of the node's state.
-    pub(super) view: watch::Receiver<Arc<NodeView>>,
+    node: NodeHandle,
+    peers: Peers,
+    admin: Arc<ClusterAdmin>,
     /// The binaries on this node's disk.
-    pub(super) binaries: BinaryStore,
+    binaries: BinaryStore,
     /// Receives the candidate just before the node stops for its trial.
-    pub(super) candidate: PendingCandidate,
+    candidate: PendingCandidate,
 }
 
 impl Upgrader {
-    /// Runs until the node must stop for a trial.
-    pub(super) async fn run(mut self) {
+    pub(super) fn new(services: &Services, candidate: PendingCandidate) -> Self {
+        Self {
+            node: services.node.clone(),
+            peers: services.peers.clone(),
+            admin: Arc::clone(&services.admin),
+            binaries: BinaryStore::at(&services.config.data_dir),
+            candidate,
+        }
+    }
+
+    /// Runs until the daemon stops, or this node can't be upgraded.
+    pub(super) async fn run(mut self, activity: Activity) {
         let mut running_binary = None;
         // The failure is kept here, too, as a full disk may not take it.
         let mut last_failure = None;
         loop {
-            let view = Arc::clone(&self.view.borrow_and_update());
+            let view = Arc::clone(&self.node.views.borrow_and_update());
             let is_this_node_next = |upgrade: &&Arc<UpgradeRecord>| {
                 view.upgrade_step(upgrade) == UpgradeStep::Node(view.me)
             };
             let Some(upgrade) = view.state.upgrade().filter(is_this_node_next) else {
-                match self.view.changed().await {
+                match self.node.views.changed().await {
                     Ok(()) => continue,
                     Err(_) => return,
                 }
             };
+            let _run = activity.begin_run();
             if running_binary.is_none() {
                 running_binary = self.running_binary().await;
             }
@@ -93,8 +112,7 @@ impl Upgrader {
             match next_step(upgrade, view.me, running_binary, failure) {
                 Step::Report(progress) => {
                     let report = UpgradeRequest::Report(upgrade.started, progress);
-                    if let Err(error) =
-                        self.context.ask_local_node(Request::Upgrade(Box::new(report))).await
+                    if let Err(error) = self.node.request(Request::Upgrade(Box::new(report))).await
                     {
                         warn!(%error, "can't report this node's upgrade progress");
                     }
@@ -104,7 +122,8 @@ impl Upgrader {
                     sleep(REPORT_PROPAGATION).await;
                     match self.prepare(upgrade).await {
                         Ok(()) if self.is_still_due(upgrade) => {
-                            return self.stop_for_trial(upgrade);
+                            self.stop_for_trial(upgrade);
+                            return pending().await;
                         }
                         Ok(()) => {}
                         Err(why) => {
@@ -137,15 +156,15 @@ impl Upgrader {
         let UpgradeRecord { binary, version, bytes, signature, .. } = upgrade;
         info!(version, %binary, "upgrading this node");
         if self.binaries.length(*binary) != Some(*bytes) {
-            self.context.fetch_binary(*binary, *bytes).await?;
+            self.peers.fetch_binary(*binary, *bytes).await?;
         }
-        let keys = self.context.trusted_keys();
+        let keys = self.peers.trusted_keys();
         self.binaries.check(*binary, signature.as_deref(), keys).await.map(drop)
     }
 
     /// Whether this upgrade is still under way, and this node is still the one to be upgraded.
     fn is_still_due(&self, upgrade: &UpgradeRecord) -> bool {
-        let view = self.view.borrow();
+        let view = self.node.views.borrow();
         let current = view.state.upgrade().filter(|current| current.started == upgrade.started);
         current.is_some_and(|current| view.upgrade_step(current) == UpgradeStep::Node(view.me))
     }
@@ -153,6 +172,6 @@ impl Upgrader {
     /// Stops the node for the trial of this upgrade's binary.
     fn stop_for_trial(&self, upgrade: &UpgradeRecord) {
         self.candidate.put(Candidate { binary: upgrade.binary, started: upgrade.started });
-        self.context.admin.restart();
+        self.admin.restart();
     }
 }

@@ -20,7 +20,7 @@ impl ExecutorState {
         volumes: bool,
         images: &[String],
     ) -> Result<(), Failure> {
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         let networks =
             runtime.networks(labels::PROJECT, project.as_str()).await.map_err(runtime_failure)?;
         for name in networks {
@@ -42,7 +42,7 @@ impl ExecutorState {
         for image in images {
             let result = runtime.remove_image(image).await;
             if result.is_ok() {
-                self.context.member_context.images.remove_name(image).await;
+                self.images.remove_name(image).await;
             }
             self.report_removal(project, ResourceKind::Image, image, result)?;
         }
@@ -56,7 +56,7 @@ impl ExecutorState {
         container: ContainerId,
         id: &RuntimeId,
     ) -> Result<(), RuntimeError> {
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         let mut volumes = anonymous_mounts(&runtime.inspect(id).await?);
         volumes.retain(|_, name| self.is_volume_of_replica(container, name));
         runtime.remove(id, true).await?;
@@ -71,7 +71,7 @@ impl ExecutorState {
 
     /// Whether a volume is recorded as an anonymous one of this container's replica.
     fn is_volume_of_replica(&self, container: ContainerId, name: &str) -> bool {
-        let view = self.context.view.borrow();
+        let view = self.node.views.borrow();
         let replica = view.state.container(container).filter(|record| record.one_off.is_none());
         replica.zip(view.state.data(name, view.me)).is_some_and(|(replica, data)| {
             matches!(data.kind, DataKind::AnonymousVolume { slot, .. } if slot == replica.slot)
@@ -82,7 +82,7 @@ impl ExecutorState {
     /// Whether Fizz has created a volume for a project, or the project has taken it over from Docker Compose or Swarm.
     /// One that another project mounts is not the project's alone. The runtime protects it only while it has containers.
     fn belongs_to(&self, project: &ProjectName, volume: &VolumeInfo) -> bool {
-        let view = self.context.view.borrow();
+        let view = self.node.views.borrow();
         let is_shared = || {
             let users = view.volume_users().remove(volume.name.as_str()).unwrap_or_default();
             users.iter().any(|user| user.project != *project)
@@ -113,8 +113,8 @@ impl ExecutorState {
             }
             Err(error) => return Err(runtime_failure(error)),
         };
-        self.context.log.append(wire::Event {
-            at_ms: self.context.clock.now().wall.0,
+        self.log.append(wire::Event {
+            at_ms: self.clock.now().wall.0,
             kind: event_kind,
             project: Some(project.to_string()),
             name: Some(name.to_owned()),

@@ -2,8 +2,6 @@
 //!
 //! Its blobs are fetched from other nodes into this node's image store. The container runtime then pulls it from there.
 
-use std::sync::Arc;
-
 use fizz_model::{BlobDigest, ImageId};
 use fizz_node::{Failure, NodeView};
 use fizz_registry::RegistryError;
@@ -21,9 +19,9 @@ impl ExecutorState {
         platform: Option<&str>,
         progress: mpsc::Sender<Progress>,
     ) -> Result<ImageId, Failure> {
-        let images = &self.context.member_context.images;
+        let images = &self.images;
         if let Err(error) = images.registry().fetch_image(&digest.into()).await {
-            let view = Arc::clone(&self.context.view.borrow());
+            let view = self.node.view();
             return Err(fetch_failure(&view, digest, &error));
         }
         let imported = images.import(digest, name, platform, progress).await;

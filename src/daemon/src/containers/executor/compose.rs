@@ -37,7 +37,7 @@ impl ExecutorState {
     }
 
     async fn compose_containers(&self, launch: &Launch) -> Result<Vec<ComposeContainer>, Failure> {
-        let listed = self.context.runtime.compose_containers(&launch.service.project).await;
+        let listed = self.runtime.compose_containers(&launch.service.project).await;
         listed.map_err(runtime_failure)
     }
 }

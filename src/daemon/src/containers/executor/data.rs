@@ -19,7 +19,7 @@ impl ExecutorState {
         let mounted = mounted_data(&launch.spec, &settings, &launch.project).map(|data| data.name);
         let names: Vec<String> =
             mounted.chain(self.kept_anonymous_volumes(launch).into_values()).collect();
-        let watcher = &self.context.member_context.data;
+        let watcher = &self.data;
         let verified = watcher.verify(|name, record| {
             record.is_used && names.iter().any(|mounted| is_below(mounted, name))
         });
@@ -29,14 +29,14 @@ impl ExecutorState {
     /// Tells the node how a container has left its data, while the node still knows when the container has run.
     pub(super) async fn report_data_of(&self, container: ContainerId) {
         let service = self
-            .context
-            .view
+            .node
+            .views
             .borrow()
             .state
             .container(container)
             .map(|record| record.service.clone());
         let Some(key) = service else { return };
-        let watcher = &self.context.member_context.data;
+        let watcher = &self.data;
         let verified = watcher.verify(|_, record| {
             record.project == key.project && record.services.contains(&key.service)
         });
@@ -47,7 +47,7 @@ impl ExecutorState {
 
     /// The recorded anonymous volumes that a replica is to get again, by their paths in the container.
     pub(super) fn kept_anonymous_volumes(&self, launch: &Launch) -> BTreeMap<String, String> {
-        let view = self.context.view.borrow();
+        let view = self.node.views.borrow();
         let own =
             view.state.all_data().filter(|(key, record)| key.node == view.me && record.is_needed());
         let kept =

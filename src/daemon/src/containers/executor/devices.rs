@@ -21,18 +21,18 @@ impl ExecutorState {
         launch: &Launch,
         request: &mut CreateContainer,
     ) -> Result<Option<OwnedMutexGuard<()>>, Failure> {
-        let (runtime, resources) = (&self.context.runtime, &mut request.spec.resources);
+        let (runtime, resources) = (&self.runtime, &mut request.spec.resources);
         if resources.device_requests.is_empty() && resources.cdi_names().next().is_none() {
             return Ok(None);
         }
         let guard = self.resource_locks.lock("devices".to_owned()).await;
         let (node, info, containers) = tokio::try_join!(
-            self.context.inspector.devices(),
+            self.inspector.devices(),
             runtime.info(),
             runtime.container_summaries()
         )
         .map_err(runtime_failure)?;
-        let view = self.context.view.borrow().clone();
+        let view = self.node.views.borrow().clone();
         let holders =
             containers.iter().filter_map(|container| device_holder(container, launch, &view));
         let names = assign(resources, &node.devices, holders.collect(), info.name == "docker");

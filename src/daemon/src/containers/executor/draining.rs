@@ -30,7 +30,7 @@ impl ExecutorState {
     }
 
     async fn drain_connections(&self, container: ContainerId, drain: Millis) {
-        self.context.member_context.withdraw_endpoint(container).await;
+        self.peers.withdraw_endpoint(container).await;
         // Without another replica, new clients are refused while this one drains, so it stops at once. But the HTTP
         // proxy holds new requests meanwhile.
         if !self.has_other_serving_replica(container) && !self.has_routes(container) {
@@ -64,12 +64,12 @@ impl ExecutorState {
             record.is_none_or(|record| record.desired_state != DesiredState::Run)
         };
         // An error means that the daemon stops.
-        let _ = self.context.view.clone().wait_for(is_stopped).await;
+        let _ = self.node.views.clone().wait_for(is_stopped).await;
     }
 
     /// Whether another container of the service takes new connections.
     fn has_other_serving_replica(&self, container: ContainerId) -> bool {
-        let view = self.context.view.borrow();
+        let view = self.node.views.borrow();
         let Some(record) = view.state.container(container) else { return false };
         let mut replicas =
             view.state.containers().filter(|replica| replica.service == record.service);
@@ -80,7 +80,7 @@ impl ExecutorState {
 
     /// Whether the HTTP proxy forwards requests to the container's service.
     fn has_routes(&self, container: ContainerId) -> bool {
-        let view = self.context.view.borrow();
+        let view = self.node.views.borrow();
         let key = view.state.container(container).map(|record| &record.service);
         let spec = key.and_then(|key| view.projects.get(&key.project)?.services.get(&key.service));
         spec.is_some_and(|spec| spec.x_fizz.is_routed())

@@ -38,8 +38,7 @@ impl ExecutorState {
         id: &mut Option<RuntimeId>,
     ) -> Result<(), Failure> {
         if let Some(existing) = id.clone() {
-            let observed =
-                self.context.runtime.observe(&existing).await.map_err(runtime_failure)?;
+            let observed = self.runtime.observe(&existing).await.map_err(runtime_failure)?;
             if observed.is_some() {
                 return self.start_if_requested(launch, &existing).await;
             }
@@ -52,7 +51,7 @@ impl ExecutorState {
         self.probe_nfs_and_cifs_servers(launch).await?;
         let created = {
             let _permit = self.worker_permits.acquire().await;
-            if !should_exist(&self.context.view.borrow(), launch) {
+            if !should_exist(&self.node.views.borrow(), launch) {
                 return Ok(());
             }
             self.report_activity(launch, Activity::Creating).await;
@@ -67,11 +66,11 @@ impl ExecutorState {
         let servers_reachable = self.probe_nfs_and_cifs_servers(launch).await;
         let was_running = {
             let _permit = self.worker_permits.acquire().await;
-            if !should_run(&self.context.view.borrow(), launch) {
+            if !should_run(&self.node.views.borrow(), launch) {
                 return Ok(());
             }
             self.report_activity(launch, Activity::Starting).await;
-            let observed = self.context.runtime.observe(id).await.map_err(runtime_failure)?;
+            let observed = self.runtime.observe(id).await.map_err(runtime_failure)?;
             let is_running = observed
                 .as_ref()
                 .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
@@ -88,7 +87,7 @@ impl ExecutorState {
                 self.write_files(launch).await?;
                 self.claim_name(launch, id).await?;
                 self.attach_to_mesh(launch).await?;
-                if let Err(error) = self.context.runtime.start(id).await {
+                if let Err(error) = self.runtime.start(id).await {
                     return Err(with_port_users(launch, runtime_failure(error)).await);
                 }
             }
@@ -107,8 +106,8 @@ impl ExecutorState {
     /// Connects a container to the runtime's networks, if it was disconnected from any.
     pub(super) async fn connect(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
         self.ensure_networks(launch).await?;
-        let request = request::container_request(self.context.node, launch, vec![])?;
-        self.context.runtime.connect(id, &request).await.map_err(runtime_failure)
+        let request = request::container_request(self.me, launch, vec![])?;
+        self.runtime.connect(id, &request).await.map_err(runtime_failure)
     }
 
     /// Runs the container's pre-stop hooks. The container is stopped even if one fails.
@@ -142,7 +141,7 @@ impl ExecutorState {
         self.ensure_networks(launch).await?;
         self.ensure_volumes(launch).await?;
         let files = self.write_files(launch).await?;
-        let mut request = request::container_request(self.context.node, launch, files)?;
+        let mut request = request::container_request(self.me, launch, files)?;
         let options = &mut request.spec.security.options;
         self.files.write_seccomp_profile(launch.container, options).await?;
         if let Some(image) = image {
@@ -159,7 +158,7 @@ impl ExecutorState {
         if let Some(replaced) = &replaced
             && launch.keep_volumes
         {
-            match self.context.runtime.inspect(replaced).await {
+            match self.runtime.inspect(replaced).await {
                 Ok(inspection) => request::inherit_volumes(&mut request, &inspection),
                 Err(RuntimeError::NotFound { .. }) => {}
                 Err(error) => return Err(runtime_failure(error)),
@@ -171,13 +170,13 @@ impl ExecutorState {
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
         // The runtime would create a volume that was removed while the network was prepared.
         self.verify_data(launch).await?;
-        self.context.runtime.create(&request).await.map_err(runtime_failure)
+        self.runtime.create(&request).await.map_err(runtime_failure)
     }
 
     /// Gives a container its final name. A replacement is created with a temporary name. If the replaced container
     /// still has the final name, as in a `start-first` update, it is renamed first.
     async fn claim_name(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         let observed = runtime.observe(id).await.map_err(runtime_failure)?;
         if observed.is_none_or(|container| container.name == launch.name.as_str()) {
             return Ok(());
@@ -207,7 +206,7 @@ impl ExecutorState {
             let spec = request::find_network(launch, key)?;
             let _guard = self.resource_locks.lock(format!("network {}", spec.name)).await;
             let labels = self.labels(launch, key);
-            self.context.runtime.ensure_network(spec, &labels).await.map_err(runtime_failure)?;
+            self.runtime.ensure_network(spec, &labels).await.map_err(runtime_failure)?;
         }
         Ok(())
     }
@@ -220,7 +219,7 @@ impl ExecutorState {
             let _guard = self.resource_locks.lock(format!("volume {}", spec.name)).await;
             let mut labels = self.labels(launch, key);
             labels.insert(labels::VOLUME_ID.to_owned(), launch.container.to_string());
-            self.context.runtime.ensure_volume(spec, &labels).await.map_err(runtime_failure)?;
+            self.runtime.ensure_volume(spec, &labels).await.map_err(runtime_failure)?;
             has_volumes = true;
         }
         if has_volumes {
@@ -232,7 +231,7 @@ impl ExecutorState {
     fn labels(&self, launch: &Launch, key: &str) -> BTreeMap<String, String> {
         let label = |name: &str, value: String| (name.to_owned(), value);
         BTreeMap::from([
-            label(labels::NODE, self.context.node.to_string()),
+            label(labels::NODE, self.me.to_string()),
             label(labels::PROJECT, launch.service.project.to_string()),
             label(labels::RESOURCE, key.to_owned()),
         ])
@@ -242,8 +241,8 @@ impl ExecutorState {
         &self,
         launch: &Launch,
     ) -> Result<Vec<fizz_runtime::MountedFile>, Failure> {
-        let view = self.context.view.borrow().clone();
-        self.files.write(launch, &view, &self.context.vault).await
+        let view = self.node.views.borrow().clone();
+        self.files.write(launch, &view, &self.vault).await
     }
 
     async fn run_post_start_hooks(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
@@ -272,8 +271,8 @@ impl ExecutorState {
             privileged: hook.privileged,
             ..ExecRequest::default()
         };
-        let exec = self.context.runtime.exec(id, request).await.map_err(runtime_failure)?;
-        let redactors = Redactors::new(&self.context.view, &self.context.vault);
+        let exec = self.runtime.exec(id, request).await.map_err(runtime_failure)?;
+        let redactors = Redactors::new(&self.node.views, &self.vault);
         let result = commands::collect_output(exec.session, exec.exit_code, container, &redactors);
         let result = result.await.map_err(runtime_failure)?;
         if result.status == Some(0) {
@@ -299,7 +298,7 @@ impl ExecutorState {
         let template = |view: &NodeView| {
             view.state.services().get(&launch.service).map(|service| service.template.hash)
         };
-        let before = template(&self.context.view.borrow());
+        let before = template(&self.node.views.borrow());
         self.until(|view| {
             !should_run(view, launch) || (!launch.one_off && template(view) != before)
         })
@@ -307,7 +306,7 @@ impl ExecutorState {
     }
 
     async fn until(&self, condition: impl Fn(&NodeView) -> bool + Send + Sync) {
-        let mut view = self.context.view.clone();
+        let mut view = self.node.views.clone();
         // An error means that the daemon stops.
         if view.wait_for(|view| condition(view)).await.is_err() {
             std::future::pending().await

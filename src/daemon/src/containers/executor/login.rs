@@ -28,7 +28,7 @@ impl ExecutorState {
     /// The credentials for an image's registry, if there are any.
     pub(super) async fn login(&self, image: &str) -> Result<Option<Login>, Failure> {
         let registry = registry::domain(image);
-        let Some(helper) = find_helper(&self.context.credential_helpers, registry) else {
+        let Some(helper) = find_helper(&self.credential_helpers, registry) else {
             return self.deployed_login(image);
         };
         match credential_helper::get(helper, registry::login_key(registry)).await {
@@ -53,11 +53,11 @@ impl ExecutorState {
     /// The deployed credentials. They are stored as an encrypted JSON document of the API's type.
     fn deployed_login(&self, image: &str) -> Result<Option<Login>, Failure> {
         let path = SecretPath::Registry(registry::domain(image).to_owned());
-        let view = self.context.view.borrow().clone();
+        let view = self.node.views.borrow().clone();
         let Some(sealed) = view.state.secrets().get(&path) else { return Ok(None) };
         let opened = view
             .unwrap_secret(sealed)
-            .and_then(|sealed| self.context.vault.open(&path, &sealed))
+            .and_then(|sealed| self.vault.open(&path, &sealed))
             .map_err(|error| secret_failure(&format!("credentials for {image}"), &error))?;
         let credentials = serde_json::from_slice(&opened).map_err(|_| {
             permanent_failure(format!("can't read the stored credentials for {image}"))

@@ -23,18 +23,20 @@ mod sandbox;
 mod shared_pulls;
 mod start_check;
 
-use std::{collections::BTreeMap, num::NonZero, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, num::NonZero, sync::Arc};
 
 use fizz_api::EventLog;
 use fizz_model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec};
-use fizz_node::{Effect, Event, Failure, NodeView, Observation};
+use fizz_node::{Effect, Event, Failure, Observation};
+use fizz_registry::NodeImages;
 use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::Semaphore;
 
 use super::{container_inspector::ContainerInspector, pull_times::PullTimes};
 use crate::{
-    clock::Clock, history::Recorder, members::MemberContext, mesh::MeshController,
-    shared_vault::SharedVault, tasks::Tasks,
+    clock::Clock, data::data_watcher::DataWatcher, history::Recorder, members::Peers,
+    mesh::MeshController, node_handle::NodeHandle, services::Services, shared_vault::SharedVault,
+    tasks::Tasks,
 };
 use failure::{permanent_failure, runtime_failure};
 use files::MountFiles;
@@ -51,46 +53,28 @@ const PREFETCHES_MAX: usize = 4;
 const WORKERS_PER_CORE: usize = 4;
 const WORKERS_MAX: usize = 32;
 
-/// The dependencies of the executor.
-pub(crate) struct ExecutorContext {
-    /// This node.
-    pub(crate) node: NodeId,
-    /// The runtime.
-    pub(crate) runtime: Arc<dyn Runtime>,
-    /// The WireGuard mesh between the nodes, if this node is in one.
-    pub(crate) mesh: Option<MeshController>,
-    /// Sends requests to other members (the cluster's nodes).
-    pub(crate) member_context: MemberContext,
-    /// Inspects containers.
-    pub(crate) inspector: Arc<ContainerInspector>,
-    /// Decrypts secrets.
-    pub(crate) vault: Arc<SharedVault>,
-    /// The node's latest view, which has the encrypted secrets.
-    pub(crate) view: watch::Receiver<Arc<NodeView>>,
-    /// This node's own Docker credential helpers, by registry.
-    pub(crate) credential_helpers: BTreeMap<String, String>,
-    /// Remembers when images were pulled.
-    pub(crate) pull_times: Arc<PullTimes>,
-    /// Receives the events of pulls and removals.
-    pub(crate) log: Arc<EventLog>,
-    /// Saves the logs of containers before they are removed.
-    pub(crate) recorder: Arc<Recorder>,
-    /// Sends events to the node.
-    pub(crate) events: mpsc::Sender<Event>,
-    /// The daemon's clock.
-    pub(crate) clock: Clock,
-    /// The directory where configs are written.
-    pub(crate) data_dir: PathBuf,
-    /// The directory where secrets are written.
-    pub(crate) run_dir: PathBuf,
-}
-
 /// Carries out effects. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Executor(Arc<ExecutorState>);
 
 struct ExecutorState {
-    context: ExecutorContext,
+    me: NodeId,
+    clock: Clock,
+    node: NodeHandle,
+    runtime: Arc<dyn Runtime>,
+    mesh: Option<MeshController>,
+    peers: Peers,
+    data: Arc<DataWatcher>,
+    images: NodeImages,
+    inspector: Arc<ContainerInspector>,
+    vault: Arc<SharedVault>,
+    /// This node's own Docker credential helpers, by registry.
+    credential_helpers: BTreeMap<String, String>,
+    pull_times: Arc<PullTimes>,
+    /// Receives the events of pulls and removals.
+    log: Arc<EventLog>,
+    /// Saves the logs of containers before they are removed.
+    recorder: Arc<Recorder>,
     files: MountFiles,
     pulls: SharedPulls,
     /// Each container has one operation at a time.
@@ -113,11 +97,24 @@ enum Operation {
 }
 
 impl Executor {
-    pub(crate) fn new(context: ExecutorContext, tasks: &Tasks) -> Self {
-        let files = MountFiles::new(&context.data_dir, &context.run_dir);
+    pub(crate) fn new(services: &Services, tasks: &Tasks) -> Self {
+        let config = &services.config;
         Self(Arc::new(ExecutorState {
-            context,
-            files,
+            me: services.me,
+            clock: services.clock,
+            node: services.node.clone(),
+            runtime: Arc::clone(&services.runtime),
+            mesh: services.mesh.clone(),
+            peers: services.peers.clone(),
+            data: Arc::clone(&services.data),
+            images: services.images.clone(),
+            inspector: Arc::clone(&services.inspector),
+            vault: Arc::clone(&services.vault),
+            credential_helpers: config.runtime.credential_helpers.clone(),
+            pull_times: Arc::clone(&services.pull_times),
+            log: Arc::clone(&services.log),
+            recorder: Arc::clone(&services.recorder),
+            files: MountFiles::new(&config.data_dir, &config.run_dir),
             pulls: SharedPulls::default(),
             container_locks: KeyedLocks::default(),
             resource_locks: KeyedLocks::default(),
@@ -147,10 +144,10 @@ impl Executor {
                 let inner = Arc::clone(&self.0);
                 self.0.tasks.spawn("signal", async move {
                     // This does not wait for the container's lock, as a stop that hangs holds it.
-                    if let Err(error) = inner.context.runtime.kill(&id, &signal).await {
+                    if let Err(error) = inner.runtime.kill(&id, &signal).await {
                         tracing::warn!(%container, signal, %error, "can't send the signal");
                     }
-                    if let Ok(observation) = inner.context.inspector.inspect(&id).await {
+                    if let Ok(observation) = inner.inspector.inspect(&id).await {
                         inner.send_event(Event::ContainerObserved(container, observation)).await;
                     }
                 });
@@ -179,7 +176,7 @@ impl Executor {
                 let inner = Arc::clone(&self.0);
                 self.0.tasks.spawn("inspect", async move {
                     // If the runtime does not answer, the task that follows its events (`observer`) reports that.
-                    if let Ok(observation) = inner.context.inspector.inspect(&id).await {
+                    if let Ok(observation) = inner.inspector.inspect(&id).await {
                         inner.send_event(Event::ContainerObserved(container, observation)).await;
                     }
                 });
@@ -218,7 +215,7 @@ impl ExecutorState {
         container: ContainerId,
         operation: Operation,
     ) -> (Result<(), Failure>, Option<Observation>) {
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         let (id, result) = match operation {
             Operation::Launch(launch) => {
                 let mut id = launch.runtime_id.clone();
@@ -255,7 +252,7 @@ impl ExecutorState {
             Operation::Remove { id, volumes } => {
                 self.report_data_of(container).await;
                 if let Some(id) = &id {
-                    self.context.recorder.before_removal(container, id, &self.tasks).await;
+                    self.recorder.before_removal(container, id, &self.tasks).await;
                 }
                 let result = self.remove_container(container, id, volumes).await;
                 let observation = result.is_ok().then(Observation::default);
@@ -267,7 +264,7 @@ impl ExecutorState {
             self.report_inventory().await;
         }
         let observation = match id {
-            Some(id) => self.context.inspector.inspect(&id).await.ok(),
+            Some(id) => self.inspector.inspect(&id).await.ok(),
             None => None,
         };
         (result, observation)
@@ -280,12 +277,11 @@ impl ExecutorState {
         volumes: bool,
     ) -> Result<(), Failure> {
         let _permit = self.worker_permits.acquire().await;
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         let id = match id {
             Some(id) => Some(id),
             None => {
-                let containers =
-                    runtime.list_containers(self.context.node).await.map_err(runtime_failure)?;
+                let containers = runtime.list_containers(self.me).await.map_err(runtime_failure)?;
                 containers
                     .into_iter()
                     .find(|observed| observed.container == container)
@@ -306,14 +302,14 @@ impl ExecutorState {
     /// Reports this machine's inventory to the node: volumes, images, and the ports and names that other programs use.
     async fn report_inventory(&self) {
         // The observer reports a runtime that does not answer.
-        if let Ok(inventory) = self.context.inspector.inventory().await {
+        if let Ok(inventory) = self.inspector.inventory().await {
             self.send_event(Event::NodeInventory(inventory)).await;
         }
     }
 
     async fn send_event(&self, event: Event) {
         // When the daemon stops, events are no longer received.
-        let _ = self.context.events.send(event).await;
+        let _ = self.node.events.send(event).await;
     }
 }
 

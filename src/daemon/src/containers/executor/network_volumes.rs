@@ -14,7 +14,7 @@ impl ExecutorState {
     pub(super) async fn probe_nfs_and_cifs_servers(&self, launch: &Launch) -> Result<(), Failure> {
         let volumes: Vec<_> = mounted_volumes(&launch.spec, &launch.project).collect();
         let existing = match volumes.iter().any(|volume| volume.external) {
-            true => self.context.runtime.volumes(None).await.map_err(runtime_failure)?,
+            true => self.runtime.volumes(None).await.map_err(runtime_failure)?,
             false => Vec::new(),
         };
         let mut probes = Vec::new();

@@ -93,7 +93,7 @@ impl ExecutorState {
     /// Pulls the images of a service that this node may soon run. A launch then joins the pull, or finds the images.
     pub(super) async fn prefetch_images(self: Arc<Self>, service: ServiceKey) {
         // The node may have answered again while this waited for its turn.
-        let launch = Some(Arc::clone(&self.context.view.borrow()))
+        let launch = Some(self.node.view())
             .filter(|view| view.unreachable().next().is_some())
             .and_then(|view| view.trial_launch(&service));
         let Some(launch) = launch else { return };
@@ -138,14 +138,14 @@ impl ExecutorState {
             return Ok(Some((deployed.to_owned(), id)));
         }
         let Some((repository, digest)) = deployed.split_once('@') else { return Ok(None) };
-        let image = self.context.runtime.image(digest).await.map_err(runtime_failure)?;
+        let image = self.runtime.image(digest).await.map_err(runtime_failure)?;
         // An engine also takes the digest for an id, which may be that of another project's image.
         let image = image.filter(|image| may_be_from(repository, &image.references));
         Ok(image.map(|image| (digest.to_owned(), image.id)))
     }
 
     async fn find_image(&self, reference: &str) -> Result<Option<ImageId>, Failure> {
-        let image = self.context.runtime.image(reference).await.map_err(runtime_failure)?;
+        let image = self.runtime.image(reference).await.map_err(runtime_failure)?;
         Ok(image.map(|image| image.id))
     }
 
@@ -163,8 +163,8 @@ impl ExecutorState {
                 "image `{reference}` is not on this node; build it with `fizz build`"
             ))),
             PullPolicy::OlderThanSeconds(seconds) => {
-                let last_pull = self.context.pull_times.last_pull(reference).await;
-                let now = self.context.clock.now().wall.0;
+                let last_pull = self.pull_times.last_pull(reference).await;
+                let now = self.clock.now().wall.0;
                 let is_recent =
                     |time_ms: u64| now.saturating_sub(time_ms) < seconds.saturating_mul(1000);
                 Ok(!is_present || !last_pull.is_some_and(|time| is_recent(time.0)))
@@ -233,13 +233,13 @@ impl ExecutorState {
     ) -> Result<ImageId, Failure> {
         let login = self.login(image).await?;
         let credentials = login.as_ref().map(Login::credentials);
-        let pulled = self.context.runtime.pull(image, platform, credentials, progress).await;
+        let pulled = self.runtime.pull(image, platform, credentials, progress).await;
         let id = pulled.map_err(|error| {
-            let now = self.context.clock.now().wall;
+            let now = self.clock.now().wall;
             let hint = login.as_ref().and_then(|login| login.expiry_hint(&error, now));
             pull_failure(&error, hint)
         })?;
-        self.context.pull_times.record_pull(image).await;
+        self.pull_times.record_pull(image).await;
         Ok(id)
     }
 
@@ -271,8 +271,8 @@ impl ExecutorState {
         progress: wire::Progress,
         reason: Option<String>,
     ) {
-        self.context.log.append(wire::Event {
-            at_ms: self.context.clock.now().wall.0,
+        self.log.append(wire::Event {
+            at_ms: self.clock.now().wall.0,
             kind: wire::EventKind::ImageProgress,
             project: Some(project.to_string()),
             name: Some(image.to_owned()),

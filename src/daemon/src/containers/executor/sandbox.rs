@@ -57,7 +57,7 @@ impl ExecutorState {
         request.spec.links.clear();
         request.spec.external_links.clear();
         request.links.clear();
-        match self.context.runtime.ensure_sandbox(&sandbox).await.map_err(runtime_failure)? {
+        match self.runtime.ensure_sandbox(&sandbox).await.map_err(runtime_failure)? {
             Sandbox::CallerProvided => {
                 request.network_namespace = Some(ensure_namespace(launch.container)?);
                 request.spec.dns = sandbox.dns;
@@ -85,7 +85,7 @@ impl ExecutorState {
     pub(super) async fn attach_to_mesh(&self, launch: &Launch) -> Result<(), Failure> {
         let Some(desired) = self.desired_sandbox(launch)? else { return Ok(()) };
         let sandbox =
-            self.context.runtime.ensure_sandbox(&desired.request).await.map_err(runtime_failure)?;
+            self.runtime.ensure_sandbox(&desired.request).await.map_err(runtime_failure)?;
         let namespace = match sandbox {
             Sandbox::CallerProvided => ensure_namespace(launch.container)?,
             Sandbox::PauseContainer(pause) => pause.namespace,
@@ -101,7 +101,7 @@ impl ExecutorState {
         container: ContainerId,
         address: Ipv4Addr,
     ) -> Result<(), String> {
-        let Some(mesh) = &self.context.mesh else { return Ok(()) };
+        let Some(mesh) = &self.mesh else { return Ok(()) };
         let namespace =
             self.network_namespace_path(container).await.map_err(|error| error.to_string())?;
         mesh.attach(container, address, &namespace).await
@@ -112,7 +112,7 @@ impl ExecutorState {
         &self,
         container: ContainerId,
     ) -> Result<PathBuf, RuntimeError> {
-        namespace_path(&*self.context.runtime, container).await
+        namespace_path(&*self.runtime, container).await
     }
 
     /// Releases a container's network namespace, if Fizz or a pause container holds one.
@@ -120,7 +120,7 @@ impl ExecutorState {
         &self,
         container: ContainerId,
     ) -> Result<(), Failure> {
-        self.context.runtime.release_sandbox(container).await.map_err(runtime_failure)?;
+        self.runtime.release_sandbox(container).await.map_err(runtime_failure)?;
         Namespace::remove_named(&namespace_name(container))
             .map_err(|error| permanent_failure(error.to_string()))
     }
@@ -128,7 +128,7 @@ impl ExecutorState {
     /// The desired network namespace of a container. `None` if it is not in the mesh.
     fn desired_sandbox(&self, launch: &Launch) -> Result<Option<DesiredSandbox<'_>>, Failure> {
         let Some(address) = launch.address else { return Ok(None) };
-        let Some(mesh) = &self.context.mesh else {
+        let Some(mesh) = &self.mesh else {
             return Err(permanent_failure(
                 "it has a mesh address, but this node is not in a mesh (network.driver: bridge)",
             ));

@@ -38,7 +38,7 @@ impl Executor {
 
 impl ExecutorState {
     async fn check_start(self: &Arc<Self>, check: &mut StartCheck) -> Result<(), Failure> {
-        let view = Arc::clone(&self.context.view.borrow());
+        let view = self.node.view();
         let record = view.state.services().get(&check.service);
         if record.is_none_or(|record| !record.wants_containers()) {
             return Ok(());
@@ -68,7 +68,7 @@ impl ExecutorState {
         launch: &Launch,
         data: &[String],
     ) -> Result<(), Failure> {
-        let (runtime, no_labels) = (&self.context.runtime, BTreeMap::new());
+        let (runtime, no_labels) = (&self.runtime, BTreeMap::new());
         let devices = launch.spec.resources.devices.iter().filter(|device| !device.is_cdi());
         let mut paths: Vec<&String> = devices.map(|device| &device.source).collect();
         for mount in &launch.spec.mounts {
@@ -87,8 +87,7 @@ impl ExecutorState {
             found.map_err(|error| permanent_failure(format!("can't use `{path}`: {error}")))?;
         }
         // Containers in the mesh use no networks of the runtime.
-        if let (NetworkMode::Networks(networks), None) = (&launch.spec.network, &self.context.mesh)
-        {
+        if let (NetworkMode::Networks(networks), None) = (&launch.spec.network, &self.mesh) {
             for key in networks.keys() {
                 let network = request::find_network(launch, key)?;
                 if network.external {
@@ -112,11 +111,11 @@ impl ExecutorState {
             request.spec.image = image;
         }
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
-        self.context.runtime.create(&request).await.map(drop).map_err(runtime_failure)
+        self.runtime.create(&request).await.map(drop).map_err(runtime_failure)
     }
 
     async fn remove_trial_container(&self, launch: &Launch) -> Result<(), Failure> {
-        let runtime = &self.context.runtime;
+        let runtime = &self.runtime;
         for trial in runtime.list_containers(self.trial_owner()).await.map_err(runtime_failure)? {
             runtime.remove(&trial.runtime_id, true).await.map_err(runtime_failure)?;
         }
@@ -125,7 +124,7 @@ impl ExecutorState {
 
     /// The node in the label of trial containers. It is not this node, which would take them for its own.
     fn trial_owner(&self) -> NodeId {
-        NodeId(!self.context.node.0)
+        NodeId(!self.me.0)
     }
 }
 

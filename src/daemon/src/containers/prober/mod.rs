@@ -29,8 +29,8 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{commands, executor::ExecutorContext};
-use crate::{redaction::Redactors, tasks::Tasks};
+use super::commands;
+use crate::{redaction::Redactors, services::Services, tasks::Tasks};
 use direct::{DirectChecks, HEALTH_USER_AGENT};
 use local_request::LocalRequest;
 
@@ -72,12 +72,12 @@ enum CheckResult {
 }
 
 impl Prober {
-    pub(crate) fn new(shared: &ExecutorContext, allows_direct_checks: bool, tasks: &Tasks) -> Self {
+    pub(crate) fn new(services: &Services, tasks: &Tasks) -> Self {
         Self {
-            runtime: Arc::clone(&shared.runtime),
-            events: shared.events.clone(),
-            direct: allows_direct_checks.then(Arc::default),
-            redactors: Redactors::new(&shared.view, &shared.vault),
+            runtime: Arc::clone(&services.runtime),
+            events: services.node.events.clone(),
+            direct: services.config.runtime.direct_checks.then(Arc::default),
+            redactors: Redactors::new(&services.node.views, &services.vault),
             tasks: tasks.group(PROBES_MAX),
         }
     }

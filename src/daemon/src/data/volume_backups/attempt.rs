@@ -106,7 +106,7 @@ impl Attempt<'_> {
     }
 
     async fn make_snapshot(&mut self) -> Result<(Target, VolumeBackedUp), BackupError> {
-        let view = self.context.view();
+        let view = self.context.node.view();
         if self.is_scheduled && self.source.lost_on(&view).contains(&view.me) {
             return Err(BackupError::Lost);
         }
@@ -129,7 +129,7 @@ impl Attempt<'_> {
 
     /// Whether the data should have content.
     fn is_used(&self) -> bool {
-        let view = self.context.view();
+        let view = self.context.node.view();
         let record = self.source.record(&view, view.me);
         // The record may be absent or late. `fizz volume reset` renews its time.
         record.is_some_and(|record| record.is_needed())

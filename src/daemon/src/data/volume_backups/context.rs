@@ -9,22 +9,25 @@ use fizz_model::{
 };
 use fizz_node::{BackupSource, ConfiguredBackup, NodeView, secret_of_container};
 use fizz_runtime::Runtime;
-use fizz_storage::restic::{Credentials, Restic, Snapshot, Trigger};
+use fizz_storage::{
+    VolumeStore,
+    restic::{Credentials, Restic, Snapshot, Trigger},
+};
 use fizz_wire as wire;
-use tokio::sync::watch;
 
 use super::{error::BackupError, repositories::KnownRepositories};
 use crate::{
-    clock::Clock, containers::pauses::Pauses, members::MemberContext, shared_vault::SharedVault,
+    clock::Clock, containers::pauses::Pauses, data::data_watcher::DataWatcher,
+    node_handle::NodeHandle, shared_vault::SharedVault,
 };
 
 pub(super) struct Context {
-    pub(super) node: NodeId,
+    pub(super) me: NodeId,
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
-    /// The volumes of this node, and requests to its state machine.
-    pub(super) daemon: MemberContext,
-    pub(super) views: watch::Receiver<Arc<NodeView>>,
+    pub(super) node: NodeHandle,
+    pub(super) volumes: Arc<VolumeStore>,
+    pub(super) data: Arc<DataWatcher>,
     pub(super) vault: Arc<SharedVault>,
     pub(super) clock: Clock,
     pub(super) log: Arc<EventLog>,
@@ -39,14 +42,10 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn view(&self) -> Arc<NodeView> {
-        self.views.borrow().clone()
-    }
-
     /// Fails if what is at the source now is not the recorded data. The view may show a loss only seconds later.
     pub(super) async fn verify_data(&self, source: &BackupSource) -> Result<(), BackupError> {
-        let recorded = source.record_name(&self.view());
-        self.daemon.data.verify(|name, _| name == recorded).await.map_err(BackupError::Other)
+        let recorded = source.record_name(&self.node.view());
+        self.data.verify(|name, _| name == recorded).await.map_err(BackupError::Other)
     }
 
     /// Opens the requested repository, or else the one in the source's `x-fizz.backup`.
@@ -55,7 +54,7 @@ impl Context {
         source: &BackupSource,
         requested: Option<(BackupRepository, Credentials)>,
     ) -> Result<(Restic, BackupRepository), BackupError> {
-        let view = self.view();
+        let view = self.node.view();
         let (repository, credentials) = match (requested, find_configured(&view, source)) {
             (Some(requested), _) => requested,
             (None, Some(backup)) => {

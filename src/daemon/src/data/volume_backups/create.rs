@@ -75,7 +75,7 @@ pub(super) async fn create(
     let mut unmarked = snapshots.iter().filter(|snapshot| snapshot.description.mark.is_none());
     let parent = unmarked.rfind(|s| s.hostname == host && s.paths == [path]);
     let parent = parent.map(|snapshot| snapshot.id.as_str());
-    let view = context.view();
+    let view = context.node.view();
     let configured = find_configured(&view, source);
     let spec = configured.as_ref().map(|backup| backup.spec);
     let pause_timeout = spec.map_or(BackupSpec::PAUSE_TIMEOUT, |spec| spec.pause_timeout);
@@ -125,7 +125,7 @@ fn project_labels(data: &Data) -> BTreeMap<String, String> {
 impl Backup<'_> {
     /// Looks at the data before it is read. If it is empty or lost, this fails or marks the snapshot.
     async fn judge(&mut self) -> Result<(), BackupError> {
-        let view = self.context.view();
+        let view = self.context.node.view();
         let fault = if self.data.is_empty().await? {
             Some((Mark::Empty, BackupError::Empty))
         } else if self.source.lost_on(&view).contains(&view.me) {
@@ -175,9 +175,9 @@ impl Backup<'_> {
 
     async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
         let (runtime, service) = (&self.context.runtime, &hook.service);
-        let containers = runtime.list_containers(self.context.node).await?;
+        let containers = runtime.list_containers(self.context.me).await?;
         let replica =
-            BackupSource::Volume(self.pass.volume.to_owned()).replica(&self.context.view());
+            BackupSource::Volume(self.pass.volume.to_owned()).replica(&self.context.node.view());
         let container = containers.iter().find(|container| {
             (&container.project, &container.service) == (project, service)
                 && !container.one_off
@@ -190,7 +190,7 @@ impl Backup<'_> {
         let (command, user) = (hook.command.clone(), hook.user.clone());
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;
-        let redactors = Redactors::new(&self.context.views, &self.context.vault);
+        let redactors = Redactors::new(&self.context.node.views, &self.context.vault);
         let ended =
             commands::collect_output(exec.session, exec.exit_code, container.container, &redactors);
         let Ok(ended) = timeout(HOOK_TIMEOUT, ended).await else {
@@ -252,7 +252,7 @@ impl Backup<'_> {
     /// Whether containers can write to the data. A pause for a standby copy (the volume's periodic copy to another
     /// node) does not count, so this waits for its end.
     async fn has_unpaused_writers(&self) -> Result<bool, BackupError> {
-        let _guard = self.context.daemon.volumes.acquire_pause_mutex().await;
+        let _guard = self.context.volumes.acquire_pause_mutex().await;
         Ok(!self.writers(None).await?.iter().all(ObservedContainer::is_paused))
     }
 
@@ -262,7 +262,7 @@ impl Backup<'_> {
         parent: Option<&str>,
         flushed: WallTime,
     ) -> Result<Summary, BackupError> {
-        let guard = self.context.daemon.volumes.acquire_pause_mutex().await;
+        let guard = self.context.volumes.acquire_pause_mutex().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
         let paused = PausedPass::begin(self.pause_timeout);
@@ -351,7 +351,7 @@ impl Backup<'_> {
         &self,
         since: Option<WallTime>,
     ) -> Result<Vec<ObservedContainer>, BackupError> {
-        let users = self.data.users(&*self.context.runtime, self.context.node, since).await?;
+        let users = self.data.users(&*self.context.runtime, self.context.me, since).await?;
         Ok(users.into_iter().filter(|user| user.can_write).map(|user| user.container).collect())
     }
 }

@@ -68,7 +68,7 @@ fn publish(
             ("failed", reason.clone())
         }
     };
-    let view = context.view();
+    let view = context.node.view();
     let project = view.projects.values().find(|p| source.services(p).next().is_some());
     context.log.append(Event {
         at_ms: context.clock.now().wall.0,

@@ -31,13 +31,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::{
-    config::Config,
-    containers::{executor::ExecutorContext, pauses::Pauses},
-    duty::{self, Duty},
-    tasks::Tasks,
-    upgrade,
-};
+use crate::{containers::pauses::Pauses, duty::Duty, services::Services, tasks::Tasks, upgrade};
 use attempt::Attempt;
 use context::{Context, find_configured, render};
 use error::BackupError;
@@ -54,7 +48,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(40);
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The number of requests that are in progress or waiting, and the capacity of their queue.
-const JOBS_MAX: usize = 16;
+pub(crate) const JOBS_MAX: usize = 16;
 
 /// Who asks for a backup.
 enum Origin {
@@ -63,57 +57,56 @@ enum Origin {
 }
 
 /// Runs backups and restores.
-struct VolumeBackups {
+pub(crate) struct VolumeBackups {
     context: Context,
     metrics: Arc<Metrics>,
     /// Locked during a backup or restore.
     history: Mutex<History>,
 }
 
-/// Starts the tasks for backups, and returns the queue for the API's requests.
-pub(crate) fn start(
-    config: &Config,
-    shared: &ExecutorContext,
-    metrics: &Arc<Metrics>,
-    tasks: &Tasks,
-) -> mpsc::Sender<BackupJob> {
-    let runtime = Arc::clone(&shared.runtime);
-    let backups = Arc::new(VolumeBackups {
-        context: Context {
-            node: shared.node,
+impl VolumeBackups {
+    pub(crate) fn new(services: &Services) -> Self {
+        let Services { config, runtime, .. } = services;
+        let context = Context {
+            me: services.me,
             node_name: config.node.name.to_string(),
-            runtime: Arc::clone(&runtime),
-            daemon: shared.member_context.clone(),
-            views: shared.view.clone(),
-            vault: Arc::clone(&shared.vault),
-            clock: shared.clock,
-            log: Arc::clone(&shared.log),
-            pauses: Pauses { runtime, file: config.data_dir.join("paused-for-backup") },
+            runtime: Arc::clone(runtime),
+            node: services.node.clone(),
+            volumes: Arc::clone(&services.volumes),
+            data: Arc::clone(&services.data),
+            vault: Arc::clone(&services.vault),
+            clock: services.clock,
+            log: Arc::clone(&services.log),
+            pauses: Pauses {
+                runtime: Arc::clone(runtime),
+                file: config.data_dir.join("paused-for-backup"),
+            },
             repositories: KnownRepositories(config.data_dir.join("backup-repositories.json")),
             verification_dir: config.data_dir.join("backup-verification"),
             cache_dir: config.data_dir.join("restic-cache"),
             run_dir: config.run_dir.join("restic"),
-        },
-        metrics: Arc::clone(metrics),
-        history: Mutex::new(History::load(config.data_dir.join("volume-backups.json"))),
-    });
-    // A killed daemon may have left an SSH key. Usually there is no such directory.
-    drop(std::fs::remove_dir_all(&backups.context.run_dir));
-    let (sender, mut jobs) = mpsc::channel(JOBS_MAX);
-    duty::spawn("backup schedules", Arc::clone(&backups), shared.view.clone(), tasks);
-    let workers = tasks.group(JOBS_MAX);
-    tasks.group(1).spawn("volume backups", async move {
+        };
+        // A killed daemon may have left an SSH key. Usually there is no such directory.
+        drop(std::fs::remove_dir_all(&context.run_dir));
+        let history = Mutex::new(History::load(config.data_dir.join("volume-backups.json")));
+        Self { context, metrics: Arc::clone(&services.metrics), history }
+    }
+
+    /// Runs the API's requests until the daemon stops.
+    pub(crate) async fn serve(self: Arc<Self>, mut jobs: mpsc::Receiver<BackupJob>, tasks: Tasks) {
+        let workers = tasks.group(JOBS_MAX);
         while let Some(job) = jobs.recv().await {
-            let backups = Arc::clone(&backups);
+            let backups = Arc::clone(&self);
             workers.spawn("volume backup", async move { backups.run_job(job).await });
         }
-    });
-    sender
+    }
 }
 
 impl Duty for VolumeBackups {
     /// All schedules are one item, because a backup must be chosen and made under one lock of the history.
     type Item = ();
+
+    const RUN_TIME_MAX: Option<Duration> = None;
 
     fn list(&self, _: &NodeView) -> Option<Vec<()>> {
         Some(vec![()])
@@ -125,7 +118,7 @@ impl Duty for VolumeBackups {
         if let Err(error) = self.context.pauses.release().await {
             debug!(%error, "containers are still paused for a backup");
         }
-        let view = self.context.view();
+        let view = self.context.node.view();
         // A node that has just started may not know yet that its data is outdated.
         let is_ready = view.runtime == RuntimeStatus::Up
             && view.cluster.as_ref().is_none_or(|cluster| cluster.ready)
@@ -238,7 +231,7 @@ impl VolumeBackups {
         if is_scheduled {
             let was_empty = result.as_ref().is_ok_and(|done| done.mark.is_some());
             history
-                .entry(&context.view(), source)
+                .entry(&context.node.view(), source)
                 .handle_ticks(context.clock.now().wall, was_empty);
         }
         self.replicate(history).await;
@@ -293,16 +286,16 @@ impl VolumeBackups {
         source: &BackupSource,
         has_own_repository: bool,
     ) -> Option<&'a mut Entry> {
-        let view = self.context.view();
+        let view = self.context.node.view();
         let is_configured = !has_own_repository && find_configured(&view, source).is_some();
         is_configured.then(|| history.entry(&view, source))
     }
 
     /// Writes new results to the replicated state. A write that is refused is repeated at the next check of schedules.
     async fn replicate(&self, history: &mut History) {
-        for (volume, status) in history.unreplicated(&self.context.view()) {
+        for (volume, status) in history.unreplicated(&self.context.node.view()) {
             let request = Request::Volume(Box::new(VolumeRequest::BackupStatus { volume, status }));
-            if let Err(refusal) = self.context.daemon.ask_local_node(request).await {
+            if let Err(refusal) = self.context.node.request(request).await {
                 debug!(%refusal, "can't replicate a backup result yet");
             }
         }

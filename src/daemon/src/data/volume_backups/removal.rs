@@ -25,7 +25,7 @@ pub(super) async fn expire(
 ) -> Result<(), BackupError> {
     let restic = &target.restic;
     restic.forget_first_passes(source.as_str(), &context.node_name).await?;
-    let view = context.view();
+    let view = context.node.view();
     let spec = find_configured(&view, source).map(|configured| configured.spec);
     let spec = spec.filter(|spec| spec.repository.as_str() == target.repository.as_str());
     let Some(spec) = spec.filter(|_| backup.mark.is_none()) else { return Ok(()) };
@@ -59,7 +59,7 @@ pub(super) async fn remove(
     };
     if let Some(entry) = entry {
         // If several nodes have data of this name, each has its own backups.
-        let is_only_holder = source.holders(&context.view()).len() == 1;
+        let is_only_holder = source.holders(&context.node.view()).len() == 1;
         let is_own = |it: &Snapshot| is_only_holder || it.hostname == context.node_name;
         snapshots.retain(|other| is_own(other) && other.id != snapshot.id);
         restic.inspect(&mut snapshots, Duration::ZERO).await;

@@ -44,7 +44,7 @@ pub(super) async fn restore(
 ) -> Result<VolumeRestored, BackupError> {
     let (snapshot, unexpected) = selection::choose(restic, from, requested).await?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
-    let _lock = context.daemon.volumes.lock(target.as_str()).await;
+    let _lock = context.volumes.lock(target.as_str()).await;
     let suffix = leftover_data_name("", context.clock.now().wall);
     let restore = Restore { context, restic, snapshot: &snapshot, target, suffix };
     restore.refuse_if_in_use().await?;
@@ -80,16 +80,16 @@ impl Restore<'_> {
     async fn advertise(&self) -> Result<Option<String>, BackupError> {
         let users = self.mounting_container_names().await?;
         let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));
-        let response = self.context.daemon.ask_local_node(request).await;
+        let response = self.context.node.request(request).await;
         response.map_err(|refusal| BackupError::Other(refusal.to_string()))?;
         Ok(users)
     }
 
     /// The names of the running containers that mount the target, if there are any.
     async fn mounting_container_names(&self) -> Result<Option<String>, BackupError> {
-        let Context { runtime, node, .. } = self.context;
+        let Context { runtime, me, .. } = self.context;
         let Some(data) = Data::find(&**runtime, self.target).await? else { return Ok(None) };
-        let users = data.users(&**runtime, *node, None).await?;
+        let users = data.users(&**runtime, *me, None).await?;
         let names: Vec<&str> = users.iter().map(|user| user.container.name.as_str()).collect();
         Ok((!names.is_empty()).then(|| names.join(", ")))
     }
@@ -199,7 +199,7 @@ impl Restore<'_> {
         name: &str,
         is_original: bool,
     ) -> (VolumeSpec, BTreeMap<String, String>) {
-        let view = self.context.view();
+        let view = self.context.node.view();
         let declared = view.projects.values().find_map(|project| {
             let mut volumes = project.volumes.iter();
             let (key, spec) = volumes.find(|(_, spec)| spec.has_name(name) && !spec.external)?;
@@ -211,7 +211,7 @@ impl Restore<'_> {
             let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
             (spec, label(labels::PROJECT).zip(label(labels::RESOURCE)))
         });
-        let node = self.context.node.to_string();
+        let node = self.context.me.to_string();
         let labels = owner.into_iter().flat_map(|(project, key)| {
             [(labels::NODE, node.as_str()), (labels::PROJECT, project), (labels::RESOURCE, key)]
         });

@@ -10,24 +10,22 @@ mod undo;
 
 use std::{
     collections::BTreeMap,
-    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use fizz_api::DaemonHandle;
 use fizz_model::{Millis, NodeId, ServiceKey, WallTime};
 use fizz_node::{NodeView, Request, VolumeAction, VolumeRequest, VolumeTask, leftover_data_name};
 use fizz_runtime::Runtime;
-use fizz_storage::LockedVolume;
-use tokio::{
-    sync::{Semaphore, watch},
-    time::Instant,
-};
+use fizz_storage::{LockedVolume, VolumeStore};
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::{clock::Clock, containers::pauses::Pauses, duty::Duty, members::MemberContext};
+use crate::{
+    clock::Clock, containers::pauses::Pauses, data::data_watcher::DataWatcher, duty::Duty,
+    members::Peers, node_handle::NodeHandle, services::Services,
+};
 
 /// The limits on concurrent pre-copies (rsync runs while the services still write) and on concurrent cleanups. Two
 /// steps of a move have no limit, as stopped services wait for them: the last rsync pass, and the installation, which
@@ -50,9 +48,10 @@ const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The duty to run the tasks that the node lists.
 pub(crate) struct VolumeManager {
-    /// The volumes of this node, and requests to its state machine and to other nodes.
-    daemon: MemberContext,
-    views: watch::Receiver<Arc<NodeView>>,
+    node: NodeHandle,
+    peers: Peers,
+    volumes: Arc<VolumeStore>,
+    data: Arc<DataWatcher>,
     clock: Clock,
     copy_permits: Semaphore,
     cleanup_permits: Semaphore,
@@ -78,6 +77,8 @@ struct Refresh<'a> {
 
 impl Duty for VolumeManager {
     type Item = VolumeTask;
+
+    const RUN_TIME_MAX: Option<Duration> = None;
 
     fn list(&self, view: &NodeView) -> Option<Vec<VolumeTask>> {
         Some(view.volume_tasks.clone())
@@ -130,22 +131,19 @@ impl Duty for VolumeManager {
 }
 
 impl VolumeManager {
-    pub(crate) fn new(
-        daemon: MemberContext,
-        backend: &DaemonHandle,
-        data_dir: &Path,
-        clock: Clock,
-    ) -> Self {
-        let runtime = Arc::clone(&backend.runtime);
+    pub(crate) fn new(services: &Services) -> Self {
+        let runtime = Arc::clone(&services.runtime);
         Self {
-            daemon,
-            views: backend.view.clone(),
-            clock,
+            node: services.node.clone(),
+            peers: services.peers.clone(),
+            volumes: Arc::clone(&services.volumes),
+            data: Arc::clone(&services.data),
+            clock: services.clock,
             copy_permits: Semaphore::new(COPIES_MAX),
             cleanup_permits: Semaphore::new(CLEANUPS_MAX),
             pauses: Pauses {
                 runtime: Arc::clone(&runtime),
-                file: data_dir.join("paused-for-standby"),
+                file: services.config.data_dir.join("paused-for-standby"),
             },
             runtime,
             holder_checks: Mutex::default(),
@@ -156,10 +154,7 @@ impl VolumeManager {
     /// receiver keeps its previous copy.
     async fn report_success(&self, task: &VolumeTask, time: WallTime) -> Result<(), String> {
         if matches!(task.action, VolumeAction::LastPass { .. } | VolumeAction::Refresh { .. }) {
-            self.daemon
-                .data
-                .verify(|name, _| task.group.iter().any(|volume| volume == name))
-                .await?;
+            self.data.verify(|name, _| task.group.iter().any(|volume| volume == name)).await?;
         }
         self.report(VolumeRequest::Finished(task.clone(), Ok(time))).await
     }
@@ -184,9 +179,10 @@ impl VolumeManager {
                 self.refresh(&refresh, unlisted).await
             }
             VolumeAction::CheckFailover { ref services } => {
-                let check = self.daemon.check_own_services(services, &task.group);
+                let check = self.peers.check_own_services(services, &task.group);
                 let checked = unlisted.run_until_cancelled(check).await?;
-                let checked = checked.map_err(self.daemon.prefix_with_node_name(self.view().me));
+                let checked =
+                    checked.map_err(self.peers.prefix_with_node_name(self.node.view().me));
                 Some(checked.map(|()| self.clock.now().wall))
             }
             VolumeAction::Snapshot { time, ref services } => {
@@ -223,24 +219,20 @@ impl VolumeManager {
         change: impl Fn(LockedVolume<'a>) -> Change,
     ) -> Option<Result<WallTime, String>> {
         for name in &task.volumes_with_files {
-            let volume = self.daemon.volumes.lock(name).await;
-            let view = self.view();
+            let volume = self.volumes.lock(name).await;
+            let view = self.node.view();
             if !view.volume_tasks.contains(task) {
                 return None;
             }
             if let Err(why) = change(volume).await {
-                return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
+                return Some(Err(self.peers.prefix_with_node_name(view.me)(why)));
             }
         }
         Some(Ok(self.clock.now().wall))
     }
 
-    fn view(&self) -> Arc<NodeView> {
-        Arc::clone(&self.views.borrow())
-    }
-
     async fn report(&self, request: VolumeRequest) -> Result<(), String> {
-        let response = self.daemon.ask_local_node(Request::Volume(Box::new(request))).await;
+        let response = self.node.request(Request::Volume(Box::new(request))).await;
         response.map(drop).map_err(|refusal| refusal.to_string())
     }
 }

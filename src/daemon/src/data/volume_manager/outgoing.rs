@@ -33,13 +33,13 @@ impl VolumeManager {
     /// Does all that a move can do before its services stop: the new node gets the images and most of the data.
     pub(super) async fn prepare_move(&self, task: &VolumeTask, to: NodeId) -> Result<(), String> {
         let Some(volume) = task.group.first() else { return Ok(()) };
-        let view = self.view();
+        let view = self.node.view();
         let moving = view.state.volume(volume).and_then(|record| record.last_move.as_ref());
         let services = moving.map(|moving| moving.services.clone()).unwrap_or_default();
-        self.daemon.check_services(to, volume, &services).await?;
+        self.peers.check_services(to, volume, &services).await?;
         self.precopy(task, to, PassKind::Full).await?;
         // The copy may have taken hours, in which a service was updated or an image removed.
-        self.daemon.check_services(to, volume, &services).await
+        self.peers.check_services(to, volume, &services).await
     }
 
     /// Copies the files while the services write to them, until passes stop getting shorter. `kind` is that of the
@@ -50,15 +50,15 @@ impl VolumeManager {
         to: NodeId,
         mut kind: PassKind,
     ) -> Result<Millis, String> {
-        let local_error = self.daemon.prefix_with_node_name(self.view().me);
+        let local_error = self.peers.prefix_with_node_name(self.node.view().me);
         rsync::check_installed().await.map_err(&local_error)?;
         let sources = self.open_sources(task).await?;
         let mut progress = CopyProgress::default();
         for source in &sources {
-            if to != self.view().me {
-                self.daemon.check_receiver(to, &source.volume).await?;
+            if to != self.node.view().me {
+                self.peers.check_receiver(to, &source.volume).await?;
             }
-            let volume = self.daemon.volumes.lock(&source.volume).await;
+            let volume = self.volumes.lock(&source.volume).await;
             progress.total_bytes +=
                 volume.measure(source.tree.root()).await.map_err(&local_error)?;
         }
@@ -121,10 +121,10 @@ impl VolumeManager {
     pub(super) async fn open_sources(&self, task: &VolumeTask) -> Result<Vec<Source>, String> {
         let mut sources = vec![];
         for volume in &task.volumes_with_files {
-            let opened = self.daemon.volumes.lock(volume).await.open_source().await;
+            let opened = self.volumes.lock(volume).await.open_source().await;
             let (path, facts) =
-                opened.map_err(self.daemon.prefix_with_node_name(self.view().me))?;
-            let tree = self.daemon.volumes.source_tree(volume, path);
+                opened.map_err(self.peers.prefix_with_node_name(self.node.view().me))?;
+            let tree = self.volumes.source_tree(volume, path);
             sources.push(Source { volume: volume.clone(), tree, facts });
         }
         Ok(sources)
@@ -142,7 +142,7 @@ impl VolumeManager {
             let outcome = if let VolumeAction::Snapshot { time, .. } = task.action {
                 self.send_beside(source, time, pass).await
             } else {
-                self.daemon.send_pass(source, pass).await
+                self.peers.send_pass(source, pass).await
             };
             worst = worst.max(outcome?);
         }

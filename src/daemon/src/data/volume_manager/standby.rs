@@ -53,7 +53,7 @@ impl VolumeManager {
     ) -> Option<Result<WallTime, String>> {
         let precopy = || async {
             // An update waits for its snapshot, so that does not wait for copies to other nodes.
-            let is_remote = to != self.view().me;
+            let is_remote = to != self.node.view().me;
             let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
             let duration = self.precopy(task, to, PassKind::Changes).await?;
             if PAUSE_MAX < duration {
@@ -61,7 +61,7 @@ impl VolumeManager {
                     "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
                 ));
             }
-            Ok(self.daemon.volumes.acquire_pause_mutex().await)
+            Ok(self.volumes.acquire_pause_mutex().await)
         };
         for _ in 0..ATTEMPTS_MAX {
             let _guard = match unlisted.run_until_cancelled(precopy()).await? {
@@ -118,12 +118,12 @@ impl VolumeManager {
             |why: &String| warn!(volumes = ?task.group, %why, "a node can't keep a standby copy");
         let mut is_verified = true;
         for volume in &task.volumes_with_files {
-            let checked = self.daemon.check_receiver(to, volume).await.inspect_err(log);
+            let checked = self.peers.check_receiver(to, volume).await.inspect_err(log);
             is_verified &=
                 checked.map_err(|why| VolumeRequest::Finished(task.clone(), Err(why)))?;
         }
         if let Some(volume) = task.group.first() {
-            let checked = self.daemon.check_services(to, volume, services).await.inspect_err(log);
+            let checked = self.peers.check_services(to, volume, services).await.inspect_err(log);
             checked.map_err(|why| VolumeRequest::UnsuitableHolder(task.clone(), why))?;
         }
         checks().insert(key, Instant::now());
@@ -156,7 +156,7 @@ impl VolumeManager {
         match pass.watch(unlisted.run_until_cancelled(copy)).await {
             Ok(copied) => copied.transpose(),
             Err(overrun) => {
-                Err(format!("the copy to {} failed: {overrun}", self.view().name_of(to)))
+                Err(format!("the copy to {} failed: {overrun}", self.node.view().name_of(to)))
             }
         }
     }
@@ -166,7 +166,7 @@ impl VolumeManager {
         &self,
         services: &[ServiceKey],
     ) -> Result<Vec<(RuntimeId, RuntimeState)>, String> {
-        let listed = self.runtime.list_containers(self.view().me).await;
+        let listed = self.runtime.list_containers(self.node.view().me).await;
         let mut containers = listed.map_err(|error| error.to_string())?;
         containers.retain(|c| {
             services.iter().any(|key| key.project == c.project && key.service == c.service)

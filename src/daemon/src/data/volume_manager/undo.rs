@@ -31,7 +31,7 @@ impl VolumeManager {
     ) -> Option<Result<WallTime, String>> {
         let result = self.make_snapshot(task, time, services, unlisted).await.transpose();
         for name in &task.volumes_with_files {
-            let copy = self.daemon.volumes.lock(&leftover_data_name(name, time)).await;
+            let copy = self.volumes.lock(&leftover_data_name(name, time)).await;
             if let Err(why) = copy.discard_copies().await {
                 warn!(volume = name, why, "can't remove the temporary files of a snapshot");
             }
@@ -46,12 +46,12 @@ impl VolumeManager {
         services: &[ServiceKey],
         unlisted: &CancellationToken,
     ) -> Result<Option<WallTime>, String> {
-        let me = self.view().me;
-        let here = self.daemon.prefix_with_node_name(me);
+        let me = self.node.view().me;
+        let here = self.peers.prefix_with_node_name(me);
         let is_of_task = |name: &str, _: &_| task.group.iter().any(|volume| volume == name);
-        self.daemon.data.verify(is_of_task).await?;
+        self.data.verify(is_of_task).await?;
         for source in self.open_sources(task).await? {
-            let copy = self.daemon.volumes.lock(&leftover_data_name(&source.volume, time)).await;
+            let copy = self.volumes.lock(&leftover_data_name(&source.volume, time)).await;
             // An interrupted attempt may have put some copies in place, and all must be of one moment. They are kept,
             // as a restore in the same second would have left data of the same name.
             if copy.has_content().await.map_err(&here)? {
@@ -64,9 +64,9 @@ impl VolumeManager {
             return Ok(None);
         };
         let taken = copied?;
-        self.daemon.data.verify(is_of_task).await?;
+        self.data.verify(is_of_task).await?;
         for name in &task.volumes_with_files {
-            let copy = self.daemon.volumes.lock(&leftover_data_name(name, time)).await;
+            let copy = self.volumes.lock(&leftover_data_name(name, time)).await;
             copy.install(taken).await.map_err(&here)?;
         }
         Ok(Some(taken))
@@ -85,8 +85,8 @@ impl VolumeManager {
             kind: outgoing.kind,
             standby_copy_ms: None,
         };
-        let programs = &self.daemon.rsync_programs();
-        let copy = self.daemon.volumes.lock(&leftover_data_name(&source.volume, time)).await;
+        let programs = &self.peers.rsync_programs();
+        let copy = self.volumes.lock(&leftover_data_name(&source.volume, time)).await;
         let (near, mut far) = tokio::io::duplex(PIPE_BYTES);
         let mut near = outgoing.counted(near);
         let sender = volume_pass::Sender {
@@ -102,7 +102,7 @@ impl VolumeManager {
             volume_pass::receive_with(&mut far, programs, &copy, received, LargeFiles::Patch).await
         };
         let (sent, _) = tokio::join!(send, receive);
-        sent.map_err(|error| self.daemon.describe_error(outgoing.to, error))
+        sent.map_err(|error| self.peers.describe_error(outgoing.to, error))
     }
 
     /// Removes the snapshots of this time.
@@ -113,7 +113,7 @@ impl VolumeManager {
     ) -> Option<Result<WallTime, String>> {
         let _permit = self.cleanup_permits.acquire().await;
         self.for_each_volume(task, |volume| async move {
-            self.daemon.volumes.lock(&leftover_data_name(volume.name(), time)).await.remove().await
+            self.volumes.lock(&leftover_data_name(volume.name(), time)).await.remove().await
         })
         .await
     }
@@ -129,9 +129,9 @@ impl VolumeManager {
         let names = |name: &str| [format!("{name}{suffix}"), leftover_data_name(name, time)];
         let mut volumes = vec![];
         for name in &task.volumes_with_files {
-            volumes.push(self.daemon.volumes.lock(name).await);
+            volumes.push(self.volumes.lock(name).await);
         }
-        let view = self.view();
+        let view = self.node.view();
         if !view.volume_tasks.contains(task) {
             return None;
         }
@@ -142,14 +142,14 @@ impl VolumeManager {
             let kept: Vec<String> = kept.collect();
             // A failure lets a person start the services, so all current data must be known to be in its place.
             for name in &kept {
-                if self.daemon.volumes.lock(name).await.has_content().await != Ok(false) {
+                if self.volumes.lock(name).await.has_content().await != Ok(false) {
                     warn!(why, kept = name, "a revert has failed halfway; trying again");
                     return None;
                 }
             }
             // An empty one would be taken for the newest copy, and for a sign that the revert has begun.
             self.remove_empty(kept.into_iter()).await;
-            return Some(Err(self.daemon.prefix_with_node_name(view.me)(why)));
+            return Some(Err(self.peers.prefix_with_node_name(view.me)(why)));
         }
         let finished = VolumeRequest::Finished(task.clone(), Ok(self.clock.now().wall));
         if let Err(why) = self.report(finished).await {
@@ -163,7 +163,7 @@ impl VolumeManager {
 
     async fn remove_empty(&self, names: impl Iterator<Item = String> + Send) {
         for name in names {
-            let leftover = self.daemon.volumes.lock(&name).await;
+            let leftover = self.volumes.lock(&name).await;
             if leftover.has_content().await == Ok(false)
                 && let Err(why) = leftover.remove().await
             {

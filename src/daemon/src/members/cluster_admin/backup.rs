@@ -11,14 +11,14 @@ use fizz_wire::Backup;
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::{ClusterHandle, requests::new_cluster};
+use super::{ClusterAdmin, requests::new_cluster};
 use crate::{
     backup::{Origin, RestoringNode, collect, restore},
     store::Store,
     tasks,
 };
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Creates a backup of everything that users have created. It is a file in the format of age (age-encryption.org)
     /// that each of the recipients can decrypt. The plain text never leaves the daemon.
     pub(super) async fn create_backup(

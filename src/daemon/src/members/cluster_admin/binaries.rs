@@ -8,10 +8,10 @@ use fizz_model::BlobDigest;
 use fizz_node::{Refusal, UpgradeBlocker, UpgradeStep};
 use futures_util::stream::BoxStream;
 
-use super::ClusterHandle;
+use super::ClusterAdmin;
 use crate::upgrade::binaries::BinaryStore;
 
-impl ClusterHandle {
+impl ClusterAdmin {
     fn binaries(&self) -> BinaryStore {
         BinaryStore::at(&self.config.data_dir)
     }

@@ -8,12 +8,12 @@ use fizz_node::{NodeView, Refusal, Request, Response, describe_data};
 use fizz_scheduler::PlacementRules;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::ClusterHandle;
+use super::ClusterAdmin;
 
 /// For how many services an error message explains why their containers have not moved.
 const SERVICES_EXPLAINED_MAX: usize = 5;
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Leaves the cluster in a separate task, which continues if the client disconnects.
     pub(super) async fn leave_in_background(
         &self,
@@ -36,7 +36,7 @@ impl ClusterHandle {
     pub(super) async fn drain(&self, drain_timeout: Millis) -> Result<(), Refusal> {
         let me = self.identity.id();
         let (availability, unique_data) = {
-            let view = self.view.borrow();
+            let view = self.node.views.borrow();
             let availability = view.state.nodes().get(&me).map(|node| node.settings.availability);
             (availability.unwrap_or_default(), find_unique_data(me, &view.state, &view.projects))
         };
@@ -48,16 +48,16 @@ impl ClusterHandle {
                 if unique_data.len() == 1 { "its service can't" } else { "their services can't" },
             )));
         }
-        self.ask_local_node(Request::SetAvailability(Availability::Draining)).await?;
+        self.node.request(Request::SetAvailability(Availability::Draining)).await?;
         tracing::info!(node = %me, "draining this node before it leaves the cluster");
-        let mut view = self.view.clone();
+        let mut view = self.node.views.clone();
         let drained = view.wait_for(|view| remaining_containers(me, &view.state).next().is_none());
         let drained = timeout(Duration::from_millis(drain_timeout.0), drained).await.map(drop);
         if drained.is_ok() {
             return Ok(());
         }
         let why = self.explain_remaining(me).await;
-        self.ask_local_node(Request::SetAvailability(availability)).await?;
+        self.node.request(Request::SetAvailability(availability)).await?;
         Err(Refusal::Conflict(format!(
             "the node did not drain within {} s: {why}. It stays in the cluster as before. Try again with a longer \
              --timeout, or use --force to stop the remaining containers and leave",
@@ -67,14 +67,14 @@ impl ClusterHandle {
 
     /// The containers that have not moved, each with the reasons why the other nodes cannot run it, as text.
     async fn explain_remaining(&self, me: NodeId) -> String {
-        let view = Arc::clone(&self.view.borrow());
+        let view = self.view();
         let mut by_service: BTreeMap<&ServiceKey, &Arc<ContainerRecord>> = BTreeMap::new();
         for container in remaining_containers(me, &view.state) {
             by_service.entry(&container.service).or_insert(container);
         }
         let mut explanations = vec![];
         for (&key, container) in by_service.iter().take(SERVICES_EXPLAINED_MAX) {
-            let reasons = match self.ask_local_node(Request::Explain(key.clone())).await {
+            let reasons = match self.node.request(Request::Explain(key.clone())).await {
                 Ok(Response::Explained(explanation)) => {
                     format_reasons(&view, me, &explanation.nodes)
                 }

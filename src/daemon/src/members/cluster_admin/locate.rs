@@ -11,7 +11,7 @@ use fizz_node::{Event, Refusal};
 use fizz_wire as wire;
 use tokio::time::{sleep, timeout};
 
-use super::ClusterHandle;
+use super::ClusterAdmin;
 use crate::stream::{self, Credential, DialProblem, Peer, Preamble, Purpose, SecureStream};
 
 /// How long a member that counts as alive may take to answer at its known address.
@@ -23,7 +23,7 @@ const NEW_ADDRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval of probes. The node publishes no new view for a mere ack, so the result is polled, too.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
-impl ClusterHandle {
+impl ClusterAdmin {
     pub(super) async fn locate_member(&self, address: &str) -> Result<wire::Located, Refusal> {
         self.require_cluster()?;
         let (node, found_at) = self.identify(address).await.map_err(Refusal::Conflict)?;
@@ -107,7 +107,7 @@ impl ClusterHandle {
         };
         while has_answered() != Some(true) {
             // This fails only if the node has stopped.
-            let _ = self.events.send(probe()).await;
+            self.node.send(probe()).await;
             sleep(PROBE_INTERVAL).await;
         }
     }

@@ -23,14 +23,14 @@ use rand_core::{OsRng, RngCore};
 use tokio::time::{Instant, sleep, timeout};
 use zeroize::Zeroizing;
 
-use super::ClusterHandle;
+use super::ClusterAdmin;
 use crate::{shared_vault::OpenError, tasks};
 
 /// The maximum time to wait until the vault is open with the key of a lock, or until the other members (the cluster's
 /// nodes) have a key.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Opens the vault of the cluster's secrets, and updates its file on the disk.
     pub(in crate::members) async fn open_vault(&self, opened: SetSecretsKey) -> Result<(), String> {
         let (vault, data_dir) = (Arc::clone(&self.vault), self.config.data_dir.clone());
@@ -111,7 +111,7 @@ impl ClusterHandle {
         })
         .await;
         let request = LockRequest { key, is_locked, identity: vault.identity() };
-        let answer = self.ask_local_node(Request::LockSecrets(Box::new(request))).await?;
+        let answer = self.node.request(Request::LockSecrets(Box::new(request))).await?;
         let Response::SecretsLocked(lock) = answer else {
             return Err(Refusal::Conflict(format!("unexpected response: {answer:?}")));
         };
@@ -150,7 +150,7 @@ impl ClusterHandle {
             combined_key
         };
         if let Some(key) = combined_key {
-            let result = self.ask_local_node(Request::UnlockSecrets(lock, key)).await;
+            let result = self.node.request(Request::UnlockSecrets(lock, key)).await;
             result.map_err(|error| {
                 conflict(&format!(
                     "the {THRESHOLD} shares do not unlock the secrets, so one of them is forged ({error}); start again"

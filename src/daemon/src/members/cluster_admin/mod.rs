@@ -15,7 +15,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use fizz_api::{MemberStream, PendingRequest};
+use fizz_api::MemberStream;
 use fizz_cluster::{
     gossip::{ClusterHash, Epoch, Key, Keyring},
     secrets::{self, Share, Vault, VaultError},
@@ -23,8 +23,7 @@ use fizz_cluster::{
     topology::is_behind_nat,
 };
 use fizz_model::{ClusterId, NodeId};
-use fizz_node::{Event, NodeView, Refusal, Request, Response};
-use tokio::sync::{mpsc, oneshot, watch};
+use fizz_node::{NodeView, Request};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
@@ -32,6 +31,7 @@ use crate::{
     clock::Clock,
     config::Config,
     identity::Identity,
+    node_handle::NodeHandle,
     persistence::data_directory::DataDirectory,
     shared_vault::SharedVault,
     store::{Credentials, Store, StoreError},
@@ -44,7 +44,7 @@ const LEAVE_REQUESTS_MAX: usize = 4;
 
 /// The node's identity and keys, and everything that operations on the cluster need.
 #[derive(Clone)]
-pub(crate) struct ClusterHandle {
+pub(crate) struct ClusterAdmin {
     config: Config,
     identity: Arc<Identity>,
     /// Decrypts the keys that other members have wrapped (encrypted) for this node.
@@ -56,21 +56,17 @@ pub(crate) struct ClusterHandle {
     shares: Arc<Mutex<Vec<Share>>>,
     store: Arc<Store>,
     credentials: Option<Credentials>,
-    view: watch::Receiver<Arc<NodeView>>,
-    requests: mpsc::Sender<PendingRequest>,
-    events: mpsc::Sender<Event>,
+    node: NodeHandle,
     clock: Clock,
     restart: CancellationToken,
     tasks: Tasks,
 }
 
-impl ClusterHandle {
+impl ClusterAdmin {
     pub(crate) fn new(
         config: &Config,
         data: &DataDirectory,
-        view: &watch::Receiver<Arc<NodeView>>,
-        requests: &mpsc::Sender<PendingRequest>,
-        events: &mpsc::Sender<Event>,
+        node: NodeHandle,
         clock: Clock,
         tasks: &Tasks,
     ) -> Self {
@@ -83,9 +79,7 @@ impl ClusterHandle {
             shares: Arc::default(),
             store: Arc::clone(&data.store),
             credentials: data.credentials.clone(),
-            view: view.clone(),
-            requests: requests.clone(),
-            events: events.clone(),
+            node,
             clock,
             restart: CancellationToken::new(),
             tasks: tasks.group(LEAVE_REQUESTS_MAX),
@@ -127,7 +121,7 @@ impl ClusterHandle {
     }
 
     pub(super) fn state(&self) -> Arc<ClusterState> {
-        Arc::clone(&self.view.borrow().state)
+        Arc::clone(&self.node.views.borrow().state)
     }
 
     /// Whether the state has writes that are not durable. See [`Store::has_uncommitted_view`].
@@ -143,7 +137,7 @@ impl ClusterHandle {
 
     /// The current keys of the cluster.
     pub(super) fn keys(&self) -> Keyring {
-        let view = self.view.borrow();
+        let view = self.node.views.borrow();
         let keys = view.cluster.as_ref().map(|cluster| &cluster.keys);
         let stored = || self.credentials.as_ref().map(|credentials| credentials.keys.clone());
         keys.cloned().or_else(stored).unwrap_or_else(|| Keyring::new(Epoch(0), Key::default()))
@@ -170,18 +164,10 @@ impl ClusterHandle {
     /// The newest key that both this node and another member have.
     fn stream_key(&self, member: NodeId) -> Option<(Epoch, Key)> {
         let keys = self.keys();
-        let view = self.view.borrow();
+        let view = self.node.views.borrow();
         let cluster = view.cluster.as_ref();
         let epoch = cluster.map_or_else(|| keys.newest(), |cluster| cluster.epoch_with(member));
         Some((epoch, keys.stream_key(epoch)?))
-    }
-
-    /// Sends a request to this node's state machine, and waits for the response.
-    pub(super) async fn ask_local_node(&self, request: Request) -> Result<Response, Refusal> {
-        let stopping = || Refusal::Conflict("the daemon is stopping".to_owned());
-        let (reply, answer) = oneshot::channel();
-        self.requests.send(PendingRequest { request, reply }).await.map_err(|_| stopping())?;
-        answer.await.map_err(|_| stopping())?
     }
 
     /// Decrypts one of the cluster's keys, and stores it.
@@ -210,7 +196,7 @@ impl ClusterHandle {
         let path = SecretPath::ClusterKey(epoch.0, node);
         let sealed = self.node_vault.seal_for(age_recipient, &path, &**key_bytes);
         let sealed = sealed.map_err(|error| error.to_string())?;
-        let stored = self.ask_local_node(Request::PutSecret(path, Some(sealed))).await;
+        let stored = self.node.request(Request::PutSecret(path, Some(sealed))).await;
         stored.map(drop).map_err(|refusal| refusal.to_string())
     }
 
@@ -241,7 +227,7 @@ impl ClusterHandle {
         node: NodeId,
         address: Option<SocketAddr>,
     ) -> Vec<SocketAddr> {
-        let view = self.view.borrow();
+        let view = self.node.views.borrow();
         let record = view.state.nodes().get(&node);
         let address_in_record =
             record.filter(|node| node.mesh.is_some()).and_then(|node| node.address);
@@ -290,12 +276,12 @@ impl ClusterHandle {
 
     /// The node's current view: a snapshot of its state.
     pub(crate) fn view(&self) -> Arc<NodeView> {
-        Arc::clone(&self.view.borrow())
+        self.node.view()
     }
 
     /// Waits until the node publishes a new view.
     pub(crate) async fn next_view(&self) {
-        let mut view = self.view.clone();
+        let mut view = self.node.views.clone();
         view.mark_unchanged();
         // A node that has stopped publishes no view.
         let _ = view.changed().await;
@@ -321,7 +307,7 @@ impl ClusterHandle {
         purpose: Purpose,
     ) -> Result<SecureStream, String> {
         let (address, is_member) = {
-            let view = self.view.borrow();
+            let view = self.node.views.borrow();
             // Members send datagrams from the port on which they listen, so this is also the address for streams.
             let observed_address =
                 view.cluster.as_ref().and_then(|cluster| cluster.endpoints.get(&node).copied());

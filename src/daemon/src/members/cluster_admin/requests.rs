@@ -17,13 +17,13 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::{ClusterHandle, lock::random_key};
+use super::{ClusterAdmin, lock::random_key};
 use crate::{
     members::join::{self, JoinCredential},
     store::{Credentials, Store},
 };
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Creates a new key of the cluster, and encrypts it for all members except for `excluded`. Stores it on this
     /// node's disk.
     async fn create_rotation(&self, excluded: Option<NodeId>) -> Result<KeyRotation, Refusal> {
@@ -156,11 +156,11 @@ impl ClusterHandle {
             )));
         }
         tracing::info!(node = %me, "leaving the cluster");
-        self.ask_local_node(Request::Leave).await.map(drop)
+        self.node.request(Request::Leave).await.map(drop)
     }
 
     pub(super) fn alive_peers(&self) -> Vec<NodeId> {
-        let view = self.view.borrow();
+        let view = self.node.views.borrow();
         let members = view.cluster.iter().flat_map(|cluster| cluster.members.iter());
         let alive = members.filter(|(_, member)| member.state == NodeState::Alive);
         alive.map(|(id, _)| *id).collect()
@@ -184,7 +184,7 @@ pub(super) fn new_cluster(name: String) -> (Credentials, Zeroizing<String>) {
     (Credentials { id, name, keys }, secret)
 }
 
-impl api::Cluster for ClusterHandle {
+impl api::Cluster for ClusterAdmin {
     fn name_and_id(&self) -> (String, Option<ClusterId>) {
         match &self.credentials {
             Some(credentials) => (credentials.name.clone(), Some(credentials.id)),
@@ -248,7 +248,7 @@ impl api::Cluster for ClusterHandle {
             self.require_cluster()?;
             let rotation = self.create_rotation(None).await?;
             let epoch = rotation.epoch;
-            let rotated = self.ask_local_node(Request::Rotate(Box::new(rotation))).await;
+            let rotated = self.node.request(Request::Rotate(Box::new(rotation))).await;
             self.drop_key_if_refused(Some(epoch), rotated).await.map(|_| epoch)
         })
     }
@@ -264,7 +264,7 @@ impl api::Cluster for ClusterHandle {
             let rotation =
                 if rotate { Some(Box::new(self.create_rotation(Some(node)).await?)) } else { None };
             let epoch = rotation.as_ref().map(|rotation| rotation.epoch);
-            let removed = self.ask_local_node(Request::RemoveNode { node, force, rotation }).await;
+            let removed = self.node.request(Request::RemoveNode { node, force, rotation }).await;
             self.drop_key_if_refused(epoch, removed).await.map(drop)
         })
     }

@@ -13,7 +13,7 @@ use fizz_node::{Refusal, Request};
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
 
-use super::ClusterHandle;
+use super::ClusterAdmin;
 
 /// The stored form of a token. It has no secret, as that is derived from the token's fields and the cluster's key.
 #[derive(Serialize, Deserialize)]
@@ -26,7 +26,7 @@ struct StoredToken {
     revoked: bool,
 }
 
-impl ClusterHandle {
+impl ClusterAdmin {
     /// Checks that a token is neither revoked nor used up. During a partition, each side may admit nodes with the same
     /// token, so that it is used more often than allowed. Its use count shows that afterwards.
     pub(in super::super) fn check_token(&self, fields: &TokenFields) -> Result<(), String> {
@@ -115,7 +115,7 @@ impl ClusterHandle {
     }
 
     fn read_token(&self, path: &SecretPath, sealed: &SealedSecret) -> Option<StoredToken> {
-        let sealed = self.view.borrow().unwrap_secret(sealed).ok()?.into_owned();
+        let sealed = self.node.views.borrow().unwrap_secret(sealed).ok()?.into_owned();
         postcard::from_bytes(&self.vault.open(path, &sealed).ok()?).ok()
     }
 
@@ -124,6 +124,6 @@ impl ClusterHandle {
         let path = SecretPath::JoinToken(id);
         let bytes = postcard::to_stdvec(stored).map_err(|error| conflict(error.to_string()))?;
         let sealed = self.vault.seal(&path, &bytes).map_err(|error| conflict(error.to_string()))?;
-        self.ask_local_node(Request::PutSecret(path, Some(sealed))).await.map(drop)
+        self.node.request(Request::PutSecret(path, Some(sealed))).await.map(drop)
     }
 }

@@ -1,0 +1,159 @@
+//! The table of all background work: everything that runs for as long as the node does.
+//!
+//! `fizz doctor` shows when each row last ran. One that ends, or whose run takes too long, is a problem in the status.
+
+mod registry;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use fizz_api::{self as api, BackupJob, DaemonHandle, Limits, RemoteClient};
+use tokio::{
+    net::UnixListener,
+    sync::{mpsc, watch},
+};
+
+use crate::{
+    alerts::AlertManager,
+    certificate_manager::{CertificateManager, CertificateStore},
+    containers::{bridged_hosts::BridgedHosts, executor::Executor, observer::Observer},
+    data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
+    federation::GatewayLoop,
+    history::{copies, sampler::Sampler},
+    host::{allocator, disks},
+    http::{self, HttpLoop},
+    images::{ImageCollector, ImageCopies},
+    listeners::{
+        api_listener::{self, CertificateSource, Certificates},
+        metrics_listener,
+    },
+    members::{MemberListener, StartCheck, duplicate},
+    services::Services,
+    tasks::Tasks,
+    upgrade::{self, PendingCandidate, Upgrader},
+};
+use registry::Registry;
+
+/// How long a run may take if it only asks the kernel, a disk, the runtime or other nodes.
+const SHORT: Option<Duration> = Some(Duration::from_secs(5 * 60));
+
+/// How long a run may take if it deletes images or transfers a binary.
+const LONG: Option<Duration> = Some(Duration::from_secs(2 * 3600));
+
+/// The capacities of the API's queues of streams from other members, and of clients on other machines.
+const STREAMS_QUEUED_MAX: usize = 16;
+const CLIENTS_QUEUED_MAX: usize = 16;
+
+/// The components that background work shares with the event loop or the API, and the queues that they fill for it.
+pub(super) struct Background {
+    pub(super) backend: DaemonHandle,
+    pub(super) alerts: Arc<AlertManager>,
+    pub(super) certificates: Arc<CertificateStore>,
+    pub(super) executor: Executor,
+    pub(super) start_checks: mpsc::Receiver<StartCheck>,
+    pub(super) backup_jobs: mpsc::Receiver<BackupJob>,
+    pub(super) http_loop: HttpLoop,
+    pub(super) gateway: GatewayLoop,
+    pub(super) members: Option<MemberListener>,
+}
+
+impl Background {
+    /// Starts all rows. `candidate` gets the new binary when the node must stop for an upgrade's trial.
+    pub(super) fn start(
+        self,
+        services: &Services,
+        socket: Arc<UnixListener>,
+        candidate: PendingCandidate,
+        tasks: &Tasks,
+    ) {
+        let Services { config, node, recorder, .. } = services;
+        let views = || node.views.clone();
+        let run = Registry { tasks, activities: &services.activities, views: &node.views };
+        let (measured_disks, disks) = watch::channel(Vec::new());
+        let (console_sender, console_address) = watch::channel(None);
+        let (stream_sender, member_streams) = mpsc::channel(STREAMS_QUEUED_MAX);
+        let (client_sender, clients) = mpsc::channel(CLIENTS_QUEUED_MAX);
+        let backups = Arc::new(VolumeBackups::new(services));
+        let history = recorder.history.clone();
+
+        run.task("observer", SHORT, |it| Observer::new(services).run(it));
+        run.server("start checks", self.executor.serve_start_checks(self.start_checks));
+        run.task("http", SHORT, |it| self.http_loop.run(views(), console_address, it));
+        if let Some(mesh) = services.mesh.clone() {
+            run.graceful("mesh", SHORT, |it| mesh.run(node.clone(), tasks.clone(), it));
+        }
+        if let Some(members) = self.members {
+            run.server("members", members.run(stream_sender, tasks.clone()));
+        }
+        let runtime = Arc::clone(&services.runtime);
+        run.task("disks", SHORT, |it| disks::watch(config.clone(), runtime, measured_disks, it));
+        run.duty("backup schedules", Arc::clone(&backups));
+        run.server("backup requests", backups.serve(self.backup_jobs, tasks.clone()));
+        run.server("history", async move { history.run().await });
+        let events = Arc::clone(recorder).record_events(Arc::clone(&services.log), tasks.clone());
+        run.graceful("history events", None, |_| events);
+        run.task("history samples", SHORT, |it| Sampler::new(services, disks.clone()).run(it));
+        let admin = Arc::clone(&services.admin);
+        run.server("history copies", copies::run(recorder.history.clone(), views(), admin));
+        listen_on_tcp(&run, services, &self.backend, client_sender.clone());
+        let shutdown = tasks.stopping().cancelled_owned();
+        let api =
+            api::serve(socket, member_streams, clients, self.backend, Limits::default(), shutdown);
+        run.graceful("api", None, |_| api);
+
+        // A new binary that an upgrade is still testing changes no data, and contacts nobody outside the cluster.
+        if upgrade::is_trial() {
+            return;
+        }
+        run.task("data", SHORT, |it| Arc::clone(&services.data).run(it));
+        run.duty("volumes", Arc::new(VolumeManager::new(services)));
+        run.duty("certificates", Arc::new(CertificateManager::new(self.certificates)));
+        run.duty("image copies", Arc::new(ImageCopies::new(services)));
+        run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
+        run.duty(
+            "bridged hosts",
+            Arc::new(BridgedHosts { runtime: Arc::clone(&services.runtime) }),
+        );
+        run.task("upgrade", LONG, |it| Upgrader::new(services, candidate).run(it));
+        run.task("duplicates", SHORT, |it| duplicate::watch(Arc::clone(&services.admin), it));
+        run.task("federation", SHORT, |it| self.gateway.run(views(), it));
+        run.task("free memory", SHORT, allocator::release_periodically);
+        if config.http.enabled {
+            run.server("console", http::console::run(views(), client_sender, console_sender));
+        }
+        let alerts = || Arc::clone(&self.alerts);
+        run.task("alerts", SHORT, |it| alerts().watch_problems(it));
+        run.task("alert facts", SHORT, |it| {
+            alerts().gather_facts(disks, recorder.history.clone(), it)
+        });
+        run.task("ports", SHORT, |it| alerts().watch_ports(it));
+        run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));
+        run.task("requests", SHORT, |it| alerts().watch_proxy(services.http.clone(), it));
+        if let Some(mesh) = services.mesh.clone() {
+            run.task("taken ports", SHORT, |it| alerts().watch_published_ports(mesh, it));
+        }
+        run.duty("notifications", alerts());
+    }
+}
+
+/// The rows for `metrics.listen` and `api.listen`.
+fn listen_on_tcp(
+    run: &Registry<'_>,
+    Services { config, evidence, clock, .. }: &Services,
+    backend: &DaemonHandle,
+    clients: mpsc::Sender<RemoteClient>,
+) {
+    if let Some(address) = config.metrics.listen {
+        run.server("metrics", metrics_listener::run(address, backend.clone(), evidence.clone()));
+    }
+    let Some(address) = config.api.listen else { return };
+    let source = match &config.api.tls {
+        Some(files) => CertificateSource::Files(files.clone()),
+        None => {
+            let advertised = config.cluster.advertise.as_ref().map(SocketAddr::ip);
+            let name = config.node.name.clone();
+            CertificateSource::Authority(Arc::clone(&backend.authority), name, advertised)
+        }
+    };
+    let certificates = Certificates::new(source, *clock);
+    run.server("api.listen", api_listener::run(address, certificates, clients, evidence.clone()));
+}
