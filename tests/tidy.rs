@@ -130,6 +130,20 @@ fn pure_code_does_no_input_or_output() {
 }
 
 #[test]
+fn nothing_deploys_around_the_checks() {
+    check_files(Path::new("src"), |source| {
+        let may_deploy =
+            ["src/node", "src/api/src/deploy"].iter().any(|it| source.file.starts_with(it));
+        let lines = (1..=source.last_code_line).zip(source.text.lines());
+        let sends = lines.filter(|(_, line)| {
+            line.contains("Request::Deploy(") && !may_deploy && !source.is_test()
+        });
+        let message = "this skips admission, confinement and preflight; use `api::Deployer`";
+        sends.map(|(line, _)| Violation::at(source, line, message.to_owned())).collect()
+    });
+}
+
+#[test]
 fn every_listed_pure_file_exists() {
     let missing = PURE_FILES.iter().filter(|file| !Path::new(file).is_file());
     assert_no_violations(

@@ -124,6 +124,18 @@ impl App {
         Self { backend, limits, shutdown, document, rights, responders, projects, streams }
     }
 
+    /// The state for work that no request has asked for.
+    pub(super) fn without_routes(backend: DaemonHandle) -> Self {
+        static NO_DOCUMENT: LazyLock<String> = LazyLock::new(String::new);
+        Self::new(
+            backend,
+            Limits::default(),
+            &NO_DOCUMENT,
+            Rights::default(),
+            Responders::default(),
+        )
+    }
+
     /// The state for a client that may see only these projects.
     pub(super) fn limited_to(self, projects: ProjectSelector) -> Self {
         Self { projects, ..self }

@@ -14,6 +14,7 @@ mod awaited_writes;
 pub mod backend;
 mod confinement;
 mod connection;
+mod deploy;
 mod disclosure;
 pub mod events;
 mod exposition;
@@ -52,6 +53,7 @@ pub use backend::{
     PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
 };
 pub use connection::RemoteClient;
+pub use deploy::deployer::Deployer;
 pub use events::EventLog;
 pub use exposition::serve_metrics;
 pub use fizz_wire as wire;

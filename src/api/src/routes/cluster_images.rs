@@ -79,7 +79,7 @@ async fn list(
 }
 
 /// The images of all projects, and a warning for each node that did not answer.
-pub(super) async fn collect(
+pub(crate) async fn collect(
     app: &App,
     scope: Scope,
 ) -> ApiResult<(Vec<wire::ClusterImage>, Vec<String>)> {

@@ -60,7 +60,7 @@ async fn list(
 }
 
 /// Containers of this node, as clients get them.
-pub(super) fn render(app: &App, containers: &[ComposeContainer]) -> Vec<wire::ComposeContainer> {
+pub(crate) fn render(app: &App, containers: &[ComposeContainer]) -> Vec<wire::ComposeContainer> {
     let view = app.backend.view();
     let render = |container: &ComposeContainer| wire::ComposeContainer {
         id: container.id.to_string(),
@@ -75,7 +75,7 @@ pub(super) fn render(app: &App, containers: &[ComposeContainer]) -> Vec<wire::Co
 }
 
 /// A project's containers on the other nodes that are alive, and a warning for each that does not list them.
-pub(super) async fn on_other_nodes(
+pub(crate) async fn on_other_nodes(
     app: &App,
     project: &ProjectName,
 ) -> (Vec<wire::ComposeContainer>, Vec<String>) {

@@ -167,7 +167,7 @@ async fn remove(
 }
 
 /// The warnings about exports and imports that name a cluster that is no neighbour.
-pub(super) fn warnings(state: &ClusterState, project: &Arc<ProjectSpec>) -> Vec<FieldError> {
+pub(crate) fn warnings(state: &ClusterState, project: &Arc<ProjectSpec>) -> Vec<FieldError> {
     let mut named: Vec<(Vec<&str>, &NeighbourName)> = vec![];
     for (service, spec) in &project.services {
         let path = vec!["services", service.as_str(), "x-fizz", "export", "to"];
@@ -198,7 +198,7 @@ pub(super) fn warnings(state: &ClusterState, project: &Arc<ProjectSpec>) -> Vec<
 }
 
 /// The warnings about imports whose routes need a port that a neighbour does not export.
-pub(super) async fn port_warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
+pub(crate) async fn port_warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
     if project.x_fizz.imports.is_empty() {
         return vec![];
     }

@@ -48,7 +48,7 @@ async fn collect(app: &App, scope: Scope) -> (Vec<BypassedRule>, Vec<String>) {
 
 /// For a project in the mesh: a warning for each service whose ports are open to everyone, if a node has such rules or
 /// its rules are unknown.
-pub(super) async fn warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
+pub(crate) async fn warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError> {
     let open: Vec<_> = project.services.values().filter(|service| is_open(service)).collect();
     if open.is_empty() {
         return vec![];

@@ -6,38 +6,32 @@
 //! the whole `Cluster`. `Common` routes need no project, `Engine` ones a trusted token, and `Filtered` ones show only the token's projects. `wire` has
 //! the JSON types.
 
-mod admission;
 mod alerts;
 mod archive;
 mod certificates;
 mod channels;
 mod cluster;
-mod cluster_images;
-mod compose_checks;
-mod compose_projects;
+pub(crate) mod cluster_images;
+pub(crate) mod compose_projects;
 mod console;
 mod containers;
 mod data;
 mod deployments;
 mod doctor;
 mod events;
-mod existing_volumes;
-mod federation;
-mod firewall;
+pub(crate) mod federation;
+pub(crate) mod firewall;
 mod grants;
 pub(crate) mod history;
 mod http;
-mod http_checks;
 mod images;
 mod ingress;
 mod logs;
 mod meta;
 mod names;
-mod networks;
 mod nodes;
 mod one_off;
 mod port_forward;
-mod preflight;
 mod rollouts;
 mod secrets;
 mod secrets_lock;
@@ -48,7 +42,7 @@ mod upgrade;
 mod volume_moves;
 mod volume_reverts;
 mod volume_backups;
-mod volumes;
+pub(crate) mod volumes;
 
 use fizz_wire as wire;
 

@@ -15,13 +15,11 @@ use fizz_wire as wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{
-    deployments::parse_services, history::audit::add_callers, services::parse_key, volume_reverts,
-    volumes,
-};
+use super::{history::audit::add_callers, services::parse_key, volume_reverts, volumes};
 use crate::{
     app::App,
     confinement::{self, Trust},
+    deploy::request::parse_services,
     extract::{self, PathParams, QueryParams},
     fan_out::Scope,
     lookup,

@@ -13,9 +13,9 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::deployments::{parse_service_map, parse_services};
 use crate::{
     app::App,
+    deploy::request::{parse_service_map, parse_services},
     extract::{self, PathParams, QueryParams},
     fan_out::{self, Scope},
     lookup::{self, Filter},

@@ -60,7 +60,7 @@ pub(super) async fn list(
 
 /// The volumes of all nodes that answer, sorted by name and node, and a warning for each node that does not. With
 /// `all`, the other nodes also send volumes that no deployment created.
-pub(super) async fn list_all(
+pub(crate) async fn list_all(
     app: &App,
     scope: Scope,
     project: Option<&ProjectName>,
@@ -109,7 +109,7 @@ const EXISTING_NAMES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The existing resources that a project's Compose model can refer to by name, with the projects that own them. Volumes
 /// of nodes that do not answer are missing.
-pub(super) async fn existing_names(app: &App, project: &ProjectName) -> ExistingNames {
+pub(crate) async fn existing_names(app: &App, project: &ProjectName) -> ExistingNames {
     let view = app.backend.view();
     let others = view.projects.iter().filter(|(name, _)| *name != project);
     let mut existing = ExistingNames {

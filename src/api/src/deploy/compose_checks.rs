@@ -15,10 +15,10 @@ use fizz_scheduler::TakenPortOrName;
 use fizz_wire as wire;
 use tokio::time::timeout;
 
-use super::compose_projects::{on_other_nodes, render};
 use crate::{
     app::App,
     problem::{ApiError, ApiResult},
+    routes::compose_projects::{on_other_nodes, render},
 };
 
 /// How long the runtime may take to list the containers. If it does not, none of Fizz's starts on this node before it

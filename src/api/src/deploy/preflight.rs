@@ -15,10 +15,11 @@ use fizz_node::{DeploymentPlan, FieldError, PlannedAction};
 use fizz_runtime::{RuntimeError, RuntimeInfo};
 use ipnet::IpNet;
 
-use super::{networks::networks_of, volumes};
+use super::networks::networks_of;
 use crate::{
     app::App,
     fan_out::{self, Scope},
+    routes::volumes,
 };
 
 /// Checks a planned deployment. If the runtime does not answer a question, that is no error.

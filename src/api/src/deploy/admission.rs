@@ -19,8 +19,8 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{
-    cluster_images, compose_checks, existing_volumes::ExistingVolumes, firewall, http_checks,
-    networks, preflight, volumes,
+    compose_checks, existing_volumes::ExistingVolumes, http_checks, networks, preflight,
+    request::deploy_request,
 };
 use crate::{
     app::App,
@@ -28,15 +28,29 @@ use crate::{
     fan_out::Scope,
     problem::{ApiError, ApiResult},
     render,
+    routes::{cluster_images, federation, firewall, volumes},
 };
 
 /// How long the runtime may take to list its resources. After that a deployment continues without them, as its
 /// containers may run on other nodes.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks a deployment, and has the node plan it and, unless it is a dry run, apply it. With `adopt`, which the caller
-/// allows only to trusted clients, it replaces containers of Docker Compose.
-pub(super) async fn deploy(
+/// Checks a deployment, and has the node plan it and, unless it is a dry run, apply it.
+pub(crate) async fn deploy(
+    app: &App,
+    trust: Trust,
+    deploy: wire::Deploy,
+) -> ApiResult<wire::Deployed> {
+    let adopt = deploy.adopt;
+    if adopt {
+        trust.require_trusted("adopting Docker Compose containers")?;
+    }
+    let (project, request) = deploy_request(deploy, &app.backend.seal)?;
+    admit(app, trust, &project, request, adopt).await
+}
+
+/// With `adopt`, the deployment replaces containers of Docker Compose.
+async fn admit(
     app: &App,
     trust: Trust,
     project: &ProjectName,
@@ -84,8 +98,8 @@ pub(super) async fn deploy(
     }
     if let Some(spec) = spec.filter(|_| violations.is_empty()) {
         warnings.extend(http_checks::warnings(app, spec).await);
-        warnings.extend(super::federation::warnings(state, spec));
-        warnings.extend(super::federation::port_warnings(app, spec).await);
+        warnings.extend(federation::warnings(state, spec));
+        warnings.extend(federation::port_warnings(app, spec).await);
         if dry_run && planned.overlay {
             warnings.extend(firewall::warnings(app, spec).await);
         }

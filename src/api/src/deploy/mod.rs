@@ -1,0 +1,11 @@
+//! The one path of a deployment, for the API's clients and for the daemon's duties: admission, confinement and preflight,
+//! and then the request to the node. `tests/tidy.rs` checks that nothing else sends that request.
+
+pub(crate) mod admission;
+mod compose_checks;
+pub(crate) mod deployer;
+mod existing_volumes;
+mod http_checks;
+mod networks;
+mod preflight;
+pub(crate) mod request;
