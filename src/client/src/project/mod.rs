@@ -11,7 +11,9 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fizz_compose::{
-    LoadRequest, LoadedProject, check_scaled, decode, init, json, lexical, load_to_check,
+    LoadRequest, LoadedProject, check_scaled, decode,
+    files::Files,
+    init, json, lexical, load_to_check,
     problem::Problems,
     suggest, support,
     tree::{self, Map, Node, Position},
@@ -89,22 +91,33 @@ impl Project {
         services: &[String],
         scale: BTreeMap<String, u32>,
     ) -> Result<Self, Error> {
-        let mut request = LoadRequest { scale, ..load_request(options)? };
-        let mut loaded = read(&request, options)?;
+        let request = LoadRequest { scale, ..load_request(options)? };
+        Self::load_from(request, &LocalFiles::default(), services, options.strict)
+    }
+
+    /// Like [`Self::load`], but sees only the request's variables and these files, and nothing else of this process.
+    pub fn load_from(
+        mut request: LoadRequest,
+        files: &impl Files,
+        services: &[String],
+        is_strict: bool,
+    ) -> Result<Self, Error> {
+        let mut loaded = read(&request, files, is_strict)?;
         let inactive = inactive_services(&loaded.model, services);
         if !inactive.is_empty() {
             request.profiles = loaded.profiles.clone();
-            request.profiles.extend(profiles_of(&request, &inactive, options)?);
-            loaded = read(&request, options)?;
+            request.profiles.extend(profiles_of(&request, files, &inactive, is_strict)?);
+            loaded = read(&request, files, is_strict)?;
         }
-        Self::from_loaded(loaded, &request.scale, options)
+        Self::from_loaded(loaded, files, &request.scale, is_strict)
     }
 
     /// Attaches the contents of configs and secrets, checks the model and decodes it.
     fn from_loaded(
         loaded: LoadedProject,
+        contents: &impl Files,
         scale: &BTreeMap<String, u32>,
-        options: &ProjectOptions,
+        is_strict: bool,
     ) -> Result<Self, Error> {
         let LoadedProject {
             mut model,
@@ -116,16 +129,14 @@ impl Project {
             mut problems,
             ..
         } = loaded;
-        let local_files = LocalFiles::default();
         let mut ignored_with_overlay = problems.empty_for_same_files();
         let mut ignored_without_overlay = problems.empty_for_same_files();
         support::check_engine_socket(&model, &mut ignored_with_overlay);
         support::check_with_overlay(&model, &mut ignored_with_overlay);
         support::check_without_overlay(&model, &mut ignored_without_overlay);
-        decode::inline_config_contents(&mut model, &local_files, &content_variables, &mut problems);
-        decode::inline_seccomp_profiles(&mut model, &local_files, &mut problems);
-        let secrets =
-            decode::secret_values(&model, &local_files, &content_variables, &mut problems);
+        decode::inline_config_contents(&mut model, contents, &content_variables, &mut problems);
+        decode::inline_seccomp_profiles(&mut model, contents, &mut problems);
+        let secrets = decode::secret_values(&model, contents, &content_variables, &mut problems);
         let spec = check_scaled(&model, scale, &mut problems);
         let on_node = folder_on_node(&folder);
         let project_files = spec
@@ -134,7 +145,7 @@ impl Project {
             .unwrap_or_default();
         let why_not_sent = |path: &str| project_files.why_not_sent(path);
         support::check_project_files(&model, &on_node, &why_not_sent, &mut ignored_with_overlay);
-        if options.strict {
+        if is_strict {
             problems.make_strict();
             ignored_with_overlay.make_strict();
             ignored_without_overlay.make_strict();
@@ -312,8 +323,12 @@ pub fn working_dir() -> std::io::Result<PathBuf> {
 }
 
 /// Loads the project's files. Fails early if there is no Compose file at all.
-fn read(request: &LoadRequest, options: &ProjectOptions) -> Result<LoadedProject, Error> {
-    if !may_name_files(options) && !has_file_in_parents(&request.working_dir, options) {
+fn read(
+    request: &LoadRequest,
+    files: &impl Files,
+    is_strict: bool,
+) -> Result<LoadedProject, Error> {
+    if !may_name_files(request, files) && !has_file_in_parents(request, files) {
         return Err(Error::NoComposeFile(format!(
             "no configuration file provided: neither {} nor any parent directory has a {}\n  hint: specify a file with \
              -f, or a deployed project with -p",
@@ -321,8 +336,8 @@ fn read(request: &LoadRequest, options: &ProjectOptions) -> Result<LoadedProject
             FILE_NAMES[0],
         )));
     }
-    load_to_check(request, &LocalFiles::default()).map_err(|mut problems| {
-        if options.strict {
+    load_to_check(request, files).map_err(|mut problems| {
+        if is_strict {
             problems.make_strict();
         }
         Error::Compose(Box::new(problems))
@@ -330,22 +345,17 @@ fn read(request: &LoadRequest, options: &ProjectOptions) -> Result<LoadedProject
 }
 
 /// Whether an option, a variable or a `.env` file may name the Compose files.
-fn may_name_files(options: &ProjectOptions) -> bool {
-    let has_variable = std::env::var_os("COMPOSE_FILE").is_some_and(|value| !value.is_empty());
-    // `.env` may name the files too.
-    !options.files.is_empty()
-        || !options.env_files.is_empty()
-        || has_variable
-        || Path::new(".env").exists()
+fn may_name_files(request: &LoadRequest, files: &impl Files) -> bool {
+    !request.files.is_empty()
+        || !request.env_files.is_empty()
+        || request.environment.get("COMPOSE_FILE").is_some_and(|value| !value.is_empty())
+        || files.exists(&request.working_dir.join(".env"))
 }
 
 /// Whether the project's folder or one of its parents has a Compose file.
-fn has_file_in_parents(working_dir: &Path, options: &ProjectOptions) -> bool {
-    let folder = options
-        .project_directory
-        .as_ref()
-        .map_or(working_dir.into(), |text| working_dir.join(text));
-    folder.ancestors().any(|folder| FILE_NAMES.iter().any(|name| folder.join(name).exists()))
+fn has_file_in_parents(request: &LoadRequest, files: &impl Files) -> bool {
+    let folder = request.working_dir.join(request.project_directory.as_deref().unwrap_or_default());
+    folder.ancestors().any(|folder| FILE_NAMES.iter().any(|name| files.exists(&folder.join(name))))
 }
 
 /// The services that are not in the model, as their profiles are inactive or they do not exist.
@@ -358,12 +368,13 @@ fn inactive_services<'a>(model: &Node, services: &'a [String]) -> BTreeSet<&'a s
 /// The profiles of inactive services. Fails if one of the services does not exist.
 fn profiles_of(
     request: &LoadRequest,
+    files: &impl Files,
     services: &BTreeSet<&str>,
-    options: &ProjectOptions,
+    is_strict: bool,
 ) -> Result<Vec<String>, Error> {
     let mut request = request.clone();
     request.options.all_services = true;
-    let loaded = read(&request, options)?;
+    let loaded = read(&request, files, is_strict)?;
     let mut profiles = Vec::new();
     for name in services {
         let services = loaded.model.get("services").and_then(Node::as_map);
@@ -384,7 +395,7 @@ pub fn name(options: &ProjectOptions) -> Result<String, Error> {
         return Ok(name);
     }
     let request = load_request(options)?;
-    match read(&request, options) {
+    match read(&request, &LocalFiles::default(), options.strict) {
         Ok(loaded) => Ok(loaded.name),
         Err(Error::NoComposeFile(message)) => {
             let folder = request.working_dir.file_name().and_then(|name| name.to_str());
@@ -426,6 +437,23 @@ mod tests {
             let position = position(&loaded.model, &path);
             assert_eq!((position.line, position.column), (line, column), "{path:?}");
         }
+    }
+
+    #[test]
+    fn a_project_sees_only_the_variables_and_files_that_it_is_given() {
+        let load = |service: &str| {
+            let text = format!("services:\n  web: {{image: 'web:$TAG', {service}}}\n");
+            let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
+            let environment = [("TAG".to_owned(), "7".to_owned())].into();
+            let request =
+                LoadRequest { working_dir: "/p".into(), environment, ..LoadRequest::default() };
+            Project::load_from(request, &files, &[], false)
+        };
+        let web = &load("hostname: '${PATH:-unset}'").unwrap().model["services"]["web"];
+        assert_eq!([&web["image"], &web["hostname"]], ["web:7", "unset"]);
+        let own_file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let error = load(&format!("env_file: '{own_file}'")).unwrap_err();
+        assert!(format!("{error:?}").contains("not found"), "{error:?}");
     }
 
     /// The names of `docker compose` variables that a text has between two marks.

@@ -6,7 +6,7 @@ use fizz_compose::json;
 use fizz_model::spec::replica_of_volume;
 use serde_json::Value;
 
-use super::{ProjectOptions, load_request, read};
+use super::{LocalFiles, ProjectOptions, load_request, read};
 use crate::error::Error;
 
 /// What a project's Compose files declare. Unlike a [`Project`](super::Project), it does not need the files of configs
@@ -28,7 +28,7 @@ impl Outline {
     pub fn load(options: &ProjectOptions, all_profiles: bool) -> Result<Self, Error> {
         let mut request = load_request(options)?;
         request.options.all_services = all_profiles;
-        let loaded = read(&request, options)?;
+        let loaded = read(&request, &LocalFiles::default(), options.strict)?;
         let model = json::from_tree(&loaded.model);
         let services = model["services"].as_object().into_iter().flatten();
         let services = services.map(|(name, service)| (name.clone(), own_volumes(&model, service)));
