@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeMap, path::Path as FilePath};
 
-use super::base64;
+use base64::{Engine, engine::general_purpose::STANDARD};
+
 use crate::{
     files::Files,
     lexical::seccomp_file,
@@ -43,7 +44,7 @@ pub fn inline_config_contents(
         let Some(Entry { key_position, node }) = map.remove(source) else { continue };
         let (key, text) = match String::from_utf8(bytes.unwrap_or_default()) {
             Ok(text) => ("content", text),
-            Err(error) => (CONTENT_BASE64, base64::encode(error.as_bytes())),
+            Err(error) => (CONTENT_BASE64, STANDARD.encode(error.as_bytes())),
         };
         map.insert(key.to_owned(), Entry { key_position, node: Node::string(text, node.position) });
     }

@@ -4,7 +4,6 @@
 //! command line, where the tree has positions, and in the daemon, where it comes from JSON. The meaning of values
 //! follows the Compose specification and, where that is silent, `docker compose`.
 
-mod base64;
 mod container;
 mod contents;
 pub(super) mod cursor;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use fizz_model::{
     ProjectName,
     spec::{ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec},
 };
 
 use super::{
-    base64,
     contents::{CONTENT_BASE64, SECRET_VERSION},
     cursor::Cursor,
     declared_names::DeclaredNames,
@@ -86,7 +86,7 @@ pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) 
 }
 
 pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> ConfigSpec {
-    let bytes = cursor.key(CONTENT_BASE64).parse("base64", base64::decode);
+    let bytes = cursor.key(CONTENT_BASE64).parse("base64", |text| STANDARD.decode(text).ok());
     let text = cursor.key("content").text().map(|text| text.as_bytes().to_vec());
     let content = bytes.or(text);
     if content.is_none() && !is_external(cursor) {
