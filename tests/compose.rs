@@ -87,12 +87,9 @@ fn a_printed_model_loads_as_the_same_model() {
 }
 
 #[test]
-fn the_conformance_corpus_passes_if_it_exists() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/compose-corpus");
-    if !corpus.join("check.py").exists() {
-        println!("no corpus at {}: not run", corpus.display());
-        return;
-    }
+fn the_conformance_corpus_passes() {
+    let corpus =
+        std::env::var("FIZZ_TEST_CORPUS").expect("FIZZ_TEST_CORPUS names the folder with check.py");
     let fizz = format!("{} config --format json {{args}}", env!("CARGO_BIN_EXE_fizz"));
     let check = Command::new("python3")
         .args(["check.py", "--fail-only", &fizz])

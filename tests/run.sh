@@ -13,7 +13,6 @@ DISK_GIB=8
 CARGO_DENY=0.20.2
 # With `--sparse` and `--inplace` this version writes wrong bytes, and reports success.
 OLD_RSYNC=3.2.7
-CORPUS=../shared/compose-corpus
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
     shellcheck:shellcheck flake8:flake8 mypy:mypy npm:npm chromium:chromium
@@ -131,6 +130,7 @@ main() {
     if [[ -n $all ]]; then at_full_depth; else skipped=("${not_deep[@]}"); fi
 
     old_rsync
+    find_corpus
     [[ -z $all ]] || find_traefik
 
     check "format" as_user cargo fmt --check
@@ -162,6 +162,13 @@ old_rsync() {
     else
         echo "rsync $OLD_RSYNC, which apt-get can't download here; set FIZZ_E2E_OLD_RSYNC to its path" | tee -a "$work/untested" | sed 's/^/not tested: /'
     fi
+}
+
+# The conformance corpus for Compose files is not part of the project.
+find_corpus() {
+    [[ -z ${FIZZ_TEST_CORPUS:-} ]] || return 0
+    skipped+=(--skip the_conformance_corpus)
+    echo "the Compose corpus; set FIZZ_TEST_CORPUS to the folder with its check.py" | tee -a "$work/untested" | sed 's/^/not tested: /'
 }
 
 # Finds a Traefik to compare routes with. If micromamba is installed, it gets the one from conda-forge.
@@ -249,8 +256,8 @@ deep_checks() {
     check "systems" tests/systems.sh
     check "dashboard and alerts" tests/prometheus.sh
     observer
-    if [[ -f $CORPUS/check.py ]]; then
-        tests "compose corpus" as_user python3 "$CORPUS/check.py" --messages require \
+    if [[ -n ${FIZZ_TEST_CORPUS:-} ]]; then
+        tests "compose corpus" as_user python3 "$FIZZ_TEST_CORPUS/check.py" --messages require \
             "$PWD/target/debug/fizz config --format json {args}"
     fi
     tests "sim" simulator
