@@ -84,6 +84,9 @@ fn describe_command(command: &Command, level: usize, text: &mut String) {
     if !setting_flags.is_empty() {
         text.push_str("\nIt also takes the flags of all [settings](configuration.md).\n");
     }
+    if name == "fizz volumes" {
+        return text.push_str("\nIt also has the commands of [`fizz volume`](#fizz-volume).\n");
+    }
     for subcommand in visible_subcommands(command) {
         describe_command(subcommand, level + 1, text);
     }
