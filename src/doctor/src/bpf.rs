@@ -1,5 +1,5 @@
-//! Checks the kernel's support for BPF. Fizz needs it for *ingress*: the load balancing of connections to published
-//! ports. Without it, firewall rules forward these connections, so all findings are warnings.
+//! Checks the kernel's support for BPF, which Fizz needs for ingress. Without it, firewall rules forward the
+//! connections to published ports, so all findings are warnings.
 
 use super::{Check, FactResult, Finding};
 

@@ -1,4 +1,4 @@
-//! Clock skew between the members (the nodes of the cluster), and whether NTP synchronises this machine's clock.
+//! Clock skew between the members, and whether NTP synchronises this machine's clock.
 
 use fizz_model::CLOCK_ERROR_MAX;
 

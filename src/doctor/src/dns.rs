@@ -12,7 +12,7 @@ const NAME: &str = "dns";
 /// The status of this node's DNS server, which its containers use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DnsServerStatus {
-    /// There is none, as this node is in no mesh (the WireGuard network between the nodes), or as no daemon runs.
+    /// There is none, as this node is in no mesh, or as no daemon runs.
     Disabled,
     /// The daemon has not started it yet.
     Starting,

@@ -1,5 +1,4 @@
-//! The result of a check: findings, each with its severity, an explanation and the steps that fix it (`cure`). A check
-//! evaluates *facts*: what was measured or read on the machine.
+//! The result of a check: findings, each with its severity, an explanation and the steps that fix it (`cure`).
 
 /// A fact, or the reason why it could not be determined.
 pub type FactResult<T> = Result<T, String>;

@@ -1,5 +1,5 @@
 //! Forwarding: whether this machine forwards packets between containers and nodes, and whether a firewall blocks these
-//! packets or the DNS queries of containers. The *mesh* is the WireGuard network between the nodes.
+//! packets or the DNS queries of containers.
 
 use super::{
     BlockingChain, Check, FactResult, Finding, Hook, MeshMode, docker_user, finding::join_names,

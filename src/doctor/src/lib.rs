@@ -49,7 +49,7 @@ pub use udp::{Holder, PortClients, PortFacts};
 pub use volumes::FileServerFacts;
 pub use wireguard::{MeshMode, WireguardFacts};
 
-/// The facts about a machine, and about its connections to the other members: the nodes of its cluster.
+/// The facts about a machine, and about its connections to the other members.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The ports on which this node listens.
@@ -93,7 +93,7 @@ pub struct Facts {
 /// Runs all checks.
 #[must_use]
 pub fn examine(facts: &Facts) -> Vec<Check> {
-    // Whether and how the node runs the mesh, the WireGuard network between the nodes.
+    // Whether and how the node runs the mesh.
     let mesh = facts.wireguard.mode;
     vec![
         udp::check(&facts.ports, &facts.peers),

@@ -1,5 +1,4 @@
 //! MTU black holes: packets that are too large for the path between two nodes and are dropped without an ICMP error.
-//! The *mesh* is the WireGuard network between the nodes. A *member* is a node of the cluster.
 
 use fizz_cluster::topology::{MTU_BYTES_MIN, WIREGUARD_BYTES};
 

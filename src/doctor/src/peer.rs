@@ -1,5 +1,4 @@
-//! A peer, which is another member (node) of the cluster: this node's observations of it, and its own report. The
-//! *mesh* is the WireGuard network between the nodes.
+//! The facts about another member: this node's observations of it, and its own report.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,5 @@
 //! Conflicts of the containers' address range with the machine's routes, with Docker's address pools and with the
-//! configuration of other nodes. The range is used only with the mesh, the WireGuard network between the nodes.
+//! configuration of other nodes. The range is used only with the mesh.
 
 use ipnet::{IpNet, Ipv4Net};
 

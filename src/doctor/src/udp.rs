@@ -1,5 +1,4 @@
-//! Blocked UDP: whether the datagrams of the other members (nodes) of the cluster arrive, and whether the ports for
-//! them are available. The *mesh* is the WireGuard network between the nodes.
+//! Blocked UDP: whether the datagrams of the other members arrive, and whether the ports for them are available.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,4 @@
-//! WireGuard: whether the kernel or a userspace process can provide the device for the *mesh*, the encrypted network
-//! between the nodes.
+//! WireGuard: whether the kernel or a userspace process can provide the device for the mesh.
 
 use super::{Check, FactResult, Finding};
 

@@ -119,7 +119,7 @@ name! {
 }
 
 name! {
-    /// The name of an access token, and of its grant: the record with the token's permissions.
+    /// The name of an access token, and of its grant.
     GrantName, "an access token name", |c| c.is_ascii_alphanumeric(), is_name_char,
     "use 1 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"
 }
@@ -223,8 +223,7 @@ hex_id! {
 }
 
 hex_id! {
-    /// The hash of the content of a project's revision (a version that was deployed earlier): the first 128 bits of its
-    /// SHA-256.
+    /// The hash of the content of a project's revision: the first 128 bits of its SHA-256.
     ContentHash, "a revision"
 }
 

@@ -36,7 +36,7 @@ pub struct ObservedContainer {
     pub service: ServiceName,
     /// The replica's number, as in `web-1`, from its labels.
     pub slot: Slot,
-    /// The hash of the service's container template (like a pod template) that it was created from, from its labels.
+    /// The hash of the service's container template that it was created from, from its labels.
     pub template_hash: TemplateHash,
     /// Whether it is a container of `fizz run`, from its labels.
     pub one_off: bool,

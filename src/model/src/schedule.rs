@@ -4,8 +4,7 @@
 //! when it repeats an hour, its runs happen the first time only. With `*` or `*/n` as hours the schedule follows
 //! elapsed time: a skipped hour has no run, and a repeated hour has two.
 //!
-//! Every container has a [`Slot`], which normally is its replica number. The container of a scheduled run has its tick
-//! as that number.
+//! The container of a scheduled run has its tick as its [`Slot`].
 
 use std::{fmt, str::FromStr};
 

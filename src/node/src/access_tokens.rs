@@ -1,4 +1,4 @@
-//! Requests that create and revoke grants, the permissions of access tokens.
+//! Requests that create and revoke the grants of access tokens.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
 //! *Images of the cluster* are images that the nodes store themselves, without a registry. This module decides which of
 //! them are needed, and which nodes keep copies.
-//!
-//! A *template* is one version of a service's definition and image, like a pod template. Its *pin* is the id or digest
-//! of the exact image.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,4 @@
 //! Passes each request to the module that carries it out.
-//!
-//! A *grant* is the stored permissions of an access token. A *writer id* names one node's copy of the replicated state;
-//! it changes if that copy is restored from a backup.
 
 use fizz_cluster::gossip::Key;
 use fizz_model::SecretsLockId;

@@ -1,7 +1,6 @@
 //! Effects: the actions that a node asks the daemon to carry out.
 //!
-//! The [`Node`](super::Node) only decides. The daemon around it does all input and output. A *member* is a node of the
-//! cluster.
+//! The [`Node`](super::Node) only decides. The daemon around it does all input and output.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -120,11 +119,10 @@ pub enum Effect {
     /// Fetch the writes that this node lacks from a member, over a stream instead of datagrams. Answered by any number
     /// of [`super::Event::WritesFetched`], and then one [`super::Event::FetchEnded`].
     Fetch(Fetch),
-    /// Unwrap (decrypt) this epoch (generation) of the cluster's key, and store it on disk. Answered by
-    /// [`super::Event::KeyUnwrapped`].
+    /// Unwrap this epoch of the cluster's key, and store it on disk. Answered by [`super::Event::KeyUnwrapped`].
     UnwrapKey(Epoch, Arc<SealedSecret>),
-    /// Wrap (encrypt) a key of the cluster for a member that lacks it, with the member's public key. The result is
-    /// stored by [`super::Request::PutSecret`].
+    /// Wrap a key of the cluster for a member that lacks it, with the member's public key. The result is stored by
+    /// [`super::Request::PutSecret`].
     WrapKey(Epoch, NodeId, String),
     /// Create the next key of the cluster, and pass it to [`super::Request::Rotate`].
     RotateKey,
@@ -178,7 +176,7 @@ pub struct Launch {
     pub service: ServiceKey,
     /// The replica's number, as in `web-1`.
     pub slot: Slot,
-    /// The hash of the version of the service's definition that the container is created from.
+    /// The hash of the template that the container is created from.
     pub template_hash: TemplateHash,
     /// Whether this is a container of `fizz run`.
     pub one_off: bool,

@@ -1,5 +1,5 @@
 //! The events that a node's state machine handles. The daemon around it reports them, often as the result of I/O that
-//! the state machine has asked for (an [`Effect`](super::Effect)). A *member* is a node of the cluster.
+//! the state machine has asked for (an [`Effect`](super::Effect)).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -57,7 +57,7 @@ pub enum Event {
     /// A fetch from this member has ended. If it is complete, it has the member's version vector, or the list of all
     /// its writes.
     FetchEnded(NodeId, Option<Fetched>),
-    /// An epoch (generation) of the cluster's key was decrypted and is on disk; `None` if it could not be decrypted.
+    /// An epoch of the cluster's key was decrypted and is on disk; `None` if it could not be decrypted.
     KeyUnwrapped(Epoch, Option<Key>),
     /// The key that `fizz secret lock` has locked the secrets with, from another member.
     SecretsLockKeyReceived(SecretsLockId, Key),

@@ -1,8 +1,8 @@
 //! A node of the cluster as a sans-I/O state machine: events go in, effects come out.
 //!
 //! [`Node::handle`] is the whole orchestrator. It owns no clock, no socket, no file and no task: the daemon carries out
-//! its *effects* (actions such as starting a container) and reports the results as events. After each event, the node
-//! reconciles the desired with the observed state and starts the health checks that are due.
+//! its effects and reports the results as events. After each event, the node reconciles the desired with the observed
+//! state and starts the health checks that are due.
 
 mod access_tokens;
 mod agent;
@@ -120,8 +120,7 @@ use placement::{prefetch::ImagePrefetcher, spreading::ReplicaSpreader};
 use store::Store;
 use volumes::VolumeController;
 
-/// A node. It only dispatches events to its controllers, which own their fields and get the store (the replicated state
-/// and its indexes) as an argument.
+/// A node. It only dispatches events to its controllers, which own their fields and get the store as an argument.
 #[derive(Debug)]
 pub struct Node {
     store: Store,
@@ -136,8 +135,8 @@ pub struct Node {
 
 impl Node {
     /// A node that starts with the state from its disk. `startup_record` is its own record as measured now, `seed` the
-    /// seed of its random choices. A deployment that this Fizz release cannot read is reported as stuck (in need of a
-    /// user's help), and its containers stay as they are.
+    /// seed of its random choices. A deployment that this Fizz release cannot read is reported as stuck, and its
+    /// containers stay as they are.
     #[must_use]
     pub fn new(me: NodeId, startup_record: NodeRecord, state: ClusterState, seed: u64) -> Self {
         let store = Store::new(me, startup_record, state, seed);
@@ -316,8 +315,8 @@ impl Node {
         &self.store.state
     }
 
-    /// The placements (the node of each replica) of a project from this node's last reconcile pass. The simulation
-    /// tests check that all nodes agree.
+    /// The placements of a project from this node's last reconcile pass. The simulation tests check that all nodes
+    /// agree.
     #[must_use]
     pub fn placements(&self, project: &ProjectName) -> Option<&Placements> {
         self.store.projects.placements(project)

@@ -1,8 +1,6 @@
 //! Requests that change the cluster: the admission and removal of nodes, key rotation, and labels.
 //!
-//! A *member* is a node of the cluster. An *epoch* is a generation of the key that all nodes of the cluster share. It
-//! is stored *wrapped* (encrypted) for each member. A *writer id* identifies a node's writes to the replicated state. A
-//! node's *incarnation* grows with each start of its daemon. A node's *admission* records who let it join, and how.
+//! The key of each epoch is stored wrapped for each member. A node's *admission* records who let it join, and how.
 
 use std::{collections::BTreeMap, sync::Arc};
 

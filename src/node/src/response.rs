@@ -34,7 +34,7 @@ pub enum Response {
 /// The explanation of a service's placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementExplanation {
-    /// The slots (replica numbers) with their nodes, and the reason for each.
+    /// The slots with their nodes, and the reason for each.
     pub assignments: Vec<(Slot, NodeId, String)>,
     /// The slots that no node can run, and the reasons.
     pub unplaced: Vec<(Slot, String)>,

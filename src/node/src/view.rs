@@ -1,5 +1,4 @@
-//! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change. A
-//! *member* is a node of the cluster.
+//! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change.
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc};
 
@@ -182,8 +181,7 @@ pub struct ClusterView {
     pub endpoints: BTreeMap<NodeId, SocketAddr>,
     /// What this node has received from each member.
     pub contacts: BTreeMap<NodeId, LastContact>,
-    /// For each member, the newest epoch (generation) of the cluster's key that both it and this node are known to
-    /// have.
+    /// For each member, the newest epoch of the cluster's key that both it and this node are known to have.
     pub epochs: BTreeMap<NodeId, Epoch>,
 }
 

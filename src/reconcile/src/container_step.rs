@@ -14,7 +14,7 @@ use super::{
 /// A step that this node carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Write the record of a new container for a slot (replica number) to the replicated state.
+    /// Write the record of a new container for a slot to the replicated state.
     CreateRecord(Slot, TemplateVersion),
     /// Create the container in the runtime, and start it if `start` is set.
     Launch {
@@ -61,7 +61,7 @@ pub enum StartReason {
     RestartPolicy,
 }
 
-/// Which template (version of the service's definition and image) a container is created from.
+/// Which template a container is created from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TemplateVersion {
     /// The current template.
@@ -90,7 +90,7 @@ pub(super) struct ReplicaContext<'a> {
     pub(super) stops_first: bool,
     /// The restart policy.
     pub(super) restart: RestartSpec,
-    /// For a singleton, a service that must never run twice: the conditions for a start.
+    /// For a singleton: the conditions for a start.
     pub(super) singleton_gate: Option<&'a SingletonGate>,
 }
 

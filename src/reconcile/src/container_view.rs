@@ -1,7 +1,6 @@
 //! A container's record from the replicated state, together with what this node knows about it.
 //!
-//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain. A
-//! *template* is one version of a service's definition and image, like a pod template.
+//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
 
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{
@@ -29,8 +28,8 @@ pub struct ContainerView<'a> {
     pub is_job: bool,
     /// Whether it must not start before a client has attached to it.
     pub waits_for_attach: bool,
-    /// For a singleton, a service that must never run twice: whether this node has been in contact with a majority of
-    /// the nodes without a gap since the container last ran here.
+    /// For a singleton: whether this node has been in contact with a majority of the nodes without a gap since the
+    /// container last ran here.
     pub has_kept_quorum: bool,
     /// Whether it is known to write to volumes, such as those that its image declares. Only its own node knows.
     pub writes_volumes: bool,

@@ -1,9 +1,9 @@
 //! Scheduled runs, as of a Kubernetes CronJob: one run of a service at each *tick*, a time that matches its cron
 //! schedule.
 //!
-//! Every node computes the ticks from the clock. A run's slot (its replica number) is its scheduled time. The run is
-//! placed like any replica, so that one node starts it, and its record tells the other nodes. During a partition each
-//! side starts its own run.
+//! Every node computes the ticks from the clock. A run's slot is its scheduled time. The run is placed like any
+//! replica, so that one node starts it, and its record tells the other nodes. During a partition each side starts its
+//! own run.
 
 use std::collections::{BTreeMap, BTreeSet};
 

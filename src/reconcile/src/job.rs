@@ -2,10 +2,7 @@
 //! It runs again only when its definition changes or a user restarts it. The restart policy retries a failed replica,
 //! on another node if its own node dies.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
-//! like a pod template. A *scheduled* service is a job that runs at each *tick* of a cron schedule, with the time as
-//! its slot. A *singleton* is a service that must never run twice. A *gate* holds back the start of containers until
-//! its conditions are met.
+//! A scheduled service is a job that runs at each tick of a cron schedule, with the time as its slot.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,9 @@
-//! Compares the desired state with the observed state and returns this node's next steps.
+//! Compares the desired state with the observed state and returns this node's next *steps*: its actions on containers.
 //!
 //! Pure and level-triggered: the steps depend only on the current state, and a step that is under way is not returned
 //! again. A container has at most one step at a time. Each node plans the whole project and carries out its own part of
 //! the plan. So decisions that all nodes must agree on, such as which replica is replaced next, are a function of the
 //! replicated state.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
-//! like a pod template. A *singleton* is a service that must never run twice. A *one-off* container is one of
-//! `fizz run`.
 
 mod container_step;
 mod cron;

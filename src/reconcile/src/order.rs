@@ -1,7 +1,7 @@
 //! The start and stop order of a project's services.
 //!
 //! A service's *pre-rollout jobs* are its `pre_deploy` job and its init containers. They complete before its containers
-//! start. A *scheduled* service runs on a cron schedule.
+//! start.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,8 +4,7 @@
 //! created while the old one runs. With `stop-first`, the old one then stops and is removed before the new one starts.
 //! With `start-first`, the old one stops once the new one has served for the monitor period (`update_config.monitor`).
 //!
-//! A *template* is one version of a service's definition and image, like a pod template. A container *serves* if it is
-//! healthy and not terminating, like a ready pod.
+//! A container *serves* if it is healthy and not terminating, like a ready pod.
 
 use fizz_cluster::state::{DesiredState, ServiceRecord};
 use fizz_model::ContainerState;

@@ -2,13 +2,10 @@
 //! ends.
 //!
 //! There is no leader. Each node computes from the replicated state which replicas may change, in the order of their
-//! slots (replica numbers). So a node with an older state may be behind the others, but never ahead. The project's
-//! coordinator records whether the rollout succeeded, as containers may fail or recover later.
+//! slots. So a node with an older state may be behind the others, but never ahead. The project's coordinator records
+//! whether the rollout succeeded, as containers may fail or recover later.
 //!
-//! A *template* is one version of a service's definition and image. The *coordinator* is the node that writes a
-//! project's cluster-wide results; every node computes which one that is. The *monitor period* is how long a new
-//! container must be healthy to count as ready (`update_config.monitor`). A container *serves* if it is healthy and not
-//! terminating, like a ready pod.
+//! The *monitor period* is how long a new container must be healthy to count as ready (`update_config.monitor`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,4 @@
 //! Plans a reconcile pass of a project: the steps of its containers, and the status of each service.
-//!
-//! A *step* is an action on a container. A *template* is one version of a service's definition and image, like a pod
-//! template. A *singleton* is a service that must never run twice. Its *gate* has the conditions for its start.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! The conditions for starting a container of a *singleton*, a service that must never run twice.
+//! The conditions for starting a container of a singleton.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
 //! Places services that must share one node.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -92,8 +92,8 @@ impl PartialEq for Score {
 
 impl Eq for Score {}
 
-/// The seed of a service, from which the seeds of its slots (replica numbers) are derived: the FNV-1a hash (Fowler,
-/// Noll, Vo) of its name.
+/// The seed of a service, from which the seeds of its slots are derived: the FNV-1a hash (Fowler, Noll, Vo) of its
+/// name.
 pub(super) fn service_seed(key: &ServiceKey) -> u64 {
     let name_parts = [key.project.as_str(), "/", key.service.as_str()];
     name_parts.iter().flat_map(|part| part.bytes()).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -1,7 +1,7 @@
 //! The remaining capacity of a node while a group of services is being placed. A group is one service, or several that
 //! must share a node.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *claim* is the resources that one container needs.
+//! A *claim* is the resources that one container needs.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Places a group of services, and explains placements.
 //!
 //! A *group* is the services of one project that are placed in one call. Some of them may be *colocated*: they must
-//! share a node. A *slot* is the number of a replica, as in `web-1`.
+//! share a node.
 
 use std::sync::Arc;
 

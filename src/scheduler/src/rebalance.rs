@@ -31,7 +31,7 @@ use super::{
 pub struct Move {
     /// The replica's service.
     pub service: ServiceKey,
-    /// The slot: the replica's number, as in `web-1`.
+    /// The replica's slot.
     pub slot: Slot,
     /// The current node.
     pub from: NodeId,
@@ -76,8 +76,7 @@ struct BalancedGroup<'a> {
     colocated: bool,
     /// For each service, the nodes that users chose for its slots, including the moves so far.
     target_nodes: Vec<BTreeMap<Slot, NodeId>>,
-    /// The slots that may move: each slot by itself, or all slots together if the services are colocated (must share a
-    /// node).
+    /// The slots that may move: each slot by itself, or all slots together if the services are colocated.
     movable: Vec<MovableGroup>,
     /// The loads of a replicated service.
     loads: Option<NodeLoads>,

@@ -89,7 +89,7 @@ pub enum Rejection {
         port: u16,
         /// The service of the container that uses it.
         owner: ServiceKey,
-        /// The slot (replica number) of the container that uses it.
+        /// The slot of the container that uses it.
         slot: Slot,
     },
     /// A container of another service has the service's `container_name`.

@@ -2,8 +2,7 @@
 //! the highest rendezvous-hash scores that are below their *quota*, the number of replicas that they would get if all
 //! were placed from scratch.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. `node_loads` counts the containers of each node and chooses the
-//! node of the next slot.
+//! `node_loads` counts the containers of each node and chooses the node of the next slot.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! The scheduler's requests and results.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 

@@ -81,7 +81,7 @@ impl ResourceClaim {
 pub struct PlacedContainer<'a> {
     /// The container's service.
     pub service: &'a ServiceKey,
-    /// The container's slot: its replica number.
+    /// The container's slot.
     pub slot: Slot,
     /// When the container was created. Of two containers with the same host port, the older keeps the port.
     pub created: WallTime,

@@ -1,8 +1,7 @@
 //! Authenticates access tokens and authorizes their requests.
 //!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry. The role says which
-//! requests it may make. A `trusted` grant may also deploy what gives access to the nodes, such as privileged
-//! containers.
+//! A grant's role says which requests its token may make. A `trusted` grant may also deploy what gives access to the
+//! nodes, such as privileged containers.
 
 use std::sync::Arc;
 

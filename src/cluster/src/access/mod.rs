@@ -1,8 +1,6 @@
 //! Access to the API from other machines. [`find_grant`] authenticates an access token, [`authorize`] checks whether
 //! the token's grant covers a request, and the cluster's certificate [`Authority`] issues the certificates by which
 //! clients authenticate the nodes.
-//!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
 
 mod authority;
 mod authorization;

@@ -1,9 +1,8 @@
 //! Anti-entropy: finds and repairs lost broadcasts. Members compare their version vectors, and each gets the writes
 //! that it lacks (see [`super::exchange`]).
 //!
-//! A member is a node of the cluster, and a write is one change to the replicated state. A version vector tells which
-//! writes a member has; SWIM's acks carry a digest of it. An *exchange* is one comparison with a peer, in packets. A
-//! *fetch* gets the missing writes over a stream instead.
+//! A version vector tells which writes a member has; SWIM's acks carry a digest of it. The missing writes arrive in the
+//! packets of an exchange, or are fetched over a stream.
 //!
 //! A tombstone may be garbage-collected once the vectors of all members cover it. Each node numbers its writes, and a
 //! vector covers them only up to the first missing number. If that node has left, the missing write may never arrive.

@@ -1,11 +1,10 @@
-//! Broadcast to all members (the nodes of the cluster) in a few network delays. Each member gets about two copies.
+//! Broadcast to all members in a few network delays. Each member gets about two copies.
 //!
 //! Broadcast by division of the ring (El-Ansary, Alima, Brand, Haridi, 2003): the sender divides the ring of the other
 //! members, sorted by id, into a few ranges. It sends the message to the first member of each range, which divides the
 //! rest of its range likewise. Every member gets one copy, after log(N) steps. A relay divides the range by its own
 //! member list, so that members that only it knows are reached, too. One lost message would lose a range, so every
-//! broadcast is sent twice, with different random starts; anti-entropy, the periodic comparison of states, repairs the
-//! rest.
+//! broadcast is sent twice, with different random starts; anti-entropy repairs the rest.
 
 use fizz_model::{NodeId, Random};
 
@@ -61,8 +60,8 @@ pub fn relay_targets(
     targets
 }
 
-/// Splits a payload into fragments that each fit into a packet. A payload has membership updates, writes (changes to
-/// the replicated state), and announcements: the ids (dots) of writes that receivers must download separately.
+/// Splits a payload into fragments that each fit into a packet. A payload has membership updates, writes, and
+/// announcements: the dots of writes that receivers must download separately.
 #[must_use]
 pub fn fragment(payload: BroadcastPayload) -> Vec<BroadcastPayload> {
     let mut fragments = vec![];

@@ -1,8 +1,7 @@
-//! Applies the writes of other members (nodes) to the replicated state. Most are applied one by one, but the writes of
-//! one deployment of a project are held back and applied together (see [`super::hold_back`]).
+//! Applies the writes of other members to the replicated state. Most are applied one by one, but the writes of one
+//! deployment of a project are held back and applied together (see [`super::hold_back`]).
 //!
-//! A write's *dot* is its unique id: the writer and a sequence number. Writes arrive by broadcast, by an *exchange* (a
-//! round of anti-entropy in packets), or by a *fetch* (a download over a stream).
+//! Writes arrive by broadcast, by an exchange in packets, or by a fetch over a stream.
 
 use std::sync::Arc;
 

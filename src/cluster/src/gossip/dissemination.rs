@@ -1,8 +1,7 @@
 //! Broadcasts new writes and membership updates, and relays those of others (see [`super::broadcast`]).
 //!
-//! A member is a node of the cluster, and a write is one change to the replicated state. If writes are too large or too
-//! many for packets, an *announcement* is broadcast instead: only a write's id, its *dot*. Receivers then fetch the
-//! write from the sender over a stream.
+//! If writes are too large or too many for packets, only their dots are announced. Receivers then fetch the writes from
+//! the sender over a stream.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! Anti-entropy in packets: two members (nodes) find out which writes to the replicated state each of them lacks, and
-//! send just those. One such comparison is an *exchange*. A version vector has the number of each writer's last write.
-//! Its entries are grouped into *buckets* by writer, so that a few digests show where two vectors differ.
+//! Anti-entropy in packets: two members find out which writes each of them lacks, and send just those. One such
+//! comparison is an *exchange*. A version vector has the number of each writer's last write. Its entries are grouped
+//! into *buckets* by writer, so that a few digests show where two vectors differ.
 //!
 //! Four steps, each of a few packets at most: (1) the digests of the initiator's version vector buckets; (2) the peer's
 //! entries in the buckets that differ; (3) the writes that the peer lacks, and the initiator's entries; (4) the writes
@@ -88,8 +88,7 @@ impl ExchangeId {
 pub(super) struct LocalState<'a> {
     /// The replicated state.
     pub(super) state: &'a ClusterState,
-    /// Whether others may use this state's version vector to garbage-collect tombstones, the markers of deleted
-    /// records.
+    /// Whether others may use this state's version vector to garbage-collect tombstones.
     pub(super) allows_tombstone_gc: bool,
 }
 
@@ -376,7 +375,7 @@ fn versions_of(
     (versions, false)
 }
 
-/// The encoded writes that fit into a packet, and the ids (dots) of those that are too long.
+/// The encoded writes that fit into a packet, and the dots of those that are too long.
 pub(super) fn split_oversized(
     writes: &[Write],
     encoding_version: EncodingVersion,

@@ -1,8 +1,7 @@
 //! Tracks fetches, and the announcements that wait for them.
 //!
-//! A write is one change to the replicated state, and its *dot* is its unique id. A *fetch* downloads the missing
-//! writes from another member (node) over a stream. An *announcement* is a broadcast with only a dot, for a write that
-//! is too large for a packet. A member relays it once it has fetched the write.
+//! A *fetch* downloads the missing writes from another member over a stream. An *announcement* is a broadcast with only
+//! a dot, for a write that is too large for a packet. A member relays it once it has fetched the write.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,13 @@
-//! The hold-back queue: writes (changes to the replicated state) about projects wait here until all writes of their
-//! deployment have arrived. Then they are *delivered*: applied to the state.
+//! The hold-back queue: writes about projects wait here until all writes of their deployment have arrived. Then they
+//! are *delivered*: applied to the state.
 //!
-//! The writes of one deployment take effect together on every member (node): its record, its services, secrets and
-//! removals. Their writer, the node that made them, numbers them without a gap; writer and number are a write's id, its
-//! *dot*. The last write is the revision record, the entry for this version in the project's history. A broadcast write
-//! is delivered once all earlier writes of its writer and all its causal predecessors were seen. A deployment is
-//! delivered once its last write has arrived.
+//! The writes of one deployment take effect together on every member: its record, its services, secrets and removals.
+//! Their writer numbers them without a gap, and the last write is the revision record. A broadcast write is delivered
+//! once all earlier writes of its writer and all its causal predecessors were seen. A deployment is delivered once its
+//! last write has arrived.
 //!
-//! Superseded writes never arrive. The next exchange (round of anti-entropy) brings everything that a peer has, which
-//! is delivered at once. `docs/protocol/state.md`, "Deployments", has the argument.
+//! Superseded writes never arrive. The next exchange brings everything that a peer has, which is delivered at once.
+//! `docs/protocol/state.md`, "Deployments", has the argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,4 @@
 //! The inputs of [`Gossip`](super::Gossip).
-//!
-//! A member is a node of the cluster, and a write is one change to the replicated state. A fetch downloads the missing
-//! writes from another member over a stream.
 
 use std::collections::BTreeSet;
 

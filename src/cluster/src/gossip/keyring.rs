@@ -3,8 +3,8 @@
 //! Each key rotation starts a new *epoch*, with a new *root* key of 256 random bits. The root encrypts nothing itself:
 //! each use has its own key, derived by HKDF-SHA-256 (RFC 5869) with an info string that names the use. So a leaked key
 //! reveals nothing about the others. The newest epoch seals (encrypts and authenticates) datagrams. Earlier epochs
-//! still open (decrypt) the datagrams of members, the nodes of the cluster, that lack the newest. A root is removed
-//! once every member has a newer one.
+//! still open (decrypt) the datagrams of members that lack the newest. A root is removed once every member has a newer
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -156,7 +156,7 @@ impl Keyring {
         self.0.keys().rev().copied().filter(move |epoch| epoch.tag() == tag)
     }
 
-    /// The key with which a member seals datagrams in one of its incarnations (runs of its daemon).
+    /// The key with which a member seals datagrams in one of its incarnations.
     pub(super) fn datagram_key(
         &self,
         epoch: Epoch,

@@ -1,9 +1,9 @@
-//! Gossip: replicates the state between members (the nodes of the cluster), in encrypted packets.
+//! Gossip: replicates the state between members, in encrypted packets.
 //!
-//! [`Gossip`] is one member's state machine. It carries the packets of the failure detector, [`Swim`]. New *writes*
-//! (changes to the state) are *broadcast* ([`broadcast`]) and reach the cluster in a few network delays. *Anti-entropy*
-//! ([`exchange`]) finds lost writes: acks carry a digest of the sender's version vector, and members whose digests
-//! differ compare them. Writes that do not fit into packets are *announced* by their id, and *fetched* over a stream.
+//! [`Gossip`] is one member's state machine. It carries the packets of the failure detector, [`Swim`]. New writes are
+//! *broadcast* ([`broadcast`]) and reach the cluster in a few network delays. *Anti-entropy* ([`exchange`]) finds lost
+//! writes: acks carry a digest of the sender's version vector, and members whose digests differ compare them. Writes
+//! that do not fit into packets are *announced* by their id, and *fetched* over a stream.
 //!
 //! Join tokens and the cluster's keys are part of this module, too.
 //!
@@ -67,7 +67,7 @@ use fetches::Fetches;
 use hold_back::HoldBack;
 use startup_phase::{STARTUP_INTERVAL, StartupPhase, startup_phase_of};
 
-/// The shortest time between two exchanges (rounds of anti-entropy) that this member starts.
+/// The shortest time between two exchanges that this member starts.
 const EXCHANGE_INTERVAL: Millis = Millis(1_000);
 
 /// The gossip state machine of one member.
@@ -88,8 +88,7 @@ pub struct Gossip {
     clock_offsets: BTreeMap<NodeId, i64>,
     /// The digest of the durable state.
     durable_digest: Digest,
-    /// Whether others may use this member's version vector to garbage-collect tombstones, the markers of deleted
-    /// records.
+    /// Whether others may use this member's version vector to garbage-collect tombstones.
     allows_tombstone_gc: bool,
     /// When the last new write of another member arrived.
     last_change_at: MonotonicTime,

@@ -1,6 +1,4 @@
 //! The outputs of [`Gossip`](super::Gossip).
-//!
-//! A member is a node of the cluster, and a write is one change to the replicated state.
 
 use fizz_model::{NodeId, NodeState};
 

@@ -1,8 +1,4 @@
 //! The packets of the gossip protocol.
-//!
-//! Members (the nodes of the cluster) replicate *writes*, changes to the cluster's state. A write's id is its *dot*:
-//! the writer and a sequence number. A version vector has the last number of each writer. In an *exchange*, a round of
-//! anti-entropy, two members compare their vectors by *buckets*, which are groups of writers.
 
 use fizz_model::NodeId;
 
@@ -12,8 +8,8 @@ use crate::{
     swim::{MembershipUpdate, Message, MessageKind},
 };
 
-/// The maximum size of a packet before it is sealed (encrypted). Sealed, it fits into the smallest MTU that IPv6
-/// allows, inside WireGuard.
+/// The maximum size of a packet before it is sealed. Sealed, it fits into the smallest MTU that IPv6 allows, inside
+/// WireGuard.
 pub const PACKET_BYTES_MAX: usize = 1_120;
 
 /// The maximum size of a packet's fields besides its lists.
@@ -84,8 +80,7 @@ pub enum Packet {
 pub struct AckPayload {
     /// The digest of the sender's durable version vector.
     pub digest: Digest,
-    /// Whether the receiver may use the sender's version vector to garbage-collect tombstones, the markers of deleted
-    /// records.
+    /// Whether the receiver may use the sender's version vector to garbage-collect tombstones.
     pub allows_tombstone_gc: bool,
     /// The sender's wall clock.
     pub clock: Clock,

@@ -4,9 +4,6 @@
 //! wire format. It is encrypted before it is sent, under a header with the version (see [`super::seal`]), and decrypted
 //! before it is decoded. So only packets of the cluster's nodes are decoded at all. Decoding never panics, and
 //! allocates at most 1 MiB for a length that a packet only claims.
-//!
-//! A *dot* is the id of a write to the replicated state: its writer and a sequence number. A broadcast's
-//! *announcements* are the dots of writes that it does not carry itself.
 
 use fizz_model::NodeId;
 use serde::{Deserialize, Serialize};
@@ -254,8 +251,7 @@ impl From<DotForm> for Dot {
     }
 }
 
-/// The buckets (groups of writers), their version vector entries, and whether the receiver may use these to
-/// garbage-collect the markers of deleted records.
+/// The buckets, their version vector entries, and whether the receiver may use these to garbage-collect tombstones.
 #[derive(Serialize, Deserialize)]
 struct BucketVersionsForm([u8; 8], Vec<DotForm>, bool);
 

@@ -1,5 +1,5 @@
-//! Ranges of the ring: the members (nodes) of the cluster, sorted by id. A broadcast names the range in which its
-//! receiver must relay it.
+//! Ranges of the ring: the members of the cluster, sorted by id. A broadcast names the range in which its receiver must
+//! relay it.
 
 use std::cmp::Ordering;
 

@@ -1,12 +1,11 @@
-//! Seals (encrypts and authenticates) and opens datagrams: only members, the nodes of the cluster, can create and read
-//! them, and replayed ones are rejected.
+//! Seals (encrypts and authenticates) and opens datagrams: only members can create and read them, and replayed ones are
+//! rejected.
 //!
 //! A packet is encrypted with XChaCha20-Poly1305 (draft-irtf-cfrg-xchacha-03). The key is derived from the root key of
-//! an *epoch* (the time between two key rotations), for one *incarnation* of the sender: one run of its daemon (see
-//! [`super::keyring`]). The nonce is the count of datagrams in that incarnation. So no nonce is used twice, as long as
-//! no two incarnations have the same number. The header and the receiver's id are authenticated, too: only the intended
-//! receiver can open a datagram. A sliding window over the counts (RFC 6479) detects replays. A datagram that does not
-//! open gets no answer.
+//! an epoch, for one incarnation of the sender (see [`super::keyring`]). The nonce is the count of datagrams in that
+//! incarnation. So no nonce is used twice, as long as no two incarnations have the same number. The header and the
+//! receiver's id are authenticated, too: only the intended receiver can open a datagram. A sliding window over the
+//! counts (RFC 6479) detects replays. A datagram that does not open gets no answer.
 //!
 //! A member that was just started has no windows yet. It accepts a replayed datagram of a sender that is still in the
 //! same incarnation. That changes nothing: changes to the state are numbered, membership updates have incarnations, and

@@ -13,7 +13,7 @@ use super::{
 /// The size of the encoded secret: cluster id, epoch, root.
 const CONTENT_BYTES: usize = 16 + 4 + 32;
 
-/// A cluster's root key of one epoch (the time between two key rotations), with the cluster's id.
+/// A cluster's root key of one epoch, with the cluster's id.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret {
     /// The cluster's id.

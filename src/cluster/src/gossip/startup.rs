@@ -1,6 +1,5 @@
-//! The startup of a member (a node of the cluster). Before it writes to the replicated state, it compares its state
-//! with other members; each comparison is an *exchange*. If its data directory was restored from a backup, it joins the
-//! cluster again.
+//! The startup of a member. Before it writes to the replicated state, it compares its state with other members. If its
+//! data directory was restored from a backup, it joins the cluster again.
 
 use fizz_model::{Millis, NodeId, Now};
 

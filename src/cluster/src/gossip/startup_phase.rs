@@ -1,7 +1,7 @@
-//! The phases of the startup of a member (a node of the cluster).
+//! The phases of a member's startup.
 //!
-//! A member numbers its writes, its changes to the replicated state, under a *writer id*. If its disk was restored from
-//! a backup, it needs a new id, so that no number is used twice.
+//! A member numbers its writes under a *writer id*. If its disk was restored from a backup, it needs a new id, so that
+//! no number is used twice.
 
 use fizz_model::{Millis, NodeId};
 

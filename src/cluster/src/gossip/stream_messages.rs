@@ -1,5 +1,5 @@
-//! The messages on streams between members (the nodes of the cluster), and to joining nodes. They are serialized with
-//! the `postcard` crate, and carry *writes*: changes to the replicated state.
+//! The messages on streams between members, and to joining nodes. They are serialized with the `postcard` crate, and
+//! carry writes to the replicated state.
 //!
 //! The messages have encoded values as fields. Each is decoded and checked by the method that returns it.
 
@@ -89,7 +89,7 @@ pub struct Welcome {
     pub cluster: u128,
     /// The cluster's name.
     pub name: String,
-    /// The cluster's root keys, by epoch (the number of the key rotation).
+    /// The cluster's root keys, by epoch.
     roots: Vec<(u32, [u8; 32])>,
     /// The part of the vault, the keys that decrypt the cluster's secrets, that the node may store on disk.
     vault: String,

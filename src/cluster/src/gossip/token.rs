@@ -1,8 +1,8 @@
 //! Join tokens: the credentials with which a machine joins a cluster.
 //!
-//! A token's secret is HKDF-SHA-256 (RFC 5869) of all its other fields and the cluster's join key in the token's
-//! *epoch* (the time between two key rotations). So any node of the cluster can verify a token that it has never seen,
-//! and a changed field makes the token invalid. The state records whether a token was revoked or used too often.
+//! A token's secret is HKDF-SHA-256 (RFC 5869) of all its other fields and the cluster's join key in the token's epoch.
+//! So any node of the cluster can verify a token that it has never seen, and a changed field makes the token invalid.
+//! The state records whether a token was revoked or used too often.
 
 use std::{fmt, str::FromStr};
 

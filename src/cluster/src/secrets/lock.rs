@@ -1,10 +1,10 @@
 //! The lock of the cluster's secrets (`fizz secret lock`).
 //!
-//! Secrets have two layers of envelope encryption: they are *sealed* (encrypted for an age identity, the private key of
-//! age-encryption.org), and then *wrapped* (encrypted again with the key that all nodes share). A lock, like Swarm's
-//! autolock, adds a key to the outer layer that nodes have in memory only. So the keys on disk are not enough to
-//! decrypt secrets. The lock's record in the replicated state holds the age identity, and is wrapped like a secret.
-//! Removing the lock writes another record, which is wrapped with the cluster's keys alone.
+//! Secrets have two layers of envelope encryption: they are sealed for an age identity, and then wrapped with the
+//! cluster's key. A lock, like Swarm's autolock, adds a key to the outer layer that nodes have in memory only. So the
+//! keys on disk are not enough to decrypt secrets. The lock's record in the replicated state holds the age identity,
+//! and is wrapped like a secret. Removing the lock writes another record, which is wrapped with the cluster's keys
+//! alone.
 
 use fizz_model::SecretsLockId;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Lock keys, like the unlock key of Swarm's autolock. While the cluster's secrets are *locked*, decrypting them also
+//! Lock keys, like the unlock key of Swarm's autolock. While the cluster's secrets are locked, decrypting them also
 //! needs a key that is on no disk.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ const KEYS_MAX: usize = 32;
 #[derive(Clone, Default)]
 pub struct LockKeys {
     keys: BTreeMap<SecretsLockId, Key>,
-    /// The lock whose key wraps (encrypts) new secrets, if secrets are locked.
+    /// The lock whose key wraps new secrets, if secrets are locked.
     current_lock: Option<SecretsLockId>,
 }
 

@@ -48,7 +48,7 @@ pub enum VaultError {
     /// The value was sealed to another identity, or was changed.
     #[error("the secret can't be decrypted with this node's key ({0}): deploy it again")]
     Open(String),
-    /// The value has a second layer of encryption, with a generation (epoch) of the cluster's key that this node lacks.
+    /// The value has a second layer of encryption, with an epoch of the cluster's key that this node lacks.
     #[error("the secret is encrypted with cluster key {0}, which this node has not received yet")]
     UnknownKey(Epoch),
     /// This node lacks the key of `fizz secret lock`, which is on no disk.

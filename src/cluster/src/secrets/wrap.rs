@@ -3,8 +3,7 @@
 //!
 //! A *sealed* secret is a file that was encrypted with age (age-encryption.org). Its age identity (private key) never
 //! changes. The file is therefore encrypted again, with XChaCha20-Poly1305 and the cluster's key, which is rotated when
-//! a node is removed. An *epoch* is a generation of that key. While secrets are [locked](super::lock), as with Swarm's
-//! autolock, the lock's key is needed, too.
+//! a node is removed. While secrets are [locked](super::lock), as with Swarm's autolock, the lock's key is needed, too.
 //!
 //! The nonce is derived from key and content, as in synthetic initialisation vectors (RFC 5297). So two nodes that
 //! rewrap a secret at the same time write the same bytes.

@@ -156,7 +156,7 @@ pub enum ChangedRecord<'a> {
     Address(&'a IpAllocation),
     /// The cluster's upgrade.
     Upgrade,
-    /// The grant (permissions) of an access token.
+    /// The grant of an access token.
     Grant(&'a GrantName),
     /// A certificate's record.
     Certificate(&'a CertificateId),

@@ -1,8 +1,4 @@
 //! The replicated state of the cluster, and how writes change it.
-//!
-//! A *dot* is the id of a write: the id of the writing node and a sequence number. A *stamp* is its timestamp. A
-//! *member* is a node that has joined the cluster and not left it. An *encoding version* is a version of the format in
-//! which nodes store and exchange the replicated state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,8 +3,7 @@
 //!
 //! Keys and values are a version byte and a document of `postcard`, a binary format for `serde`. The version byte of a
 //! write's value is its [encoding version](super::EncodingVersion). Its key is the same in every encoding version, so
-//! that the row is found when the write is removed. A *dot* is the id of a write: the id of the writing node and a
-//! sequence number.
+//! that the row is found when the write is removed.
 
 use fizz_model::WallTime;
 use serde::{Deserialize, Serialize};

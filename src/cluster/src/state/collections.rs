@@ -1,9 +1,6 @@
 //! The collections of the replicated state. Each operation selects the collection by the type of the record's key.
 //!
-//! They are last-writer-wins maps ([`LwwMap`]) and observed-remove sets ([`OrSet`]). A *dot* is the id of a write: the
-//! id of the writing node and a sequence number. A write is *live* until a later write of the same key supersedes it.
-//! Concurrent live writes of a key are *siblings*. The *causal past* of a write is the earlier writes of the same key
-//! that its writer had seen.
+//! They are last-writer-wins maps ([`LwwMap`]) and observed-remove sets ([`OrSet`]).
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! The causal context: the writes that this copy of the replicated state has seen, and the keys of the live ones. A
-//! write is *live* until a later write of the same key supersedes it. A *dot* is the id of a write: the id of the
-//! writing node and a sequence number.
+//! The causal context: the writes that this copy of the replicated state has seen, and the keys of the live ones.
 //!
 //! The version vector covers the writes that were seen without a gap. Of the writes that arrived out of order, live
 //! ones are in the index of live writes, and superseded ones in a set of dots, the *dot cloud* (Almeida, Shoker,

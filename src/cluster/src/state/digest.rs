@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::clock::{Dot, WriterId};
 
-/// The number of buckets that writers (the nodes that write to the state) are divided into, by their ids.
+/// The number of buckets that writers are divided into, by their ids.
 pub const BUCKETS: usize = 64;
 
 /// The digest of a version vector, or of its entries in one bucket.

@@ -2,9 +2,9 @@
 //! superseded.
 //!
 //! These are dotted version vectors (Preguiça, Baquero, Almeida, Fonte, Gonçalves, 2010 and 2012). A write is
-//! identified by its [`Dot`]: the id of the writing node and a sequence number. Its causal past has the writes of the
-//! key that its writer had seen, and it supersedes those. Writes that are not in each other's past are concurrent, and
-//! remain as *siblings*. Clocks are not used for this.
+//! identified by its [`Dot`]. Its causal past has the writes of the key that its writer had seen, and it supersedes
+//! those. Writes that are not in each other's past are concurrent, and remain as *siblings*. Clocks are not used for
+//! this.
 
 use std::{collections::BTreeSet, sync::Arc};
 

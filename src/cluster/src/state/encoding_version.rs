@@ -1,4 +1,4 @@
-//! Encoding versions: the versions of the encoding of writes, on disk and between the members (nodes) of a cluster.
+//! Encoding versions: the versions of the encoding of writes, on disk and between the members of a cluster.
 //!
 //! While a cluster is upgraded, its members run several releases. Each member advertises the newest encoding version
 //! that it reads, in the `version` field of its record in the replicated state. All members write the newest encoding

@@ -1,13 +1,9 @@
-//! Anti-entropy between two members (nodes) of a cluster, which sends only the writes that a member lacks.
+//! Anti-entropy between two members, which sends only the writes that a member lacks.
 //!
 //! It follows the anti-entropy of delta-state CRDTs (Almeida, Shoker, Baquero, 2018, section 6). Two members compare
 //! hashes of their version vectors (*digests*) first, then the digest of each *bucket* of entries, and then the version
 //! vectors of the buckets that differ. A *delta* has all live writes that the peer has not seen, and
 //! [`ClusterState::join`] completes it. `docs/protocol/state.md` has the proofs.
-//!
-//! A *dot* is the id of a write: the id of the writing node and a sequence number. A write is *live* until a later
-//! write of the same key supersedes it. The *causal past* of a write is the earlier writes of the same key that its
-//! writer had seen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

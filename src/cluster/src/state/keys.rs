@@ -1,13 +1,7 @@
-//! The encodings of the replicated state's record keys, dots and version vectors. A *dot* is the id of a write: the id
-//! of the writing node and a sequence number. [`RecordKey`] and [`SecretPath`] have the meaning of the keys.
+//! The encodings of the replicated state's record keys, dots and version vectors. [`RecordKey`] and [`SecretPath`] have
+//! the meaning of the keys.
 //!
 //! The order and the types of fields and variants never change, as in the encodings of [`super::records`].
-//!
-//! A *grant* is the stored permissions of an access token. An *epoch* is a generation of the cluster's key. The *lock*
-//! (`fizz secret lock`) encrypts secrets with a further key that is on no disk.
-//!
-//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
-//! private CA that a user has added).
 
 use std::net::IpAddr;
 

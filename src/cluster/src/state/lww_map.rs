@@ -2,11 +2,7 @@
 //!
 //! A write supersedes all writes of its key that its writer had seen, whatever their timestamps are (see
 //! [`DottedMap`]). Of concurrent writes the one with the greatest timestamp ([`Stamp`]) wins, whether it is a value or
-//! a removal. The others remain as conflicts until the next write of the key supersedes them. Concurrent writes of a
-//! key are *siblings*.
-//!
-//! A *writer* is a node, with a new id after each restore of its disk. A *version vector* has the number of the
-//! last write seen from each writer.
+//! a removal. The others remain as conflicts until the next write of the key supersedes them.
 
 use std::sync::Arc;
 
@@ -36,7 +32,7 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
         winner(self.0.siblings_of(key))?.value.as_ref()
     }
 
-    /// The dot (unique id) of the winning write of a key.
+    /// The dot of the winning write of a key.
     #[must_use]
     pub fn dot(&self, key: &K) -> Option<Dot> {
         winner(self.0.siblings_of(key)).map(|sibling| sibling.dot)

@@ -1,6 +1,6 @@
 //! An observed-remove set (Shapiro et al., 2011, section 3.3.5; optimised by Bieniusa et al., 2012).
 //!
-//! Its elements are the values of a [`DottedMap`], which keeps concurrent writes of a key as *siblings*. A removal
+//! Its elements are the values of a [`DottedMap`], which keeps concurrent writes of a key as siblings. A removal
 //! supersedes the adds that its writer had seen, and has no effect on concurrent ones. Each element has a key, so that
 //! it can be changed by another write.
 
@@ -49,7 +49,7 @@ impl<K: Ord + Clone, V> OrSet<K, V> {
         latest(self.0.siblings_of(key))
     }
 
-    /// The dot (unique id) of the write that added the latest element of a key.
+    /// The dot of the write that added the latest element of a key.
     #[must_use]
     pub fn dot(&self, key: &K) -> Option<Dot> {
         latest_add(self.0.siblings_of(key)).map(|sibling| sibling.dot)

@@ -1,10 +1,8 @@
-//! Writes to the replicated state in a newer encoding than this member (node) can read.
+//! Writes to the replicated state in a newer encoding than this member can read.
 //!
 //! They are neither applied nor acknowledged. So each anti-entropy exchange with a peer brings them again, until this
 //! member is upgraded. All other writes of the exchange are applied. The sender's version vector is merged (*joined*)
 //! without the entries of those writers whose writes the unreadable ones may have superseded.
-//!
-//! A *dot* is the unique id of a write to the replicated state.
 
 use std::collections::BTreeSet;
 

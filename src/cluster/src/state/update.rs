@@ -1,7 +1,4 @@
 //! Updates of the replicated state.
-//!
-//! A *dot* is the id of a write: the id of the writing node and a sequence number. A write is *live* until a later
-//! write of the same key supersedes it.
 
 use super::{
     change::{ChangedRecord, Collection, RecordKey, Write},

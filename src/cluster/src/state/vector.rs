@@ -1,5 +1,6 @@
-//! Version vectors. A *writer* is a node that writes to the replicated state. A [`Dot`] is the id of a write: its
-//! writer and a sequence number.
+//! Version vectors, which have the number of the last write seen from each writer. A *writer* is a node that writes to
+//! the replicated state, with a new id after each restore of its disk. A [`Dot`] is the id of a write: its writer and a
+//! sequence number.
 
 use super::{
     clock::{Dot, WriterId},

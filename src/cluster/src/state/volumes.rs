@@ -1,7 +1,7 @@
-//! Reads the records of volumes, each of which names the *owner*: the node that has the data.
+//! Reads the records of volumes, each of which names the volume's owner.
 //!
-//! Of concurrent writes (*siblings*), the one with the greatest term wins, as in Raft. Unlike in the other maps, the
-//! timestamp does not come first: a disconnected owner keeps writing, and its later writes must not undo a failover.
+//! Of concurrent writes, the one with the greatest term wins, as in Raft. Unlike in the other maps, the timestamp does
+//! not come first: a disconnected owner keeps writing, and its later writes must not undo a failover.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The encodings of writes, version vectors and inventories between the members (nodes) of a cluster. The value of a
-//! write is encoded as in its row on disk.
+//! The encodings of writes, version vectors and inventories between members. The value of a write is encoded as in its
+//! row on disk.
 //!
 //! A message is a version byte and a document of `postcard`, a binary format for `serde`. Decoding checks everything,
 //! as messages come from other machines, and uses no more memory than a few times their length (see [`super::lists`]).
@@ -8,9 +8,7 @@
 //! same fields. So a member can decode the dot and the causal past of a write whose encoding version is too new
 //! ([`Envelope`]).
 //!
-//! A *dot* is the id of a write: the id of the writing node and a sequence number. Its *causal past* is the earlier
-//! writes of the same key that it supersedes. An *inventory* lists the dots of a node's *live* writes, which nothing
-//! has superseded.
+//! An *inventory* lists the dots of a node's live writes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The timing of the membership protocol, SWIM with Lifeguard, by which members (nodes) detect each other's failures.
+//! The timing of the membership protocol, SWIM with Lifeguard, by which members detect each other's failures.
 
 use fizz_model::Millis;
 

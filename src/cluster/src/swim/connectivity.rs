@@ -1,4 +1,4 @@
-//! Whether this member (this node of the cluster) receives messages from others.
+//! Whether this member receives messages from others.
 
 use fizz_model::MonotonicTime;
 

@@ -1,4 +1,4 @@
-//! SWIM's dissemination: updates about the state of members (nodes) that are piggybacked on probes and acks, in case a
+//! SWIM's dissemination: updates about the state of members that are piggybacked on probes and acks, in case a
 //! broadcast was lost.
 
 use std::{

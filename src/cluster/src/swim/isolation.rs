@@ -1,5 +1,5 @@
-//! Isolation: this member (this node of the cluster) receives no messages at all, so that all others are unreachable
-//! for it. They are marked so at once, because probing them one by one would take minutes in a large cluster.
+//! Isolation: this member receives no messages at all, so that all others are unreachable for it. They are marked so at
+//! once, because probing them one by one would take minutes in a large cluster.
 
 use fizz_model::{Millis, NodeId, NodeState, Now};
 

@@ -1,4 +1,4 @@
-//! The members (the nodes of the cluster), and the order in which they are probed.
+//! The members, and the order in which they are probed.
 //!
 //! SWIM probes at random. Here the members form a ring, ordered by id, and all compute the same distance for each
 //! period from the wall clock. Every member probes the one at that distance after it. So each member is probed exactly

@@ -1,4 +1,4 @@
-//! The messages of the SWIM protocol, by which members (the nodes of the cluster) detect each other's failures.
+//! The messages of the SWIM protocol, by which members detect each other's failures.
 
 use fizz_model::NodeId;
 

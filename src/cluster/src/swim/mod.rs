@@ -12,8 +12,8 @@
 //! the watchers' declaration was lost. *Recovery*: dead members keep their identity and are still probed now and then, so
 //! that a partition of any length heals by itself.
 //!
-//! The list of members, the nodes of the cluster, is replicated state, not decided here. This layer receives it and
-//! reports the state of each member.
+//! The list of members is replicated state, not decided here. This layer receives it and reports the state of each
+//! member.
 
 mod connectivity;
 mod deadline_queue;

@@ -1,4 +1,4 @@
-//! SWIM's probes of other members (the nodes of the cluster): their schedule, acks and timeouts.
+//! SWIM's probes of other members: their schedule, acks and timeouts.
 //!
 //! A member that misses a probe is *suspected*, but still `Alive`. It becomes `Unreachable` when enough members suspect
 //! it or the suspicion times out, and `Dead` if it then stays silent.

@@ -1,4 +1,4 @@
-//! The schedule of SWIM's probes: of one member (node) in each period, and of dead members at longer intervals.
+//! The schedule of SWIM's probes: of one member in each period, and of dead members at longer intervals.
 
 use fizz_model::{Millis, MonotonicTime, NodeId, Now, mix};
 

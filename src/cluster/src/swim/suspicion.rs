@@ -1,4 +1,4 @@
-//! A SWIM suspicion: who suspects that a member (node) has failed, and until when it can refute that.
+//! A SWIM suspicion: who suspects that a member has failed, and until when it can refute that.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! SWIM's suspicions: members (nodes) that did not answer a probe, until they refute it or are declared dead.
+//! SWIM's suspicions: members that did not answer a probe, until they refute it or are declared dead.
 //!
 //! A member refutes a suspicion by raising its *incarnation*, the version number of its state. An *accuser* is a member
 //! that suspects it. Its *watchers* keep probing it: its accuser, and the members after it in the *ring*, the list of

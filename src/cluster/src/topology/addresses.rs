@@ -1,5 +1,4 @@
-//! Allocates the containers' addresses from their node's blocks: the subnets of the overlay network that the node has
-//! claimed.
+//! Allocates the containers' addresses from the blocks that their node has claimed.
 //!
 //! Only a block's owner allocates its addresses, so that two nodes never allocate the same one. The exception is a
 //! partition in which both sides have claimed one block. When it ends, [`Blocks`](super::Blocks) assigns the block to

@@ -1,7 +1,4 @@
 //! The WireGuard mesh, in which each node has a tunnel to every other one: each node's peers and their allowed IPs.
-//!
-//! A *block* is a subnet of the overlay network that a node has claimed for its containers, like a pod CIDR. A *relay*
-//! is a node that forwards packets between two nodes without a direct path.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What a node publishes about itself for the WireGuard mesh, the tunnels between all nodes.
+//! What a node publishes about itself for the WireGuard mesh.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ pub struct MeshNode {
     pub observed_endpoints: BTreeMap<NodeId, SocketAddr>,
     /// The peers that are alive, but from which its device receives nothing.
     pub peers_without_direct_path: BTreeSet<NodeId>,
-    /// The blocks (subnets for its containers) that it claims, with the time of the claim.
+    /// The blocks that it claims, with the time of the claim.
     pub claims: BTreeMap<Ipv4Net, WallTime>,
 }
 

@@ -1,5 +1,5 @@
-//! The network topology, derived from the replicated state: addresses, blocks (each node's subnets for containers),
-//! WireGuard peers, ingress (published ports), HTTP routes and DNS.
+//! The network topology, derived from the replicated state: addresses and their blocks, WireGuard peers, ingress,
+//! HTTP routes and DNS.
 //!
 //! Every node computes the same result, and its daemon configures the kernel accordingly. Nothing in this module reads the
 //! kernel's state.

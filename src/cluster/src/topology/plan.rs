@@ -4,7 +4,7 @@
 //! gives the rest. A container has an IPv4 address, which is allocated from the overlay network, and an IPv6 address,
 //! which contains the IPv4 address.
 //!
-//! The overlay is divided into *blocks* of equal size, which nodes claim for their containers, like pod CIDRs.
+//! The overlay is divided into blocks of equal size, which nodes claim for their containers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,7 +1,5 @@
-//! One node's view of the topology, derived from the replicated state: its part of the WireGuard mesh between all
-//! nodes, network isolation, published ports and DNS zone.
-//!
-//! Containers get their addresses from *blocks*: subnets of the overlay network that their node has claimed.
+//! One node's view of the topology, derived from the replicated state: its part of the mesh, network isolation,
+//! published ports and DNS zone.
 
 use std::{
     cmp::Reverse,

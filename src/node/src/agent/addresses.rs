@@ -1,8 +1,5 @@
 //! Gives this node's containers their addresses in the overlay network, and their published ports (see
 //! [`crate::host::overlay`]).
-//!
-//! Each node *claims* (reserves) *blocks*, subnets of the overlay network, by naming them in its record in the
-//! replicated state. The overlay network runs over the *mesh* of WireGuard tunnels between the nodes.
 
 use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, sync::Arc};
 
@@ -390,8 +387,8 @@ fn networks_of(project: &ProjectSpec, spec: &ContainerSpec) -> Vec<String> {
     networks.map(|network| network.name.clone()).collect()
 }
 
-/// The published ports of a container. From a range, each replica gets the port of its slot (replica number).
-/// `free_ports` are the ports to choose from if the service chooses none.
+/// The published ports of a container. From a range, each replica gets the port of its slot. `free_ports` are the ports
+/// to choose from if the service chooses none.
 fn published_ports(
     spec: &ContainerSpec,
     slot: Slot,

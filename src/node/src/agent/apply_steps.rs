@@ -1,8 +1,5 @@
-//! Applies the steps (actions on containers) that `reconcile` has planned. A step writes records to the replicated
-//! state, and returns *effects*: the calls to the runtime that the daemon is to make.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image,
-//! like a pod template. A *gate* holds back the start of containers until its conditions are met.
+//! Applies the steps that `reconcile` has planned. A step writes records to the replicated state, and returns effects
+//! that call the runtime.
 
 use std::sync::Arc;
 

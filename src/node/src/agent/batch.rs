@@ -1,8 +1,5 @@
 //! Reconcile batches: the services of a project that are reconciled in one step of the event loop, and the plan for
 //! them. A small project is one batch. A *pass* reconciles all batches of a project once.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *singleton* is a service that must never run twice. A *gate*
-//! holds back the start of containers until its conditions are met.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,7 +68,7 @@ impl ContainerAgent {
         let context: BTreeSet<ServiceName> =
             batch.services_needed_to_plan.iter().chain(dependents).cloned().collect();
         let previous_placements = store.projects.take_placements(name);
-        // The placements (the node of each replica) of all services are known after the first complete pass.
+        // The placements of all services are known after the first complete pass.
         pass.must_repeat |= previous_placements.is_none();
         let mut placements = previous_placements.unwrap_or_default();
         // If the placements of these services change, other batches were reconciled with the old ones.

@@ -1,7 +1,5 @@
 //! Health checks of this node's containers: starts their *monitors*, which schedule the checks and count failures, and
 //! applies the results.
-//!
-//! A *template* is one version of a service's definition and image.
 
 use std::{collections::BTreeSet, sync::Arc};
 

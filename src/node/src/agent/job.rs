@@ -1,6 +1,4 @@
-//! Jobs, services that run to completion: their completed runs, and the timeout (`x-fizz.job.timeout`) of runs.
-//!
-//! A *template* is one version of a service's definition and image.
+//! The completed runs of jobs, and the timeout (`x-fizz.job.timeout`) of runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +54,8 @@ impl ContainerAgent {
     }
 }
 
-/// Saves the slots (replica numbers) of completed containers in their services' records, before the containers' own
-/// records are deleted. For a service with a cron schedule, the slot is the time of the run.
+/// Saves the slots of completed containers in their services' records, before the containers' own records are deleted.
+/// For a service with a cron schedule, the slot is the time of the run.
 pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[ContainerId], now: Now) {
     let mut completed: BTreeMap<ServiceKey, BTreeSet<Slot>> = BTreeMap::new();
     let records = containers.iter().filter_map(|container| store.state.container(*container));

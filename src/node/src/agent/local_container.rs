@@ -111,8 +111,7 @@ pub(super) struct LocalContainer {
     pub(super) is_removed: bool,
     /// Whether the container must not start before a client has attached to it.
     pub(super) waits_for_attach: bool,
-    /// For a singleton, a service that must never run twice: whether this node has held the quorum (contact with a
-    /// majority of the nodes) without a gap since the container last ran.
+    /// For a singleton: whether this node has held the quorum without a gap since the container last ran.
     pub(super) has_kept_quorum: bool,
     /// For a singleton: when this node lost the quorum, so that the container must stop.
     pub(super) lease_lost_at: Option<MonotonicTime>,

@@ -1,9 +1,7 @@
 //! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
 //! records what the runtime and the health checks report.
 //!
-//! A *step* is an action on a container, such as a start. The [`Store`] has the replicated state. A *teardown* removes
-//! the networks and volumes of a deleted project. A *gate* holds back the start of containers until its conditions are
-//! met.
+//! The [`Store`] has the replicated state. A *gate* holds back the start of containers until its conditions are met.
 
 pub(super) mod addresses;
 mod apply_steps;
@@ -42,8 +40,7 @@ use teardown::Teardowns;
 pub(super) struct ContainerAgent {
     containers: LocalContainers,
     teardowns: Teardowns,
-    /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons, services that
-    /// must never run twice.
+    /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons.
     quorum: Quorum,
     /// Why containers may have ended without this node seeing it.
     outage: Option<Outage>,

@@ -1,8 +1,4 @@
 //! Applies the runtime's reports about containers to their records in the replicated state.
-//!
-//! A container is *withdrawn* if its node stops it while its service should run, as in an update or a drain.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,9 +1,5 @@
 //! Starts operations on this node's containers: launch (create and start), start, reconnect to networks, stop and
 //! remove. A container has at most one at a time. The node returns each as an [`Effect`], which the daemon carries out.
-//!
-//! A container's *template* is the version of its service's definition and image that it is created from.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,4 @@
 //! Removes what a deleted project has left on this node, and then its records in the replicated state.
-//!
-//! The *coordinator* is the node that writes a project's cluster-wide results. Every node computes which one that is.
-//!
-//! An *effect* is I/O that the daemon is to carry out.
 
 use fizz_cluster::state::Change;
 use fizz_model::{ProjectName, ServiceKey};

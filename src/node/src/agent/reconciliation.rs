@@ -1,9 +1,8 @@
-//! Reconciles projects: places the replicas, asks `reconcile` for this node's *steps* (actions on containers), and
-//! applies them. A *pass* reconciles a project once. It handles a large project in *batches* of services.
+//! Reconciles projects: places the replicas, asks `reconcile` for this node's steps, and applies them. A pass over a
+//! large project handles its services in batches.
 //!
-//! The *coordinator* is the node that writes a project's cluster-wide results, such as the outcome of a rollout. A node
-//! is *settling* shortly after a partition heals. It then records no new containers, as the records of existing ones
-//! may not have arrived yet.
+//! A node is *settling* shortly after a partition heals. It then records no new containers, as the records of existing
+//! ones may not have arrived yet.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -291,8 +290,7 @@ impl ContainerAgent {
     }
 }
 
-/// The pause until a project's next reconcile pass. It is 0 for projects with singletons, services that must never run
-/// twice.
+/// The pause until a project's next reconcile pass. It is 0 for projects with singletons.
 fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
     if store.projects.with_singletons().contains(project) {
         return Millis(0);

@@ -1,6 +1,4 @@
 //! Deletes the records of containers from the replicated state.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::sync::Arc;
 

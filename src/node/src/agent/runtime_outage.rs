@@ -14,7 +14,7 @@ use crate::{EventSubject, Now, RuntimeStatus, store::Store};
 impl ContainerAgent {
     /// After a timeout, marks this node as without a runtime and its containers as failed, so that they fail over to
     /// other nodes. Containers that still run are removed once the runtime answers again. Containers that only this
-    /// node may run are not affected, and neither are singletons, services that must never run twice.
+    /// node may run are not affected, and neither are singletons.
     pub(crate) fn fail_over_on_runtime_outage(&mut self, store: &mut Store, now: Now) {
         let RuntimeStatus::Down(reason) = store.host.runtime.status() else { return };
         if store.runtime_failover_at().is_none_or(|deadline| deadline > now.monotonic) {

@@ -1,14 +1,11 @@
 //! Singletons: services that must never run twice.
 //!
-//! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (more than
-//! half of the cluster's nodes, see [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the
-//! time of a [`LEASE`]. A container on a new node starts only after every disconnected node has had time to notice its
-//! lost quorum and stop the old container. Between connected nodes, the old container stops before the new one starts.
+//! Three rules ensure this. A node runs a singleton's container only while it is certainly part of a quorum (see
+//! [`quorum`]), and stops it otherwise. An ack of a ping proves the quorum for the time of a [`LEASE`]. A container on
+//! a new node starts only after every disconnected node has had time to notice its lost quorum and stop the old
+//! container. Between connected nodes, the old container stops before the new one starts.
 //!
 //! The *gate* is the set of conditions that a singleton's container must meet to start.
-//!
-//! A *template* is one version of a service's definition and image. A *standby copy* is a copy of a local volume on
-//! another node, for failover.
 
 use std::sync::Arc;
 

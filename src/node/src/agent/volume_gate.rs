@@ -1,7 +1,7 @@
 //! Lets this node's containers run only while the records of their volumes allow it.
 //!
-//! A volume's record in the replicated state names its *owner*, the node that has its data. The *gate* blocks the
-//! services that use the volume on all other nodes, and during the last phases of a move.
+//! A volume's record names its owner. The gate blocks the services that use the volume on all other nodes, and during
+//! the last phases of a move.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +24,8 @@ use crate::{
 };
 
 impl ContainerAgent {
-    /// Replaces the planned steps (actions on containers) of those `services` that may not use their data on this node.
-    /// Their containers stop and none starts. They are removed only once the data has moved away: after a failed move
-    /// they start again.
+    /// Replaces the planned steps of those `services` that may not use their data on this node. Their containers stop
+    /// and none starts. They are removed only once the data has moved away: after a failed move they start again.
     pub(super) fn hold_back_for_volumes(
         &self,
         store: &Store,

@@ -1,15 +1,11 @@
-//! Which hosts need a certificate, where each gets it from, and which node orders (requests) it from the certificate
-//! authority.
+//! Which hosts need a certificate, where each gets it from, and which node orders it from the certificate authority.
 //!
 //! There is no leader. For each host, the nodes that are alive take [turns](Turn). When an order is due, the first
 //! node claims it, and each further node waits [`ORDER_TIME_MAX`] longer than the previous one. So a node that dies, or
 //! cannot order, only delays the certificate.
 //!
-//! A *claim* is a lease on an order, stored in the certificate's record. A *managed* certificate is one that the
-//! cluster orders and renews. A *DNS hook* is a user's job that publishes the TXT record of a DNS-01 challenge.
-//!
-//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
-//! private CA that a user has added).
+//! A *claim* is a lease on an order, stored in the certificate's record. A *DNS hook* is a user's job that publishes
+//! the TXT record of a DNS-01 challenge.
 
 use std::{
     cmp::Reverse,

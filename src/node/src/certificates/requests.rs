@@ -1,13 +1,8 @@
-//! Handles requests about the HTTP proxy's certificates: users' changes, and the progress of this node's *orders*, its
-//! requests to a certificate authority.
+//! Handles requests about the HTTP proxy's certificates: users' changes, and the progress of this node's orders.
 //!
-//! An order begins with a *claim*: a lease in the certificate's record in the replicated state. The claim, its updates
-//! and a failure are *derived writes*, which lose against concurrent ordinary writes, such as a newly issued
-//! certificate or a user's change. A *managed* certificate is one that the cluster orders and renews. Private keys
-//! arrive *sealed*: already encrypted.
-//!
-//! Certificates are `Own` (added by a user), `Managed` (obtained and renewed by the cluster), or an `Authority` (a
-//! private CA that a user has added).
+//! An order begins with a claim in the certificate's record. The claim, its updates and a failure are *derived writes*,
+//! which lose against concurrent ordinary writes, such as a newly issued certificate or a user's change. Private keys
+//! arrive already sealed.
 
 use std::sync::Arc;
 

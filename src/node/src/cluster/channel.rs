@@ -1,8 +1,5 @@
-//! The encrypted channel to the other members (nodes) of the cluster. It seals (encrypts) and opens (decrypts) gossip
-//! packets, and stores each member's address and key epoch. An *epoch* is a generation of the key that all nodes of the
-//! cluster share.
-//!
-//! A node's *incarnation* grows with each start of its daemon.
+//! The encrypted channel to the other members. It seals and opens gossip packets, and stores each member's address and
+//! key epoch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

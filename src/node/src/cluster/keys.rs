@@ -1,11 +1,7 @@
 //! The cluster's keys on this node: which it has, which it passes on, and which it forgets.
 //!
-//! All members (nodes) share one key, which is rotated. An *epoch* is a generation of it. To pass a key on, a node
-//! *wraps* (encrypts) it with a member's public key, and stores the result in the replicated state. The cluster's keys
-//! wrap secrets, too.
-//!
-//! A *dot* is the unique id of a write to the replicated state. An *effect* is I/O that the daemon is to carry out. The
-//! *ring* is the members that are not dead, sorted by id.
+//! All members share one key, which is rotated. To pass a key on, a node *wraps* (encrypts) it with a member's public
+//! key, and stores the result in the replicated state. The cluster's keys wrap secrets, too.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,12 +1,8 @@
-//! This node's membership in a cluster: the other members (nodes), the gossip with them, and the events that are
-//! deferred until this node may write. After a start, a node writes to the replicated state only once it has compared
-//! that with the other members.
+//! This node's membership in a cluster: the other members, the gossip with them, and the events that are deferred until
+//! this node may write. After a start, a node writes to the replicated state only once it has compared that with the
+//! other members.
 //!
 //! [`Gossip`] is the protocol; [`Channel`] encrypts and decrypts its packets.
-//!
-//! A *dot* is the unique id of a write to the replicated state. A *writer id* names one node's copy of the replicated
-//! state; it changes if that copy is restored from a backup. A *version vector* has the number of the last write seen
-//! from each writer. A *tombstone* marks a deleted record.
 
 mod channel;
 pub(super) mod keys;
@@ -79,12 +75,12 @@ struct Member {
     channel: Channel,
     /// The states of the other members, with the times of the last changes.
     member_states: BTreeMap<NodeId, (NodeState, WallTime)>,
-    /// The batches of updates that are not durable yet. For each: its number, the digest (hash of the version vector)
-    /// after it, and whether the state is safe for garbage collection.
+    /// The batches of updates that are not durable yet. For each: its number, the digest of the version vector after
+    /// it, and whether the state is safe for garbage collection.
     pending_batches: VecDeque<(u64, Digest, bool)>,
     /// The events that wait until the node may write.
     deferred_events: Vec<Event>,
-    /// The epochs (generations) of the cluster's key that the daemon is decrypting.
+    /// The epochs of the cluster's key that the daemon is decrypting.
     keys_being_unwrapped: BTreeSet<Epoch>,
     /// When this node was started.
     started_at: MonotonicTime,

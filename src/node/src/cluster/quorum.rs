@@ -1,5 +1,4 @@
-//! Whether this node is certainly part of a quorum (more than half of all members, the nodes of the cluster), and until
-//! when. Singletons, services that must never run twice, run only on such nodes.
+//! Whether this node is certainly part of a quorum, and until when. Singletons run only on such nodes.
 //!
 //! This is a lease (Gray, Cheriton, 1989) that no server grants: a node counts the members that have acknowledged its
 //! pings recently. An ack counts from when its ping was sent. While the counted members and the node itself are more

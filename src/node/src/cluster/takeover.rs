@@ -1,6 +1,6 @@
-//! Keeps a copy of a member (a node of the cluster) from displacing it.
+//! Keeps a copy of a member from displacing it.
 //!
-//! A member's *incarnation* grows with each start of its daemon, and a later incarnation replaces all earlier ones. A
+//! A member's incarnation grows with each start of its daemon, and a later incarnation replaces all earlier ones. A
 //! machine with a copy of the member's data directory has the same keys and a later incarnation, just as the member has
 //! after a restart. The difference is that the earlier incarnation still answers. So a later incarnation at another IP
 //! address is accepted only once the earlier one has been probed, and is silent.

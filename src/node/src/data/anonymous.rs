@@ -1,8 +1,7 @@
 //! The records of anonymous volumes. Such a volume belongs to one replica on one node. Each new container of the replica
 //! gets it again, until the replica is removed or starts on another node.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. Jobs and containers of `fizz run` begin with new anonymous
-//! volumes, so theirs have no records.
+//! Jobs and containers of `fizz run` begin with new anonymous volumes, so theirs have no records.
 
 use fizz_cluster::state::{
     Change, ContainerRecord, DataCondition, DataKey, DataKind, DataRecord, DesiredState,

@@ -1,7 +1,5 @@
 //! Users' requests about deployed services: down, start, stop, restart, kill, remove and scale. Most change a service's
 //! desired state: running, stopped, without containers, or deleted. Reconciling carries that out.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *template* is one version of a service's definition and image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

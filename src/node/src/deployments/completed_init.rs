@@ -1,5 +1,4 @@
-//! Init containers that a deployment does not run again, because their service already runs the planned *template*, the
-//! version of its definition and image. A *slot* is the number of a replica.
+//! Init containers that a deployment does not run again, because their service already runs the planned template.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
 //! Places the replicas that replace containers of Docker Compose on the node that has those containers' data.
-//!
-//! A service's *target nodes* tell the scheduler where to place each slot (replica number).
 
 use std::sync::Arc;
 

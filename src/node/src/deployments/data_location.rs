@@ -1,9 +1,8 @@
 //! The nodes that services must run on, because of local data (volumes and bind-mounted host paths) or a locally built
 //! image.
 //!
-//! A *colocation group* is a set of services that must share a node. A service's *target nodes* tell the scheduler
-//! where to place each slot (replica number). A node *advertises* its data and built images in its record in the
-//! replicated state.
+//! A service's *target nodes* tell the scheduler where to place each slot. A node advertises its data and built images
+//! in its record in the replicated state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

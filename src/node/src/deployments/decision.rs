@@ -1,8 +1,4 @@
 //! The planned change of a deployment, and how it is written to the replicated state.
-//!
-//! A *deployment* is a project as it is deployed. A *template* is one version of a service's definition and image, like
-//! a pod template. A *revision* is an entry of the deployment's history. The *model* is the project's merged and
-//! normalized Compose files.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,8 +1,7 @@
-//! Deploys a *model*, a project's merged and normalized Compose files: checks it, and decides the change of each
-//! service. [`super::decision`] writes the result.
+//! Deploys a project's Compose model: checks it, and decides the change of each service. [`super::decision`] writes the
+//! result.
 //!
-//! A *template* is one version of a service's definition and image. Its hash does not cover the pinned image. A
-//! *pre-rollout job* is a service's `pre_deploy` job or one of its init containers.
+//! A template's hash does not cover the pinned image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,4 @@
 //! Finds the versions of a service that have failed or were rolled back.
-//!
-//! A *template* is one version of a service's definition and image. A *revision* is an entry of a deployment's history.
 
 use fizz_cluster::state::{ClusterState, RevisionRecord, ServiceRecord, Stage, Template};
 use fizz_model::ServiceKey;

@@ -1,9 +1,6 @@
 //! Init containers: jobs that run before a service, and that are deployed and removed with it.
 //!
-//! Each is stored as a service of its own. A *template* is one version of a service's definition and image, like a pod
-//! template. A *revision* is an entry of a deployment's history. A *slot* is the number of a replica.
-//!
-//! A *model* is a project's merged Compose files, as JSON.
+//! Each is stored as a service of its own.
 
 use std::{collections::BTreeSet, slice, sync::Arc};
 

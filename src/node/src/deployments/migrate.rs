@@ -1,7 +1,6 @@
-//! Migrates deployments from the runtime's local networks to overlay networks, which span the nodes.
+//! Migrates deployments from the runtime's local networks to overlay networks.
 //!
-//! A service's *template* is the version of its definition and image. When its hash changes, the containers are
-//! replaced.
+//! When the hash of a service's template changes, its containers are replaced.
 
 use std::sync::Arc;
 

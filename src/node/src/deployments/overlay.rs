@@ -1,5 +1,4 @@
-//! Whether a deployment can have overlay networks, which span the nodes. They need the *mesh* of WireGuard tunnels
-//! between all nodes.
+//! Whether a deployment can have overlay networks, which need the mesh between all nodes.
 
 use fizz_cluster::state::{ContainerRecord, Template};
 use fizz_model::{ServiceKey, TemplateHash, spec::ServiceSpec};

@@ -1,8 +1,5 @@
 //! Checks before a deployment: whether nodes can run its services, and whether other containers or programs use the
 //! ports and names that these need.
-//!
-//! A *slot* is the number of a replica. A node's *local resources* are what it advertises about its machine, such as
-//! volumes, and the ports and names that other programs have taken.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,8 +7,7 @@ use super::{decision::ServiceDecision, init::init_container_of, replace_reasons:
 use crate::{PlannedAction, PlannedService, store::Store};
 
 /// The planned change of one service. `current` is its current record in the replicated state, and `record` the new
-/// one. Containers are replaced if the hash of the template (the definition that they are created from) or the image
-/// changes.
+/// one. Containers are replaced if the hash of the template or the image changes.
 pub(super) fn planned_service(
     store: &Store,
     key: &ServiceKey,

@@ -1,6 +1,4 @@
 //! Why a deployment replaces the containers of a service, where the service's definition does not show it.
-//!
-//! A *template* is one version of a service's definition and image.
 
 use std::collections::BTreeSet;
 

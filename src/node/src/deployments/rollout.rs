@@ -1,8 +1,4 @@
 //! Users' control of rollouts: pause, resume, promote, abort, and roll back to an earlier version.
-//!
-//! A *template* is one version of a service's definition and image, like a pod template. A *revision* is an entry of a
-//! deployment's history, with the templates of that version. A *slot* is the number of a replica, as in `web-1`. A
-//! *model* is a project's merged Compose files, as JSON.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

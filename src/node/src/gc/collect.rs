@@ -1,10 +1,8 @@
-//! Periodic garbage collection of the replicated state: tombstones, members (nodes) that have left, old keys, and
-//! records whose node or project is gone.
+//! Periodic garbage collection of the replicated state: tombstones, members that have left, old keys, and records whose
+//! node or project is gone.
 //!
 //! The *ring* is the list of members that are not dead, sorted by id. Its first member does the work that only one must
 //! do. Where any member may do it, each waits longer than the one before it in the ring.
-//!
-//! To *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 use std::sync::Arc;
 

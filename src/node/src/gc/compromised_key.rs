@@ -1,7 +1,7 @@
 //! Rotates the cluster's key again if a removed node got it by a concurrent rotation.
 //!
 //! A node that does not know of a removal gives its new key to the removed node, too. The record of the removed node
-//! shows this, so it stays until the key is one that the node does not have. An *epoch* is a generation of the key.
+//! shows this, so it stays until the key is one that the node does not have.
 
 use fizz_cluster::{
     gossip::Epoch,
@@ -14,7 +14,7 @@ use crate::{Effect, Now, store::Store};
 
 impl GarbageCollector {
     /// Asks for a rotation if the key is exposed. The grace period lets missing keys arrive, and lets nodes with lower
-    /// ids (earlier in the *ring*) go first.
+    /// ids (earlier in the ring) go first.
     pub(super) fn rotate_compromised_key(&mut self, store: &mut Store, now: Now) {
         let (state, epoch) = (&store.state, store.cluster.key_epoch());
         let is_exposed = state.nodes().iter().any(|(id, _)| is_key_exposed_to(state, epoch, *id));

@@ -1,6 +1,4 @@
 //! Garbage collection of the replicated state.
-//!
-//! To *wrap* a secret is to encrypt it a second time, with the cluster's key.
 
 mod collect;
 mod compromised_key;

@@ -1,5 +1,4 @@
-//! Wraps (encrypts) secrets again after the cluster's key was rotated, or after `fizz secret lock` has changed the
-//! *lock*, an additional key that nodes keep only in memory.
+//! Wraps secrets again after the cluster's key was rotated, or after `fizz secret lock` has changed the lock.
 
 use std::sync::Arc;
 
@@ -19,8 +18,8 @@ impl GarbageCollector {
     /// Wraps secrets that have an older cluster key or lock with the newest ones. A user's concurrent change of a
     /// secret wins over this.
     ///
-    /// The first node in the *ring* (the nodes that are not dead, sorted by id) does it at once. The others follow
-    /// after a grace period, as the first one may lack the lock's key, or may never have had the older key.
+    /// The first node in the ring does it at once. The others follow after a grace period, as the first one may lack
+    /// the lock's key, or may never have had the older key.
     pub(crate) fn rewrap_secrets(&mut self, store: &mut Store, now: Now) {
         let has_stale = stale_secrets(store).next().is_some();
         let ring_position = store.cluster.ring_position().unwrap_or_default();

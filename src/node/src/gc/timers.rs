@@ -1,7 +1,5 @@
-//! The timers of a node's garbage collection: the time of the last run, and grace periods for records whose *owner*
-//! (their node or project) is gone.
-//!
-//! The *ring* is the list of the cluster's members (nodes) that are not dead, sorted by id.
+//! The timers of a node's garbage collection: the time of the last run, and grace periods for records whose node or
+//! project is gone.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! What this machine has, and what the node advertises of it in its record in the replicated state (its *local
-//! resources*). Services that need its local volumes, bind-mounted host paths with data or locally built images run
-//! here. Services that need a port or name that other programs use here run elsewhere.
+//! What this machine has, and what the node advertises of it as local resources in its record. Services that need its
+//! local volumes, bind-mounted host paths with data or locally built images run here. Services that need a port or name
+//! that other programs use here run elsewhere.
 //!
 //! A host port or container name is *taken* if a program other than Fizz uses it.
 

@@ -1,5 +1,5 @@
-//! Allocates the addresses of this node's containers in the overlay network. They come from *blocks*, subnets that the
-//! node *claims* (reserves) in its *mesh record*, the replicated record of its WireGuard settings.
+//! Allocates the addresses of this node's containers in the overlay network. They come from the blocks that the node
+//! claims in its *mesh record*, the replicated record of its WireGuard settings.
 //!
 //! A node allocates addresses from its own blocks only. It uses a new block after a delay, so that the other nodes can
 //! receive its claim first. If two halves of a cluster have claimed the same block, [`Blocks`] determines on every node

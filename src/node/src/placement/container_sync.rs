@@ -1,7 +1,5 @@
 //! Whether a node has reported its containers since its last start or failure. Until then, the records of its
 //! containers in the replicated state may still say that they run.
-//!
-//! A *dot* is the unique id of a write to the replicated state.
 
 use fizz_model::{Millis, MonotonicTime, NodeId, ProjectName};
 

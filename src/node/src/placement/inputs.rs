@@ -1,7 +1,6 @@
 //! What the placement of a service depends on besides its rules: its containers, its runs and its data.
 //!
-//! A *slot* is the number of a replica. A *template* is one version of a service's definition and image, like a pod
-//! template. A replica is *frozen* if a rollout may not update it yet and its image was built locally.
+//! A replica is *frozen* if a rollout may not update it yet and its image was built locally.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -333,10 +332,9 @@ pub(super) fn frozen_replicas<'a>(
     Some(FrozenReplicas { template, unfrozen_count })
 }
 
-/// The records of the volumes that tie a colocation group (services that must share a node) to the nodes that own them
-/// (have their data). Global services are not tied, as they have their own data on each node. A service with
-/// `partition: available` is not tied to a dead owner, unless other nodes keep standby copies of its data for a
-/// failover.
+/// The records of the volumes that tie a colocation group to the nodes that own them. Global services are not tied, as
+/// they have their own data on each node. A service with `partition: available` is not tied to a dead owner, unless
+/// other nodes keep standby copies of its data for a failover.
 pub(crate) fn node_bound_volumes<'a>(
     store: &'a Store,
     project: &ProjectName,
@@ -364,9 +362,8 @@ pub(crate) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> bool {
     record.owner == store.me || store.cluster.is_alive(record.owner)
 }
 
-/// The containers of a singleton, a service that must never run twice. If the records say that several of its
-/// containers run, only the last to start counts as running. The records of the others date from before their node was
-/// partitioned or its daemon was killed.
+/// The containers of a singleton. If the records say that several of its containers run, only the last to start counts
+/// as running. The records of the others date from before their node was partitioned or its daemon was killed.
 fn singleton_containers(
     records: &[&Arc<ContainerRecord>],
     existing_container: impl Fn(&Arc<ContainerRecord>) -> ExistingContainer,

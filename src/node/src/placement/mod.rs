@@ -1,7 +1,6 @@
 //! Assigns the replicas of services to nodes. Every node computes the same placement from the same state.
 //!
-//! A *slot* is the number of a replica, as in `web-1`. A *colocation group* is a set of services that must share a
-//! node.
+//! A *colocation group* is a set of services that must share a node.
 
 pub(super) mod container_sync;
 mod data_waits;

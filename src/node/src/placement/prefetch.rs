@@ -10,8 +10,8 @@ use fizz_scheduler::{NodeInfo, NodeTable, Schedulability};
 use super::services::{colocation_groups, simulate_placement};
 use crate::{Effect, Now, store::Store};
 
-/// The number of colocation groups (services that must share a node) that are placed in one step. The images of the
-/// others are pulled when their replicas are assigned.
+/// The number of colocation groups that are placed in one step. The images of the others are pulled when their replicas
+/// are assigned.
 const GROUPS_MAX: usize = 256;
 
 /// Remembers the unreachable nodes whose replicas were looked at.

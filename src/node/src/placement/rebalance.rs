@@ -1,7 +1,6 @@
 //! `fizz rebalance`: moves replicas to nodes that have fewer than their share, which is in proportion to their CPUs.
 //!
-//! A move is stored in the service's record, as the target node of a *slot* (replica number). A *colocation group* is a
-//! set of services that must share a node.
+//! A move is stored in the service's record, as the target node of a slot.
 
 use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_scheduler::{self as scheduler, Move, PlacementGroup};

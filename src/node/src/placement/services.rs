@@ -1,9 +1,6 @@
 //! Assigns the replicas of services to nodes, from this node's view of the cluster, and explains the result. Also
 //! chooses a project's coordinator (the node that writes its cluster-wide results), and the node for a container of
 //! `fizz run`.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *colocation group* is a set of services that must share a
-//! node.
 
 use std::{
     borrow::Cow,

@@ -1,7 +1,5 @@
 //! Service definitions: decodes the Compose *model* (a project's merged and normalized files, stored as JSON) into
 //! *specs*, its typed form. Also derives container names, replica counts and template hashes.
-//!
-//! A *template* is one version of a service's definition and image, like a pod template.
 
 use fizz_cluster::state::Template;
 use fizz_compose::{decode, json, problem::Problems, support, tree::Node};
@@ -165,7 +163,7 @@ fn decode_with(
     }
 }
 
-/// The name of the container in a slot (replica number).
+/// The name of the container in a slot.
 pub(crate) fn container_name(
     key: &ServiceKey,
     slot: Slot,

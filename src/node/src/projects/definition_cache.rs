@@ -1,9 +1,6 @@
 //! A cache of a deployed Compose project's decoded service definitions. Each definition is decoded once, even if other
 //! fields of the service's record change often. Those of a large deployment are decoded over several steps of the event
 //! loop.
-//!
-//! A *definition* is a service's part of the Compose *model*, as JSON. Decoding turns it into a typed *spec*. A
-//! *template* is one version of a definition with its image.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,8 +1,5 @@
-//! What this node has computed from the deployments: their parsed projects, and their placements (the node of each
-//! replica) from the last reconcile pass.
-//!
-//! A *spec* is a decoded Compose definition. A *template* is one version of a service's definition and image, like a
-//! pod template. A *step* is the handling of one event. A *model* is a project's merged Compose files, as JSON.
+//! What this node has computed from the deployments: their parsed projects, and their placements from the last
+//! reconcile pass.
 
 pub(super) mod definition;
 mod definition_cache;
@@ -45,7 +42,7 @@ pub(super) struct Projects {
     planned: BTreeMap<ProjectName, ParsedProject>,
     /// The placements from the last reconcile pass. A project that was parsed again since then has none.
     placements: BTreeMap<ProjectName, Placements>,
-    /// The projects with singletons: services that must never run twice.
+    /// The projects with singletons.
     singletons: BTreeSet<ProjectName>,
 }
 

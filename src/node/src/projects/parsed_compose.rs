@@ -1,9 +1,6 @@
-//! A Compose model (a project's merged and normalized files) that was parsed before its deployment, with everything
-//! that depends on the model alone. For a thousand services, parsing takes longer than the event loop may block. So the
-//! caller parses the model before it sends the request, and drops it after the answer.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. A *cluster image* is stored by the nodes themselves, without a
-//! registry.
+//! A Compose model that was parsed before its deployment, with everything that depends on the model alone. For a
+//! thousand services, parsing takes longer than the event loop may block. So the caller parses the model before it
+//! sends the request, and drops it after the answer.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,9 +1,6 @@
-//! A parsed *deployment* (a deployed Compose project) with its placement rules. It is computed once after each change
-//! of the deployment.
+//! A parsed deployment with its placement rules. It is computed once after each change of the deployment.
 //!
-//! A *template* is one version of a service's definition and image, like a pod template. During a rollout a service has
-//! two. A *spec* is a decoded Compose definition. A *data path* is the host path of a bind mount with a service's data.
-//! A *model* is a project's merged Compose files, as JSON.
+//! During a rollout a service has two templates.
 
 use std::{
     borrow::Cow,
@@ -42,8 +39,7 @@ pub(crate) struct ParsedProject {
     services_by_path: Arc<BTreeMap<String, Vec<ServiceName>>>,
     /// The services whose image is built or never pulled, and in no registry as far as the node knows.
     local_image_services: Arc<BTreeSet<ServiceName>>,
-    /// The services that use a volume with standby copies (copies on other nodes, for a failover), or share a node with
-    /// one that does.
+    /// The services that use a volume with standby copies, or share a node with one that does.
     standby_services: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,

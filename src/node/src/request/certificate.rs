@@ -1,7 +1,4 @@
 //! Requests about the HTTP proxy's certificates.
-//!
-//! An *order* is a request to a certificate authority, as in ACME. A *managed* certificate is one that the cluster
-//! orders and renews.
 
 use fizz_cluster::state::{CertificateId, CertificateInfo, OrderError, SealedSecret};
 use fizz_model::{HostName, NodeId, WallTime};

@@ -146,7 +146,7 @@ requests! {
     Upgrade(request: Box<UpgradeRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
     /// Write or remove a record that users manage by its name.
     Record(request: Box<RecordRequest>) => if request.change.is_removal() { REVOCATION } else { USER_CHANGE },
-    /// Store the grant (permissions) of a new access token. Short for [`RecordRequest::grant`].
+    /// Store the grant of a new access token. Short for [`RecordRequest::grant`].
     CreateGrant(name: GrantName, grant: Box<GrantRecord>) => USER_CHANGE,
     /// Revoke an access token. Short for [`RecordRequest::grant`].
     RevokeGrant(name: GrantName) => REVOCATION,
@@ -242,7 +242,7 @@ impl std::fmt::Debug for LockRequest {
 /// A new cluster key, encrypted for each node that must get it.
 #[derive(Clone, Debug)]
 pub struct KeyRotation {
-    /// The key's epoch (generation), which follows the newest one.
+    /// The key's epoch, which follows the newest one.
     pub epoch: Epoch,
     /// The key, which the daemon has already stored on disk.
     pub key: Key,

@@ -1,6 +1,5 @@
 //! Requests about local data, and the tasks that the daemon carries out with it. A *volume* here is a local volume by
-//! its name, or the data of bind mounts by its path. Its *owner* is the node that has the data. A move copies the data
-//! in *passes*, like repeated runs of rsync.
+//! its name, or the data of bind mounts by its path.
 
 use std::collections::BTreeSet;
 

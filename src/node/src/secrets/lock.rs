@@ -1,11 +1,7 @@
 //! This node's view of the lock on the cluster's secrets: the lock keys that it has, and those that it is fetching.
 //!
-//! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. The lock's record in the
-//! replicated state is encrypted with that key, and holds the private key (an *identity* of age-encryption.org) that
-//! decrypts the secrets. That record is encrypted with the cluster's key, too.
-//!
-//! An *effect* is I/O that the daemon is to carry out. The *vault* holds the private key that decrypts secrets. To
-//! *wrap* a secret is to encrypt it a second time, with the cluster's key.
+//! The lock's key is on no disk. The lock's record is encrypted with that key, and holds the age identity that decrypts
+//! the secrets. That record is encrypted with the cluster's key, too.
 
 use std::collections::BTreeSet;
 

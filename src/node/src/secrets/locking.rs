@@ -2,9 +2,6 @@
 //!
 //! While secrets are locked, the key that decrypts them is on no disk. A node that starts fetches it from another node.
 //! If no node has it, users must enter enough Shamir shares of it.
-//!
-//! To *wrap* a secret is to encrypt it a second time, with the cluster's key. The *identity* is the private key that
-//! decrypts secrets.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! The cluster's secrets: the values that containers get, their encryption, and their lock (`fizz secret lock`), an
-//! additional key that is on no disk.
+//! The cluster's secrets: the values that containers get, their encryption, and their lock (`fizz secret lock`).
 
 pub(super) mod lock;
 pub(super) mod locking;

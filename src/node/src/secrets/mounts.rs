@@ -1,12 +1,9 @@
 //! Secrets that services mount: the value that a container gets, the earlier values that are kept, and rotation.
 //!
-//! A stored model (a project's Compose files in canonical form) pins the version of each of its secrets
-//! ([`SECRET_VERSION`]). So a service that is rolled back gets the earlier value, and replicas that a rollout has not
-//! updated yet keep theirs.
+//! A stored model pins the version of each of its secrets ([`SECRET_VERSION`]). So a service that is rolled back gets
+//! the earlier value, and replicas that a rollout has not updated yet keep theirs.
 //!
-//! An *external secret* is one that `fizz secret create` stores. Compose files refer to it as `external`. A *sealed*
-//! value is an encrypted one. A *template* is one version of a service's definition and image, like a pod template. To
-//! *wrap* a secret is to encrypt it a second time, with the cluster's key.
+//! An *external secret* is one that `fizz secret create` stores. Compose files refer to it as `external`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

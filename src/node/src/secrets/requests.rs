@@ -1,7 +1,7 @@
-//! Requests that store, remove and rotate secrets. Values arrive *sealed*: the daemon has already encrypted them.
+//! Requests that store, remove and rotate secrets. Values arrive already sealed by the daemon.
 //!
-//! A *named* secret is one of `fizz secret create`. *Wrapping* encrypts a value again, with the cluster's key. While
-//! `fizz secret lock` is in effect, this also needs the lock's key.
+//! A *named* secret is one of `fizz secret create`. While `fizz secret lock` is in effect, wrapping a value also needs
+//! the lock's key.
 
 use std::sync::Arc;
 

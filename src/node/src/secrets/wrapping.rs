@@ -1,11 +1,7 @@
 //! Wraps secrets with the newest cluster key and the current lock, and finds those that have older ones.
 //!
-//! *Wrapping* is the outer layer of a secret's encryption; a *sealed* secret has the inner one. It uses the key that
-//! all members (nodes) share, whose generations are *epochs*, and the key of `fizz secret lock` (the *lock*), if there
-//! is one. It must be renewed, because removed nodes may know an older key, and users may still hold the Shamir shares
-//! of an older lock.
-//!
-//! The *vault* holds the private key that decrypts secrets.
+//! The wrapping must be renewed, because removed nodes may know an older key, and users may still hold the Shamir
+//! shares of an older lock.
 
 use fizz_cluster::{
     secrets::{self, VaultError, Wrapping, WrappingKeys},

@@ -1,7 +1,4 @@
 //! API events about deployments, services and nodes. Every node reports each change once, with the same text.
-//!
-//! A *template* is one version of a service's definition and image. A *grant* is the stored permissions of an access
-//! token.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,5 @@
 //! The containers of the whole cluster, indexed by service and by name, with their time in the current state. Each node
 //! measures that time itself, as wall clocks differ.
-//!
-//! A *slot* is the number of a replica, as in `web-1`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,4 @@
-//! Gossip with the other members (nodes) of the cluster: passes datagrams and events to the protocol, and carries out
-//! its outputs.
-//!
-//! A *grant* is the stored permissions of an access token.
+//! Gossip with the other members: passes datagrams and events to the protocol, and carries out its outputs.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -226,8 +223,8 @@ impl Store {
         outputs
     }
 
-    /// Loads the members and the generations (epochs) of the cluster's key, which are encrypted for this node, from the
-    /// state when the node starts.
+    /// Loads the members and the epochs of the cluster's key, which are encrypted for this node, from the state when
+    /// the node starts.
     pub(crate) fn join_configured_cluster(&mut self, now: Now) {
         let nodes: BTreeSet<NodeId> = self.state.nodes().iter().map(|(id, _)| *id).collect();
         let (mut outputs, mut member_states) = (VecDeque::new(), BTreeMap::new());

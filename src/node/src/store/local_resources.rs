@@ -1,5 +1,5 @@
-//! What this node advertises about its machine, for the scheduler: volumes, data paths (bind-mounted host paths with
-//! data), images, and the ports and names that other programs use.
+//! What this node advertises about its machine, for the scheduler: volumes, data paths, images, and the ports and names
+//! that other programs use.
 
 use std::collections::BTreeSet;
 

@@ -3,8 +3,7 @@
 //! Every write, local or by gossip, updates the indexes, enqueues the projects that it affects, and adds its effects to
 //! the pending output. The store knows nothing of the controllers that use it.
 //!
-//! A *step* is the handling of one event. The *pending output* collects the step's writes and *effects*, the actions
-//! that the daemon is to carry out. A *member* is a node of the cluster.
+//! A *step* is the handling of one event. The *pending output* collects the step's writes and effects.
 
 mod anonymous_volumes;
 pub(super) mod change_events;

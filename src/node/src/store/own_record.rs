@@ -1,7 +1,5 @@
 //! This node's own record in the replicated state: the properties of its machine, its local resources (such as volumes,
 //! built images and devices), and its settings.
-//!
-//! A *dot* is the unique id of a write to the replicated state. A node's *admission* records who let it join, and how.
 
 use std::sync::Arc;
 
@@ -18,8 +16,8 @@ const DEVICES: Feature =
     Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 impl Store {
-    /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch
-    /// (generation) of the cluster's key.
+    /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch of the
+    /// cluster's key.
     pub(super) fn record_from_host_facts(&self) -> NodeRecord {
         let (local_resources, runtime) =
             (self.host.advertised_inventory.for_record(None), self.host.runtime.advertised());

@@ -1,5 +1,4 @@
-//! The output of a *step*, the handling of one event: the updates of the replicated state first, then the other
-//! *effects*, the actions that the daemon is to carry out.
+//! The output of a step of the event loop: the updates of the replicated state first, then the other effects.
 
 use std::{collections::BTreeSet, sync::Arc};
 

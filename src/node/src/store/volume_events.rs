@@ -1,9 +1,4 @@
 //! API events about moves and failovers of volumes. Every node reports each change once, with the same text.
-//!
-//! A volume's *owner* is the node that has its data. A *standby copy* is a regularly updated copy of a volume on
-//! another node, for a failover.
-//!
-//! To *install* a received copy is to make it the live data.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,5 @@
 //! The queue of the projects to reconcile. An event enqueues only its own project, and a large project is reconciled at
-//! a limited rate, in *batches* of services. A *step* is the handling of one event, and has time for only a few
-//! batches.
+//! a limited rate, in batches of services. A step of the event loop has time for only a few batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 

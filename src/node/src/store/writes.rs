@@ -1,7 +1,4 @@
 //! This node's writes to the replicated state, and the API events that report them.
-//!
-//! A *grant* is the stored permissions of an access token. A *revision* is a stored version of a deployed project, for
-//! rollbacks.
 
 use std::sync::Arc;
 

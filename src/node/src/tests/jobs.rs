@@ -1,4 +1,4 @@
-//! Jobs: services whose containers run to completion.
+//! Tests of jobs.
 
 use fizz_model::ContainerState as S;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The order in which the members (nodes) of a cluster get a new Fizz binary: one at a time.
+//! The order in which the members of a cluster get a new Fizz binary: one at a time.
 //!
 //! The upgrade's record in the replicated state lists the nodes in order. A node begins once all nodes before it run
 //! the new binary, are alive and have a container runtime that answers. So no two nodes are upgraded at once, and a

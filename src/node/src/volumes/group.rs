@@ -1,8 +1,4 @@
 //! Volume groups: volumes, writable bind mounts and services that must be on one node, and so move together.
-//!
-//! A volume's record in the replicated state names its *owner*, the node whose copy counts.
-//!
-//! A *slot* is the number of a replica, as in `web-1`. To *install* a received copy is to make it the live data.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -35,7 +31,7 @@ const GROUP_VOLUMES_MAX: usize = 64;
 pub(crate) struct VolumeGroup {
     /// The names and paths, sorted.
     pub(crate) volumes: Vec<String>,
-    /// The colocation groups (services that must share a node) that use the data, of any project.
+    /// The colocation groups that use the data, of any project.
     colocation_groups: BTreeSet<(ProjectName, Vec<ServiceName>)>,
     /// The only replica that uses the data, if the volumes have `sharing: per_replica`.
     replica: Option<Slot>,

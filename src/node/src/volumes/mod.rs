@@ -1,5 +1,5 @@
-//! The volumes and bind-mounted data on this node's disks: their moves to other nodes, their standby copies (copies on
-//! other nodes, for a failover), their backups, and the snapshots and reverts that undo changes to them.
+//! The volumes and bind-mounted data on this node's disks: their moves to other nodes, their standby copies, their
+//! backups, and the snapshots and reverts that undo changes to them.
 
 pub(super) mod backups;
 mod drain;

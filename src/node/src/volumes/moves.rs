@@ -1,11 +1,8 @@
 //! Moves of volumes between nodes, by pre-copy as in the live migration of virtual machines (Clark et al., 2005).
 //!
-//! A volume's *owner* is the only node whose copy counts. Only the owner writes the volume's record, so each step is
-//! one atomic commit on one node. The old owner copies, stops the services, copies the rest and names the new owner.
-//! The new owner *installs* the copy, by renaming it into place, or hands the data back.
-//! `docs/decisions/031-data-has-one-owner.md` has the reasons.
-//!
-//! A *standby copy* is a copy of a local volume on another node, for failover.
+//! Only a volume's owner writes its record, so each step is one atomic commit on one node. The old owner copies, stops
+//! the services, copies the rest and names the new owner. The new owner installs the copy, by renaming it into place,
+//! or hands the data back. `docs/decisions/031-data-has-one-owner.md` has the reasons.
 
 use std::sync::Arc;
 
@@ -37,8 +34,8 @@ const MOVES: Feature =
     Feature { name: "volume moves", encoding_version: EncodingVersion(6), first_release: "0.2" };
 
 impl VolumeController {
-    /// Starts to move a volume of this node with its *group*: the other volumes and paths that must stay on the same
-    /// node. Repeating the request changes nothing, and a move to this node cancels the one in progress.
+    /// Starts to move a volume of this node with its group. Repeating the request changes nothing, and a move to this
+    /// node cancels the one in progress.
     pub(super) fn start_move(
         &mut self,
         store: &mut Store,

@@ -1,5 +1,5 @@
-//! Makes this node the *owner* (the node whose copy counts) of a volume or host path that it has restored from a
-//! backup, or that a user has told it to adopt.
+//! Makes this node the owner of a volume or host path that it has restored from a backup, or that a user has told it to
+//! adopt.
 
 use fizz_cluster::state::{Term, VolumeRecord};
 use fizz_compose::lexical;

@@ -113,7 +113,7 @@ fn claim_volume(store: &mut Store, volume: &str, now: Now) {
     }
 }
 
-/// Updates the nodes that keep copies of a *group* of this node: volumes and paths that must be on one node.
+/// Updates the nodes that keep copies of a volume group of this node.
 fn choose_holders(
     store: &mut Store,
     agent: &ContainerAgent,

@@ -1,6 +1,4 @@
-//! Which volumes have *standby copies* (`x-fizz.standby`): regularly updated copies on other nodes, one of which takes
-//! over if the volume's *owner*, the node with the data, dies. Their services are *singletons*, which must never run
-//! twice.
+//! Which volumes have standby copies (`x-fizz.standby`). Their services are singletons.
 
 use fizz_cluster::state::{ClusterState, EncodingVersion, Feature};
 use fizz_model::spec::{
@@ -9,8 +7,7 @@ use fizz_model::spec::{
 
 use crate::{FieldError, store::Store};
 
-/// Older releases ignore `x-fizz.standby`, and would run its services on a node without a quorum (contact with a
-/// majority of the nodes).
+/// Older releases ignore `x-fizz.standby`, and would run its services on a node without a quorum.
 pub(super) const STANDBY: Feature =
     Feature { name: "standby copies", encoding_version: EncodingVersion(6), first_release: "0.2" };
 

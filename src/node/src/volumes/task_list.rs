@@ -1,5 +1,4 @@
-//! What a node keeps in memory about its work on volumes: moves, and standby copies (copies on other nodes, for a
-//! failover).
+//! What a node keeps in memory about its work on volumes: moves and standby copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 

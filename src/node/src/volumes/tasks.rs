@@ -1,8 +1,5 @@
 //! Derives this node's tasks with volumes (copy, put in place, rename, discard) from the volumes' records in the
 //! replicated state, and handles their results. The daemon carries them out.
-//!
-//! A volume's *owner* is the node whose copy counts. A *group* is a set of volumes and paths that must be on one node.
-//! A *standby copy* is a regularly updated copy of a volume on another node, for a failover.
 
 use fizz_cluster::state::{Change, DataKey, DataKind, DataRecord, MovePhase, VolumeRecord};
 use fizz_model::{NodeId, WallTime, copied_data_name, is_path};

@@ -1,5 +1,4 @@
-//! A simulated cluster of a few members (nodes). Packets arrive at once, and writes (changes to the replicated state)
-//! are durable at once.
+//! A simulated cluster of a few members. Packets arrive at once, and writes are durable at once.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Deployments whose writes (changes to the replicated state) arrive one by one: the state has all writes of a
-//! deployment, or none.
+//! Deployments whose writes arrive one by one: the state has all writes of a deployment, or none.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -91,7 +90,7 @@ fn deployment(version: u64) -> Vec<Change> {
     ]
 }
 
-/// A member (node), with the queue in which it holds back the writes of incomplete deployments.
+/// A member, with the queue in which it holds back the writes of incomplete deployments.
 struct Member {
     state: ClusterState,
     hold_back: HoldBack,

@@ -1,4 +1,4 @@
-//! Writes (changes to the replicated state) in an encoding too new for a member (node), mixed with readable ones.
+//! Writes in an encoding too new for a member, mixed with readable ones.
 
 use super::{IS_BROADCAST, cluster::TestCluster};
 use crate::{

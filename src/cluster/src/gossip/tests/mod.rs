@@ -1,8 +1,4 @@
-//! Tests of the gossip between a few members (nodes), without a real network.
-//!
-//! A write is one change to the replicated state. It arrives by broadcast, by an *exchange* (a round of anti-entropy in
-//! packets), or by a *fetch* over a stream. If it is too large for a packet, only its id is broadcast: it is
-//! *announced*.
+//! Tests of the gossip between a few members, without a real network.
 
 mod cluster;
 mod deployments;

@@ -1,4 +1,4 @@
-//! The addresses of containers in the overlay network, which spans the nodes.
+//! The addresses of containers in the overlay network.
 
 use std::net::{IpAddr, Ipv4Addr};
 

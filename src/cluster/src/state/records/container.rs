@@ -40,7 +40,7 @@ pub struct ContainerRecord {
     pub slot: Slot,
     /// Its name in the runtime.
     pub name: ContainerName,
-    /// The hash of its template: the version of the service's definition that it was created from.
+    /// The hash of the template that it was created from.
     pub template_hash: TemplateHash,
     /// The settings of `fizz run`, if it is such a container.
     pub one_off: Option<OneOff>,

@@ -111,7 +111,7 @@ macro_rules! record_kinds {
                 tag: 1, since: EncodingVersion(1), in_backups: true,
                 changed: Some(ChangedRecord::Project(&key.project)),
             }
-            /// Sets the record of a deployment (a deployed Compose project), or removes it.
+            /// Sets the record of a deployment, or removes it.
             Deployment(name: fizz_model::ProjectName) => DeploymentRecord {
                 collection: pub deployments as LwwMap, encoding: DeploymentEncoding,
                 tag: 2, since: EncodingVersion(1), in_backups: true,
@@ -147,7 +147,7 @@ macro_rules! record_kinds {
                 tag: 7, since: EncodingVersion(2), in_backups: false,
                 changed: Some(ChangedRecord::Upgrade),
             }
-            /// Sets the grant (permissions) of an access token, or revokes the token.
+            /// Sets the grant of an access token, or revokes the token.
             Grant(name: fizz_model::GrantName) => GrantRecord {
                 collection: pub grants as LwwMap, encoding: GrantEncoding,
                 tag: 8, since: EncodingVersion(3), in_backups: true,

@@ -1,4 +1,4 @@
-//! The records of nodes in the replicated state. A *member* is a node that has joined the cluster and not left it.
+//! The records of nodes in the replicated state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,8 +32,7 @@ pub struct NodeRecord {
     pub admission: Option<Admission>,
     /// The public key (a recipient of age-encryption.org) for which other members encrypt the cluster's keys.
     pub age_recipient: String,
-    /// The epoch (generation) of the newest cluster key that it has. Once it has left: the cluster's epoch after its
-    /// departure.
+    /// The epoch of the newest cluster key that it has. Once it has left: the cluster's epoch after its departure.
     pub key_epoch: u32,
     /// The version of Fizz that it runs, with the newest version of the state's encoding that it reads: see
     /// [`EncodingVersion::advertised_version`](crate::state::EncodingVersion::advertised_version).

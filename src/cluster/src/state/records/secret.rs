@@ -18,7 +18,7 @@ pub enum SecretPath {
     Registry(String),
     /// The record of a join token.
     JoinToken(TokenId),
-    /// A key of the cluster, by its epoch (generation), encrypted for one node.
+    /// A key of the cluster, by its epoch, encrypted for one node.
     ClusterKey(u32, NodeId),
     /// A secret of `fizz secret create`, by its scope (cluster, project or service) and name.
     External(SecretScope, SecretName),

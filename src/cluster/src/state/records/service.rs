@@ -22,8 +22,7 @@ pub struct ServiceRecord {
     pub previous: Option<Arc<Template>>,
     /// The rollout from the previous to the current template.
     pub rollout: Rollout,
-    /// The nodes on which replicas are to be placed, by slot (replica number): after a rebalance, or for new local
-    /// data.
+    /// The nodes on which replicas are to be placed, by slot: after a rebalance, or for new local data.
     pub target_nodes: BTreeMap<Slot, NodeId>,
     /// For a service with a cron schedule: only scheduled times after this one get a run. A run has its time as its
     /// slot.

@@ -1,8 +1,7 @@
 //! The records of data that can move between nodes: volumes, and the host paths of bind mounts (*data paths*).
 //!
-//! The *owner* is the node that has the data. A *standby copy* is a regularly updated copy of a volume on another node,
-//! for a failover. A move copies the data in *passes*, like repeated runs of rsync. The new owner then *installs* the
-//! copy: it renames it into the place of the data.
+//! The *owner* is the node that has the data. A move copies the data in *passes*, like repeated runs of rsync. The new
+//! owner then *installs* the copy: it renames it into the place of the data.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -321,7 +321,7 @@ impl ClientView<'_> {
         let Client::Container(replica) = self.client else { return None };
         let client = Some(&self.zone.replicas[replica]).filter(|client| !client.ready)?;
         let is_in_set = match replica_set {
-            // A one-off container (of `fizz run`) has no full name, and is no replica of its service.
+            // A one-off container has no full name, and is no replica of its service.
             ReplicaSet::Service(service) | ReplicaSet::Alias(service, _) => {
                 client.service == Some(service) && client.fqdn.is_some()
             }
