@@ -1,7 +1,7 @@
 //! The state that all handlers share: the backend (their access to the rest of the daemon), the limits, and the streams
 //! that are open.
 //!
-//! "The node" is this daemon's state machine, which decides about every change. Handlers send it [`Request`]s.
+//! Handlers send [`Request`]s to the node's state machine, which decides about every change.
 
 use std::{
     fmt::Display,

@@ -3,9 +3,6 @@
 //!
 //! A forwarded request may arrive before the gossiped writes, and its response would then be stale. Likewise the
 //! response to a forwarded change may arrive before the change's writes, and the client's next request would miss them.
-//!
-//! As in CRDTs, a *dot* identifies one write by its writer (a node) and a sequence number, and a version vector has the
-//! last dot of each writer.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,8 +1,5 @@
 //! The API's backend: everything that handlers use of the daemon. They read from a [`NodeView`], send changes to
 //! the event queue of the node's state machine, and get logs and sessions from the container runtime.
-//!
-//! A *member* is a node of the cluster. To *seal* a secret is to encrypt it. The cluster's secrets can be *locked*:
-//! decrypting them then needs a key that is on no disk, and of which users keep Shamir *shares*.
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 

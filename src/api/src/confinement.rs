@@ -1,13 +1,9 @@
-//! Confines a client to its projects, unless its access token is *trusted* (`fizz access create --trusted`).
+//! Confines a client to its projects, unless its access token is trusted (`fizz access create --trusted`).
 //!
 //! A container *reaches beyond* its project if it can access the node or other projects, as with a bind mount or
 //! `privileged`. A confined client must not deploy such a container. If a project already has one, the client may not
 //! deploy to it, roll it back or run commands in it: a user who can write to the volumes of a privileged container
 //! gains the container's privileges.
-//!
-//! A *model* is a Compose project as JSON, after interpolation and merging. A *definition* is one service of it, and a
-//! *template* is the stored definition from which containers are created. A *grant* is the cluster's record of an
-//! access token.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,4 @@
 //! Connections to the API: the peer, its access token, and what runs on the connection after a response.
-//!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry.
 
 use std::{
     net::SocketAddr,

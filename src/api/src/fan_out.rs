@@ -1,4 +1,4 @@
-//! Fans a request out to other members (nodes) of the cluster and merges their responses.
+//! Fans a request out to other members and merges their responses.
 //!
 //! A request from another member is answered with this node's data only, so that requests are not forwarded again. If a
 //! node does not answer, the response has a warning.

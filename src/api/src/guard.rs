@@ -1,10 +1,9 @@
 //! Authenticates and authorizes the requests of remote clients by their access tokens, before anything else is done.
 //!
-//! This happens on the node where a request enters the cluster. When that node forwards the request to other members
-//! (nodes) of the cluster, a header lists the projects that the client may see.
+//! This happens on the node where a request enters the cluster. When that node forwards the request to other members, a
+//! header lists the projects that the client may see.
 //!
-//! A *grant* is the cluster's record of an access token: its hash, role, projects and expiry. Unless the token is
-//! marked as *trusted*, its client is *confined*: it gets no access to the node or to other projects through
+//! Unless the token is trusted, its client is *confined*: it gets no access to the node or to other projects through
 //! containers.
 
 use axum::{

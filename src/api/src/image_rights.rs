@@ -1,9 +1,9 @@
 //! Which names of images a client with an access token may give out and see. A name decides what a project runs, so a
 //! token must not set one that another project uses.
 //!
-//! A *confined* client, whose token was not created with `--trusted`, may use only the names that are reserved for its
-//! projects (`fizz.internal/project/NAME/...`): any other name might be used by another project later. A trusted one
-//! could become root on the nodes anyway, and is only kept from replacing an image of a deployed project by mistake.
+//! A client with an untrusted token may use only the names that are reserved for its projects
+//! (`fizz.internal/project/NAME/...`): any other name might be used by another project later. A trusted client could
+//! become root on the nodes anyway, and is only kept from replacing an image of a deployed project by mistake.
 
 use fizz_cluster::state::ClusterState;
 use fizz_model::{

@@ -1,4 +1,4 @@
-//! A client for the API of other members (nodes) of the cluster. Both nodes of a stream are authenticated.
+//! A client for the API of other members. Both nodes of a stream are authenticated.
 //!
 //! A connection has no task of its own: it is polled by the future or body that depends on it, and closed when that is
 //! dropped. So when a client disconnects, the requests to other members on its behalf end, too.

@@ -1,5 +1,5 @@
-//! DNS lookups as the node's DNS server answers them, and each node's key, endpoints and addresses in the mesh, the
-//! WireGuard network between the nodes. Both are derived from a [`NodeView`].
+//! DNS lookups as the node's DNS server answers them, and each node's key, endpoints and addresses in the mesh. Both
+//! are derived from a [`NodeView`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! Forwards requests to the members (nodes) of the cluster that must answer them. Bodies are streamed in both
-//! directions, and the bytes of an exec or attach session are copied until both ends close.
+//! Forwards requests to the members that must answer them. Bodies are streamed in both directions, and the bytes of an
+//! exec or attach session are copied until both ends close.
 //!
 //! A request from another member is never forwarded again, as two nodes that disagree about which of them has a
 //! container would send it back and forth.

@@ -1,7 +1,5 @@
-//! Converts the versions (revisions) of deployments, explanations of placements, and moves of replicas to the API's
-//! types. Pure functions, like [`super::render`].
-//!
-//! A [`Template`] is what a service's containers are created from, and a *slot* is a replica's number.
+//! Converts the versions of deployments, explanations of placements, and moves of replicas to the API's types. Pure
+//! functions, like [`super::render`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},

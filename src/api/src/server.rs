@@ -1,12 +1,10 @@
-//! Serves the API to local clients on a Unix socket, to other members (nodes) of the cluster over their authenticated
-//! streams, and to remote clients. The protocol is HTTP/1.1 with upgrades. Each connection has its own task, and
-//! [`Limits`] bounds all resources.
+//! Serves the API to local clients on a Unix socket, to other members over their authenticated streams, and to remote
+//! clients. The protocol is HTTP/1.1 with upgrades. Each connection has its own task, and [`Limits`] bounds all
+//! resources.
 //!
 //! A connection that is upgraded to an exec or attach session keeps its task and counts as a connection until the
 //! session ends: the handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a
 //! response has been sent is stored there, too.
-//!
-//! A *grant* is the stored permissions of an access token.
 
 use std::{
     convert::Infallible,

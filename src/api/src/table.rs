@@ -1,5 +1,5 @@
-//! Builds the router, the OpenAPI document (3.1) and the rights (the role and projects that an access token needs) from
-//! one table of routes, so that they can't differ. A route without a right does not compile.
+//! Builds the router, the OpenAPI document (3.1) and the required rights from one table of routes, so that they can't
+//! differ. A route without a right does not compile.
 
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ const CURSOR_WORD: &str = "\u{1}";
 /// The commands whose services are those of the Compose files, deployed or not.
 const COMPOSE_FILE_COMMANDS: [&str; 6] = ["build", "config", "create", "pull", "run", "up"];
 
-/// The commands that also accept the name of a single init container (a step of `pre_start`).
+/// The commands that also accept the name of a single init container.
 const INIT_CONTAINER_COMMANDS: [&str; 4] = ["events", "explain", "logs", "ps"];
 
 /// The first line of the completion function in the scripts for bash and zsh.

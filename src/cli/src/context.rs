@@ -1,4 +1,4 @@
-//! `fizz context`. As in Docker, a context names a daemon and says how to reach it: by a socket, by SSH or by TLS.
+//! `fizz context`: manages contexts, which reach a daemon by a socket, by SSH or by TLS.
 
 use std::{
     fs,

@@ -1,8 +1,7 @@
 //! Plans and deploys a project.
 //!
 //! [`plan`] changes nothing. Its result says what a deployment would change, so that the caller can show it, ask for
-//! confirmation, or stop. [`deploy`] carries out that plan, and fails if the project has changed in the meantime. To
-//! *pin* an image is to replace its name by a digest or an id, so that all nodes run the same image.
+//! confirmation, or stop. [`deploy`] carries out that plan, and fails if the project has changed in the meantime.
 
 use std::collections::BTreeMap;
 

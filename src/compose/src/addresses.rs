@@ -1,6 +1,4 @@
 //! Checks the fixed IP addresses of services: each must be in a subnet of its network, and belong to only one service.
-//!
-//! The *model* is the merged Compose files, as a tree of YAML [`Node`]s.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

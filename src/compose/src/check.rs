@@ -6,9 +6,8 @@ use fizz_model::spec::ProjectSpec;
 
 use super::{addresses, decode, problem::Problems, support, tree::Node};
 
-/// Decodes a canonical model (the YAML tree that `fizz config` prints) whose configs have their contents, and reports
-/// the keys that Fizz ignores or refuses; `None` if it refuses any. Keys that only matter when the project's networks
-/// span nodes are checked elsewhere.
+/// Decodes a canonical model whose configs have their contents, and reports the keys that Fizz ignores or refuses;
+/// `None` if it refuses any. Keys that only matter when the project's networks span nodes are checked elsewhere.
 pub fn check(model: &Node, problems: &mut Problems) -> Option<ProjectSpec> {
     check_scaled(model, &BTreeMap::new(), problems)
 }

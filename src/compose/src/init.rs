@@ -1,9 +1,9 @@
 //! Init containers: each step of a service's `pre_start` becomes a service itself, a job that completes before the
 //! service starts.
 //!
-//! The jobs are added to the canonical model (the project as `fizz config` prints it) when it is deployed, so that they
-//! are stored and replicated like all services, and nodes with an earlier version of Fizz run them, too. A job inherits
-//! those settings of its service that Docker Compose documents for `pre_start`.
+//! The jobs are added to the canonical model when it is deployed, so that they are stored and replicated like all
+//! services, and nodes with an earlier version of Fizz run them, too. A job inherits those settings of its service that
+//! Docker Compose documents for `pre_start`.
 
 use fizz_model::spec::INIT_SERVICE_LABEL;
 use serde_json::{Map, Value, json};

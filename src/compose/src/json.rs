@@ -1,5 +1,4 @@
-//! Converts the canonical model (the project as `fizz config` prints it) between a YAML tree and JSON. `fizz up` sends
-//! the JSON to the daemon, which decodes it.
+//! Converts the canonical model between a YAML tree and JSON. `fizz up` sends the JSON to the daemon, which decodes it.
 //!
 //! A `$` is not escaped, because the model is already interpolated.
 

@@ -1,5 +1,4 @@
-//! Loads a project: from a request to a canonical model, which is one merged YAML tree without variables and short
-//! syntax, as `fizz config` prints it.
+//! Loads a project: from a request to a canonical model.
 //!
 //! Loading is a pure function of the request and the files. The request has the environment variables and the working
 //! directory.

@@ -66,8 +66,7 @@ impl Default for LoadOptions {
 }
 
 impl LoadOptions {
-    /// Whether the result is a canonical model (merged, interpolated and with all defaults), which can be checked and
-    /// decoded.
+    /// Whether the result is a canonical model, which can be checked and decoded.
     #[must_use]
     pub fn produces_canonical_model(&self) -> bool {
         self.interpolate && self.normalise && self.check_consistency && self.resolve_paths

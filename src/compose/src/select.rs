@@ -1,8 +1,7 @@
 //! Selects the services of a project: those with an active profile, or the requested ones with their dependencies. The
 //! other services are removed from the model, and so are resources that no remaining service uses.
 //!
-//! The *model* is the merged YAML tree, and must be normalised (have its implied dependencies and defaults). Follows
-//! `docker compose`.
+//! The model must be normalised. Follows `docker compose`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

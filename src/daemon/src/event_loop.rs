@@ -1,10 +1,8 @@
-//! The event loop: passes events to the node (the state machine that makes all decisions) and carries out the effects
-//! that it returns, after its writes are durable.
+//! The event loop: passes events to the node and carries out the effects that it returns, after its writes are durable.
 //!
 //! All queued events are handled as one batch, and a commit includes all writes since the last one began. Only durable
-//! state becomes visible: first in the view (the snapshot of the node that other tasks read), then to the client, then
-//! to the executor. SWIM messages are sent without waiting for the disk. During an outage of the disk, no effect waits
-//! for it (see `commits`).
+//! state becomes visible: first in the view, then to the client, then to the executor. SWIM messages are sent without
+//! waiting for the disk. During an outage of the disk, no effect waits for it (see `commits`).
 
 use std::{
     collections::{BTreeMap, VecDeque},

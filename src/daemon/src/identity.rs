@@ -2,7 +2,7 @@
 //!
 //! The ed25519 key (RFC 8032) identifies the node: its [`NodeId`] is the first 128 bits of the SHA-256 of the public
 //! key, so that no other node can claim it. Secrets are encrypted with separate keys: identities (private keys) of the
-//! age encryption format. A *vault* holds one such identity, and seals (encrypts) and opens (decrypts) values with it.
+//! age encryption format.
 
 use std::{fmt, path::Path};
 

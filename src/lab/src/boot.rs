@@ -1,8 +1,6 @@
 //! Boots the nodes of a lab and powers them off, and waits until their daemons answer.
 //!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. Each node has an init process, which
-//! holds its namespaces and starts its container runtime and its daemon. The *switch* is the network namespace with the
-//! bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of nodes.
+//! Each node has an init process, which holds its namespaces and starts its container runtime and its daemon.
 
 use std::{
     fs,

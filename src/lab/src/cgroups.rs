@@ -1,6 +1,5 @@
-//! The control groups (cgroups(7)) of a node in a lab, the test cluster that `fizz lab` runs on one machine. In every
-//! hierarchy the node's group is `fizz-lab/NAME/NODE`, and the node sees it as the root. So all groups that the node's
-//! runtime creates are below it, and are removed with it.
+//! The control groups (cgroups(7)) of a node in a lab. In every hierarchy the node's group is `fizz-lab/NAME/NODE`, and
+//! the node sees it as the root. So all groups that the node's runtime creates are below it, and are removed with it.
 //!
 //! Machines have cgroup version 2, version 1, or both. Each mounted hierarchy is handled separately.
 

@@ -1,5 +1,4 @@
-//! Makes a cluster of a lab's nodes, with the same commands as a user. A lab is a test cluster on one machine, with
-//! Linux namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
+//! Makes a cluster of a lab's nodes, with the same commands as a user.
 
 use std::time::Duration;
 

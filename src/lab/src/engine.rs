@@ -1,5 +1,5 @@
-//! The command line of the container runtime (engine) of a node in a lab, the test cluster that `fizz lab` runs on one
-//! machine. The runtime keeps all its data in the node's own directories.
+//! The command line of the container runtime of a node in a lab. The runtime keeps all its data in the node's own
+//! directories.
 
 use std::{
     fs,

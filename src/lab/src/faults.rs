@@ -1,8 +1,7 @@
 //! Injected faults of a lab's network: partitions and packet loss. This module parses them and makes nftables rules for
 //! them. It does not apply the rules.
 //!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes. The rules are for that bridge.
+//! The rules are for the bridge of the switch.
 //!
 //! Only IP packets are dropped, but not ARP and neighbour discovery. Otherwise a partition in one direction would also
 //! block the other one, as a node cannot send to a neighbour whose MAC address it does not know.

@@ -1,9 +1,5 @@
 //! The network interfaces of a lab and their addresses, over rtnetlink(7). A socket belongs to the network namespace in
 //! which it was opened, so all functions work in the network namespace of the thread that calls them.
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of
-//! nodes.
 
 use std::{
     fs::File,

@@ -1,10 +1,6 @@
 //! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the namespaces up like a machine,
 //! starts the runtime and the daemon, and reaps processes that have ended. When it is killed, the kernel kills all
 //! processes of the node (pid_namespaces(7)). The switch has such a process, too, which keeps its namespace alive and runs the [`resolver`].
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes. The lab's *record* is the file with its properties, such as the number of
-//! nodes.
 
 use std::{
     fs::{self, File, OpenOptions},

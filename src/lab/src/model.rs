@@ -1,7 +1,4 @@
 //! The names, numbers and addresses of a lab's nodes. Nothing here reads or changes the machine.
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes.
 
 use std::{
     fmt,

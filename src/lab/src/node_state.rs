@@ -1,8 +1,4 @@
 //! The processes of a lab, and the states of its nodes.
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes. A *namespace holder* is the process that keeps the namespaces of a node or
-//! of the switch alive; on a node it is the init process.
 
 use std::{collections::BTreeMap, path::Path};
 

@@ -1,9 +1,7 @@
 //! Finds a lab's processes by their command lines. No process id is stored, so a running process cannot be forgotten.
 //!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes. A *namespace holder* is the process that keeps the namespaces of a node or
-//! of the switch alive. Its command line is `fizz lab machine LAB ROLE`, where the role is the name of the node, or
-//! `switch`.
+//! A *namespace holder* is the process that keeps the namespaces of a node or of the switch alive; on a node it is the
+//! init process. Its command line is `fizz lab machine LAB ROLE`, where the role is the name of the node, or `switch`.
 
 use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt, path::Path};
 

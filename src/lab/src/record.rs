@@ -1,5 +1,5 @@
 //! A lab's directories, and its *record*: the file with its properties, which is written before anything else of the
-//! lab is created. A lab is a test cluster on one machine, with Linux namespaces as its nodes.
+//! lab is created.
 //!
 //! `/run/fizz-lab/NAME` contains the record, and the nodes' sockets, configuration and logs. `/var/lib/fizz-lab/NAME`
 //! contains the nodes' data. The lab's processes and control groups contain its name, too, and its namespaces and

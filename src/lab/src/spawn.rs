@@ -1,7 +1,4 @@
 //! Starts the processes that keep the namespaces of a lab's nodes and of its switch alive. They run this binary.
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The *switch* is the network namespace
-//! with the bridge that connects the nodes.
 
 use std::{
     fs::{self, File},

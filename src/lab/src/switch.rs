@@ -1,5 +1,4 @@
-//! The switch: a bridge in its own network namespace, to which all nodes of a lab are connected, and nothing else. A
-//! lab is a test cluster on one machine, with Linux namespaces as its nodes.
+//! The switch: a bridge in its own network namespace, to which all nodes of a lab are connected, and nothing else.
 
 use std::{
     fs::File,

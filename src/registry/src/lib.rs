@@ -1,9 +1,9 @@
 //! Images without a registry server: a store of blobs on each node, which the node's engine reaches as a registry, and
-//! which other members (the cluster's nodes) ask for the blobs that they lack (`docs/protocol/images.md`).
+//! which other members ask for the blobs that they lack (`docs/protocol/images.md`).
 //!
 //! [`Store`] keeps blobs by their digests, and `load` fills it from archives. [`Registry`] adds the two protocols:
 //! `engine`, the OCI distribution protocol, and `peer`, the exchange of blobs between members. [`NodeImages`] makes the
-//! node's *engine* (Docker, Podman or containerd) push to the store and pull from it.
+//! node's engine push to the store and pull from it.
 
 mod engine;
 mod error;

@@ -1,4 +1,4 @@
-//! Moves images between the node's image store and its container engine (Docker, Podman or containerd).
+//! Moves images between the node's image store and its container engine.
 //!
 //! For each *transfer*, one push or pull by the engine, the built-in registry listens on a loopback port, with a new
 //! password. The engine pushes to it or pulls from it, and so sends or takes only the layers that are missing. In the

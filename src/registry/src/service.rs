@@ -1,5 +1,4 @@
-//! An image store with its two protocols: for the node's container engine, and for the other members (the cluster's
-//! nodes).
+//! An image store with its two protocols: for the node's container engine, and for the other members.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The directory in which a node keeps the copies of a volume that it receives. All functions block.
 //!
-//! A *pass* is one run of rsync over the volume. Passes write to the *partial* copy. Once it is verified against files
-//! that do not change, the copy is *complete*. It can then be *installed*: renamed to the volume's own path.
+//! Passes of rsync write to the *partial* copy. Once it is verified against files that do not change, the copy is
+//! *complete*. It can then be *installed*: renamed to the volume's own path.
 //!
 //! ```text
 //! partial/data               the files that rsync writes

@@ -1,5 +1,5 @@
-//! The files of a volume, or of a copy of it, as one side of a *pass*: a run of rsync with a comparison of the two
-//! sides' listings (names and digests). Digests are remembered between passes, in memory and for a day.
+//! The files of a volume, or of a copy of it, as one side of a pass. Digests are remembered between passes, in memory
+//! and for a day.
 
 use std::{
     collections::BTreeMap,

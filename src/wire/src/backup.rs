@@ -1,9 +1,6 @@
 //! A backup: everything that users created in a cluster, as JSON. `docs/protocol/backup.md` has an example.
 //!
 //! On disk it is encrypted in an age file, as it contains all secrets in the clear.
-//!
-//! A project's *canonical model* is its Compose files as JSON, after interpolation and merging. A service's *template*
-//! is what its containers are created from.
 
 use std::{collections::BTreeMap, str, sync::Arc};
 

@@ -1,6 +1,4 @@
 //! The certificates of the HTTP proxy, and the ACME account.
-//!
-//! An *authority* is a certificate authority, and an *order* is the request for a certificate, as in ACME (RFC 8555).
 
 use fizz_model as model;
 use serde::{Deserialize, Serialize};

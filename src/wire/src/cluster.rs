@@ -1,4 +1,4 @@
-//! The cluster itself: creation, membership and join tokens. A *member* is a node of the cluster.
+//! The cluster itself: creation, membership and join tokens.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -1,5 +1,4 @@
-//! Images that the nodes of the cluster store themselves, so that no registry is needed. A node's *engine* is its
-//! container runtime.
+//! Images that the nodes of the cluster store themselves, so that no registry is needed.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,7 +1,4 @@
 //! Containers: their state and resource usage, and requests to run containers and commands.
-//!
-//! A *slot* is a replica's number. A *revision* is a hash of the service definition that a container was created from.
-//! A *standby copy* is a periodic copy of a volume on another node, for failover.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,4 @@
 //! Deployments: requests to deploy, plans, and the state of deployments.
-//!
-//! A *deployment* is a deployed Compose project. Its *canonical model* is its Compose files as JSON, after
-//! interpolation and merging.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! The diagnosis of a node by `fizz doctor`: checks and their findings. A *member* is a node of the cluster, and the
-//! *mesh* is the WireGuard network between the members.
+//! The diagnosis of a node by `fizz doctor`: checks and their findings.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

@@ -1,8 +1,7 @@
 //! The events of `/v1/events`.
 //!
 //! Among their states, `settling` means that a service is not ready yet, `stuck` that it needs a user's help, and
-//! `returning` that it is being rolled back. A *standby copy* is a periodic copy of a volume on another node, for
-//! failover.
+//! `returning` that it is being rolled back.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

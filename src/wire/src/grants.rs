@@ -1,5 +1,4 @@
-//! Access tokens, with which remote clients use the API, and their rights. A *grant* is the cluster's record of an
-//! access token.
+//! Access tokens, with which remote clients use the API, and their rights.
 
 use fizz_model as model;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
 //! Ingress: the published ports of the nodes, with their replicas and traffic. Connections reach replicas on other
-//! nodes through the *mesh*, the WireGuard network between the nodes.
+//! nodes through the mesh.
 
 use std::collections::BTreeMap;
 

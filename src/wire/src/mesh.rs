@@ -1,4 +1,4 @@
-//! The mesh, the WireGuard network between the nodes: each node's key, endpoints and addresses in it, and DNS lookups.
+//! The mesh: each node's key, endpoints and addresses in it, and DNS lookups.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Nodes: their state, their machines and their availability. A *member* is a node of the cluster, and the *mesh* is
-//! the WireGuard network between the members.
+//! Nodes: their state, their machines and their availability.
 
 use std::collections::BTreeMap;
 

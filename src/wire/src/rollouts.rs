@@ -1,5 +1,4 @@
-//! Versions of deployments, rollbacks, rollouts, and the placement of replicas. A *revision* is a stored version, and a
-//! *slot* is a replica's number.
+//! Versions of deployments, rollbacks, rollouts, and the placement of replicas.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

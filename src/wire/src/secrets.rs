@@ -1,7 +1,4 @@
-//! Secrets that users store in the cluster.
-//!
-//! Users can *lock* them: to *open* (decrypt) them then needs a key that is on no disk, and of which users keep Shamir
-//! *shares*. *Sealed* means encrypted.
+//! Secrets that users store in the cluster, and their lock.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

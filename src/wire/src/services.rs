@@ -1,5 +1,5 @@
-//! Services of deployments (deployed Compose projects), and actions on them. A *revision* is a hash of the definition
-//! from which a service's containers are created.
+//! Services of deployments, and actions on them. A *revision* is a hash of the definition from which a service's
+//! containers are created.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Backups of volumes and of bind-mounted paths, with restic. A backup can take several *passes* (runs of restic).
+//! Backups of volumes and of bind-mounted paths, with restic. A backup can take several passes.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,4 @@
 //! Which node has each local volume or bind-mounted path, and moves of that data between nodes.
-//!
-//! A move copies in *passes* (runs of rsync). A *standby copy* is a periodic copy on another node, which replaces the
-//! data if its node dies.
 
 use std::collections::BTreeMap;
 

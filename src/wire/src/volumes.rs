@@ -1,4 +1,4 @@
-//! Volumes. A *standby copy* is a periodic copy of one on another node, for failover.
+//! Volumes and their standby copies.
 
 use std::collections::BTreeMap;
 

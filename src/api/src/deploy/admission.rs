@@ -1,7 +1,7 @@
 //! Admits a deployment: checks it against the client's rights and this machine, and passes it to the node.
 //!
-//! A client whose access token was not created with `--trusted` is *confined*: its containers must not reach beyond
-//! their project, to the node or to other projects. Each place where they would is a *violation*.
+//! Containers that an untrusted token deploys must not reach beyond their project, to the node or to other projects.
+//! Each place where they would is a *violation*.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

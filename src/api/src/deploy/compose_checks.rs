@@ -1,7 +1,7 @@
 //! Checks a deployment against the containers that Docker Compose has created for a project of the same name.
 //!
 //! They have the project's data. So a deployment is refused beside them, unless it *adopts* them: then they are set
-//! aside (stopped and renamed), and the new containers must get every volume and every path that they write to.
+//! aside, and the new containers must get every volume and every path that they write to.
 
 use std::{path::Path, time::Duration};
 

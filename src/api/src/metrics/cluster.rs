@@ -1,5 +1,4 @@
-//! Metrics of the cluster's members (nodes) and of the gossip between them (SWIM with Lifeguard), from a
-//! [`NodeView`].
+//! Metrics of the cluster's members and of the gossip between them (SWIM with Lifeguard), from a [`NodeView`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,5 +1,4 @@
-//! Metrics of this machine: its disks, and its WireGuard tunnels to the other members (nodes) of the cluster, which
-//! form the *mesh*.
+//! Metrics of this machine: its disks, and its WireGuard tunnels to the other members.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,8 +1,4 @@
 //! Lists the TLS certificates that the cluster has, or needs for HTTP routes, from a [`NodeView`].
-//!
-//! A *managed* certificate is one that the cluster orders and renews. Users add the others from files: their *own*
-//! certificate for a host, or a certificate *authority* that signs managed ones. A host is *covered* if another
-//! certificate is valid for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

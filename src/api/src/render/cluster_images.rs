@@ -1,7 +1,7 @@
 //! Images that the nodes store themselves, in place of a registry: those of one node's store, and the merged list of
 //! all nodes.
 //!
-//! A service's [`Template`] is what its containers are created from, and pins their image.
+//! A service's [`Template`] pins its image.
 
 use std::collections::BTreeMap;
 

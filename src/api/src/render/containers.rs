@@ -1,7 +1,4 @@
 //! Converts containers, their resource usage and their logs to the API's types.
-//!
-//! A service's *template* is what its containers are created from. It has the *definition*, the service's part of the
-//! Compose model as JSON. A *slot* is a replica's number.
 
 use std::collections::BTreeMap;
 

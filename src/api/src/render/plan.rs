@@ -1,5 +1,4 @@
-//! Converts a deployment's plan, the changes that it makes, to the API's type. The names of nodes come from a
-//! [`NodeView`].
+//! Converts a deployment's plan to the API's type. The names of nodes come from a [`NodeView`].
 
 use fizz_compose::{diff::Change, hide::Hide};
 use fizz_model::{

@@ -1,7 +1,6 @@
-//! Converts deployments (deployed Compose projects) and their services to the API's types.
+//! Converts deployments and their services to the API's types.
 //!
-//! A service's *template* is what its containers are created from, and its `intent` in the API is its desired state. A
-//! *slot* is a replica's number; for the run of a cron service it encodes the scheduled time.
+//! The slot of a cron service's run encodes the scheduled time.
 
 use std::{collections::BTreeMap, sync::Arc};
 

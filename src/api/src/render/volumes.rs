@@ -1,8 +1,5 @@
 //! Lists which node has each local volume or bind-mounted path, and the moves of that data between nodes, from a
 //! [`NodeView`].
-//!
-//! The *owner* is the node that has the current data. A *standby copy* is a periodic copy on another node, which
-//! replaces the data if the owner dies.
 
 use fizz_cluster::state::{ContainerRecord, MovePhase, StandbyCopy, VolumeMove, VolumeRecord};
 use fizz_model::{LocalResource, Millis, NodeId, ServiceKey, WallTime, spec::MountKind};

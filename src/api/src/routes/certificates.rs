@@ -3,7 +3,7 @@
 //!
 //! The cluster orders and renews *managed* certificates. Users add the others from files: their *own* certificate for a
 //! host, or a certificate *authority* that signs managed ones. A host is *covered* if another certificate is valid for
-//! it. Private keys are stored *sealed* (encrypted).
+//! it. Private keys are stored sealed.
 
 use axum::{Json, extract::State, http::StatusCode};
 use fizz_certificates::{

@@ -1,6 +1,5 @@
-//! `/v1/grants`: access tokens. A *grant* is the cluster's record of one: its hash (the *verifier*), role, projects and
-//! expiry, and whether it is *trusted* with access beyond its projects, such as privileged containers. `/v1/authority`:
-//! the CA certificate by which clients authenticate the nodes.
+//! `/v1/grants`: access tokens. A grant calls its token's hash the *verifier*. `/v1/authority`: the CA certificate by
+//! which clients authenticate the nodes.
 
 use axum::{
     Extension, Json,

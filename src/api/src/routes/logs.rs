@@ -1,8 +1,8 @@
 //! `GET /v1/logs`: the output of containers.
 //!
 //! Existing lines of all containers are sorted by time. With `follow`, lines are sent as containers write them, also
-//! those of containers that start later. A client gets the output of all nodes, and another member (node) of the
-//! cluster only that of this node.
+//! those of containers that start later. A client gets the output of all nodes, and another member only that of this
+//! node.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,5 +1,5 @@
 //! `POST /v1/deployments/{project}/services/{service}/run`: creates a one-off container of a service, as
-//! `docker compose run` does. A *definition* is a service's part of the Compose model, as JSON.
+//! `docker compose run` does.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value: values are
-//! *sealed* (encrypted) on arrival. A secret's *scope* says who may mount it: all services, those of a project, or one.
+//! sealed on arrival. A secret's *scope* says who may mount it: all services, those of a project, or one.
 
 use std::collections::BTreeSet;
 

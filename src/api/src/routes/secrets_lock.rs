@@ -1,5 +1,4 @@
-//! `/v1/cluster/lock`: the lock of the cluster's secrets. While they are locked, decrypting them needs a key that is on
-//! no disk. Users keep Shamir shares of that key.
+//! `/v1/cluster/lock`: the lock of the cluster's secrets. Users keep Shamir shares of its key.
 
 use axum::{Json, extract::State, http::StatusCode};
 use fizz_cluster::secrets::THRESHOLD;

@@ -1,5 +1,5 @@
 //! `GET /v1/stats` and `GET /v1/containers/{id}/stats`: the resource usage of containers, on this node and on the other
-//! members (nodes) of the cluster.
+//! members.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

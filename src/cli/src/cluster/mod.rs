@@ -1,7 +1,6 @@
 //! Commands for the cluster: `init`, `join`, `leave`, `cluster status`, `cluster rotate-keys`.
 //!
-//! A *member* is a node that belongs to a cluster. A node joins with a join token or with the cluster's secret; the API
-//! calls either one a `ticket`.
+//! A node joins with a join token or with the cluster's secret; the API calls either one a `ticket`.
 
 mod add_node;
 pub(crate) mod backup;

@@ -250,8 +250,7 @@ fn state(node: &Node) -> String {
     }
 }
 
-/// How a node runs the mesh, the WireGuard network between the nodes: in the kernel or in a process.
-/// `fizz node inspect` shows what is degraded.
+/// How a node runs the mesh: in the kernel or in a process. `fizz node inspect` shows what is degraded.
 fn mesh(node: &Node) -> String {
     match &node.mesh {
         None => "-".into(),

@@ -1,6 +1,4 @@
 //! Finds the containers of a project.
-//!
-//! A *deployment* is a deployed Compose project. A container's *slot* is its replica number, from 1.
 
 pub(crate) mod archive;
 pub(crate) mod attach;

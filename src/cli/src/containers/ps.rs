@@ -1,7 +1,4 @@
 //! `fizz ps`: the containers of a project.
-//!
-//! A container's `slot` is its replica number, from 1. A service's `intent` is its desired state: running, stopped or
-//! removed.
 
 use std::collections::BTreeSet;
 

@@ -59,7 +59,7 @@ pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
     exit_with(last_exit_code)
 }
 
-/// The containers to wait for. One of a dead node is left out if another has taken its slot (replica number).
+/// The containers to wait for. One of a dead node is left out if another has taken its slot.
 fn awaited(containers: &[Container]) -> Vec<&Container> {
     let replicas = || containers.iter().filter(|container| !container.one_off);
     let is_replaced = |lost: &Container| {

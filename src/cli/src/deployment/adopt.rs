@@ -1,8 +1,8 @@
 //! `fizz up --adopt`: replaces the containers of Docker Compose by those of a deployment.
 //!
-//! The old containers are *set aside*, dependents first: they are stopped and renamed, and keep their volumes. They are
-//! removed once the new ones are ready, and restored if those fail. The daemon finds in the containers' names how far
-//! an adoption has come, so the same command continues one that was interrupted.
+//! The old containers are set aside, dependents first, and keep their volumes. They are removed once the new ones are
+//! ready, and restored if those fail. The daemon finds in the containers' names how far an adoption has come, so the
+//! same command continues one that was interrupted.
 
 use fizz_client::{Project, Route};
 use fizz_model::spec::DependencyCondition;

@@ -1,6 +1,4 @@
 //! Deploys a project with the client library: shows the plan and the progress of images, and asks for confirmation.
-//!
-//! The *plan* is the daemon's list of what a deployment would change, from a dry run.
 
 use std::{
     io::{self, IsTerminal},

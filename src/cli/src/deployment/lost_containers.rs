@@ -1,6 +1,4 @@
 //! Warnings about the containers of dead nodes, which commands do not wait for.
-//!
-//! A service's `intent` is its desired state: running, stopped or removed.
 
 use std::collections::BTreeMap;
 

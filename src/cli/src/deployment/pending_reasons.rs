@@ -1,7 +1,4 @@
 //! The reasons why services are not ready yet, as text for users who have waited long.
-//!
-//! A service's `intent` is its desired state: running, stopped or removed. Its `stuck` is the reason why it cannot
-//! reach that state without the user's help.
 
 use std::time::Duration;
 

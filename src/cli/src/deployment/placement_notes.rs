@@ -1,7 +1,7 @@
 //! Notes about services that can run on only one node, because of their data or their image.
 //!
-//! The notes are printed with a *plan*, the preview of what a deployment changes. The plan lists these services as
-//! `tied` to their node. A tied service has the `paths` of its data there, or no paths if its image is the reason.
+//! The notes are printed with a plan, which lists these services as `tied` to their node. A tied service has the
+//! `paths` of its data there, or no paths if its image is the reason.
 
 use std::{collections::BTreeMap, path::Path};
 

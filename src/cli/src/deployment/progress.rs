@@ -1,8 +1,4 @@
 //! The progress of rollouts as text, and their results for commands that wait for them.
-//!
-//! A *rollout* replaces the replicas of a service by those of a new *revision*, a version of its definition. A *plan*
-//! is the daemon's list of what a deployment changes. A service's `intent` is its desired state: running, stopped or
-//! removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

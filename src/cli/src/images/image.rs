@@ -1,5 +1,4 @@
-//! `fizz image`: the cluster's own image store, which needs no registry. To *share* an image is to copy it there from
-//! the container engine of a machine.
+//! `fizz image`: the cluster's own image store, which needs no registry.
 
 use std::{io::IsTerminal, path::PathBuf};
 

@@ -1,5 +1,4 @@
-//! `fizz lab exec`: runs a command in the namespaces of a node. A lab is a test cluster on one machine, with Linux
-//! namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
+//! `fizz lab exec`: runs a command in the namespaces of a node.
 
 use std::{
     io,

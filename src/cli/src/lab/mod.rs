@@ -1,4 +1,4 @@
-//! `fizz lab`: the commands for a *lab*, which is a cluster on one machine. `fizz_lab` has the machinery.
+//! `fizz lab`: the commands for labs. `fizz_lab` has the machinery.
 
 mod connect;
 mod exec;

@@ -1,7 +1,4 @@
 //! `fizz lab ls` and `fizz lab status`: the labs, and the states of their nodes.
-//!
-//! A lab is a test cluster on one machine, with Linux namespaces as its nodes. The lab's *record* is the file with its
-//! properties, such as the number of nodes.
 
 use clap::Args;
 use fizz_lab::{

@@ -1,5 +1,4 @@
-//! `fizz lab up` and `fizz lab down`: create and remove a lab. A lab is a test cluster on one machine, with Linux
-//! namespaces as its nodes. The lab's *record* is the file with its properties, such as the number of nodes.
+//! `fizz lab up` and `fizz lab down`: create and remove a lab.
 
 use std::sync::{
     Arc,

@@ -1,7 +1,4 @@
 //! The certificates of the HTTP proxy: `cert ls`, `cert add`, `cert renew`, `cert rm`, `cert account`.
-//!
-//! An *authority* is a certificate authority (CA). An *order* is a request for a certificate by ACME (RFC 8555), and a
-//! *managed* certificate is one that the cluster orders and renews itself.
 
 use std::{
     fs::File,

@@ -101,7 +101,7 @@ fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
                 true,
             ));
         }
-        // `UnknownClient`: the client has no address yet in the mesh, the WireGuard network between the nodes.
+        // `UnknownClient`: the client has no address yet in the mesh.
         NameOutcome::UnknownClient | NameOutcome::Other(_) => {
             format!("{asker} has no mesh address yet, so its queries must be retried")
         }

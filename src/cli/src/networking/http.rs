@@ -1,8 +1,7 @@
 //! HTTP routes and their requests: `http ls`, `http log`.
 //!
-//! Each node can run Fizz's reverse proxy. An [`HttpRoute`] sends the requests for a host and path to a service. It
-//! comes from the service's `x-fizz` settings in the Compose file, or from labels for other proxies. A [`Route`] is
-//! unrelated: it is a path of the daemon's API.
+//! An [`HttpRoute`] comes from a service's `x-fizz` settings in the Compose file, or from labels for other proxies. A
+//! [`Route`] is unrelated: it is a path of the daemon's API.
 
 use clap::{Args, Subcommand};
 use fizz_client::Route;

@@ -1,7 +1,4 @@
 //! `fizz ingress ls`: the published ports, and the connections of their replicas.
-//!
-//! *Ingress* is the load balancing of published ports, as in Docker Swarm: a node accepts a connection, and routes it
-//! to a replica on any node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,4 @@
 //! Reads deployed projects, and lists them: `ls`.
-//!
-//! The API calls a deployed Compose project a *deployment*. A service's `intent` is its desired state: running, stopped
-//! or removed. A service is `stuck` if it cannot reach that state without the user's help.
 
 use clap::Args;
 use fizz_client::{Client, Route, project::no_such_service};

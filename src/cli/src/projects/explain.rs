@@ -1,7 +1,6 @@
 //! `fizz explain`: explains the placement of a service's replicas, and why its earlier containers ended.
 //!
-//! A replica's `slot` is its number, from 1. Each node has a *verdict*, whose `objections` are the reasons why it
-//! cannot run one more replica.
+//! Each node has a *verdict*, whose `objections` are the reasons why it cannot run one more replica.
 
 use clap::Args;
 use fizz_client::Route;

@@ -1,8 +1,7 @@
 //! `fizz history`: lists the versions of a project.
 //!
-//! Each change of a deployed project is stored as a numbered version, which the API calls a *revision*. Its `runs` are
-//! the services whose current definition comes from it. It is a `conflict` if another version got the same number on
-//! the other side of a network partition.
+//! A version's `runs` are the services whose current definition comes from it. It is a `conflict` if another version
+//! got the same number on the other side of a network partition.
 
 use clap::Args;
 use fizz_client::Route;

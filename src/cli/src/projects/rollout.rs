@@ -1,6 +1,4 @@
 //! `fizz rollout`, `fizz rollback` and `fizz watch`: rollouts in progress, and earlier versions of projects.
-//!
-//! A *plan* is the daemon's list of what a request would change, from a dry run.
 
 use clap::{Args, Subcommand};
 use fizz_client::Route;

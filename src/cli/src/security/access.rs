@@ -1,5 +1,4 @@
-//! Access tokens, which authorize the use of the API from other machines: `access create`, `access ls`,
-//! `access revoke`, `access authority`. The API calls the stored permissions of a token a *grant*.
+//! The commands for access tokens: `access create`, `access ls`, `access revoke`, `access authority`.
 
 use clap::{Args, Subcommand, ValueEnum};
 use fizz_client::Route;

@@ -1,7 +1,7 @@
 //! `fizz secret lock`, `unlock` and `shares`: protect secrets against the theft of a node's disk.
 //!
-//! While secrets are *locked*, decrypting them needs a key that nodes keep in memory only. Users keep Shamir *shares*
-//! of that key, and enter them after an outage of all nodes. The secrets are *open* on a node that has the key.
+//! Users keep Shamir *shares* of the lock's key, and enter them after an outage of all nodes. The secrets are *open* on
+//! a node that has the key.
 
 use std::{
     io::{self, IsTerminal},

@@ -57,8 +57,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// The client of the selected daemon, which may be that of a context (as in `docker context`). It connects at its
-    /// first request.
+    /// The client of the selected daemon, which may be that of a context. It connects at its first request.
     ///
     /// A `notifier` means that a user is present: it gets the warnings, and `ssh` may ask for a password on the
     /// terminal. Without one, a node is reached by SSH only if another client has logged in already.

@@ -1,5 +1,4 @@
-//! Which daemon a command connects to: its options decide, then the environment, then the current context. As in
-//! Docker, a context is a named way to reach a daemon.
+//! Which daemon a command connects to: its options decide, then the environment, then the current context.
 
 use super::file::DEFAULT_CONTEXT;
 

@@ -30,9 +30,8 @@ pub(super) struct ConnectionFiles {
 }
 
 impl ConnectionFiles {
-    /// The files in a directory for the connection of a context (a daemon's saved address, as in `docker context`).
-    /// Contexts with the same nodes and options share a connection. `None` if the directory's path is too long for a
-    /// socket, or has characters that `ssh` would expand.
+    /// The files in a directory for the connection of a context. Contexts with the same nodes and options share a
+    /// connection. `None` if the directory's path is too long for a socket, or has characters that `ssh` would expand.
     pub(super) fn in_directory(directory: &Path, context: &Context) -> Option<Self> {
         let mut hash = Sha256::new();
         for option in [&context.socket, &context.ssh_config].into_iter().map(Option::as_deref) {

@@ -1,5 +1,4 @@
-//! `contexts.yaml`: the user's contexts, and which of them is the current one. As in Docker, a context is a named way
-//! to reach a daemon.
+//! `contexts.yaml`: the user's contexts, and which of them is the current one.
 //!
 //! ```yaml
 //! contexts:

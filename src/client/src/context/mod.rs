@@ -1,5 +1,4 @@
-//! Contexts, and the connections that they describe. As in Docker, a context names a daemon and says how to reach it:
-//! by a socket, by SSH or by TLS.
+//! Contexts, and the connections that they describe: by a socket, by SSH or by TLS.
 
 pub mod address;
 mod certificate;

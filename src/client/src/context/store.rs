@@ -1,5 +1,4 @@
-//! The file that stores a user's contexts, with a lock for commands that change it at the same time. As in Docker, a
-//! context is a named way to reach a daemon.
+//! The file that stores a user's contexts, with a lock for commands that change it at the same time.
 
 use std::{
     ffi::OsString,

@@ -1,7 +1,7 @@
 //! Builds the images of services.
 //!
-//! A node's engine (its container runtime) builds an image, or `docker buildx` on this machine does. In a cluster the
-//! image is then *shared*: copied to the cluster's own image store, from which all nodes can pull it.
+//! A node's engine builds an image, or `docker buildx` on this machine does. In a cluster the image is then shared, so
+//! that all nodes can pull it.
 
 use std::{
     collections::{BTreeMap, VecDeque},

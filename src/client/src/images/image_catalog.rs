@@ -1,8 +1,7 @@
 //! The cluster's own image store, as a deployment uses it: which of its images a service gets, and how built images get
 //! there.
 //!
-//! To *share* an image is to copy it from a node's container engine to that store. To *pin* a service is to give it an
-//! image by digest or id instead of by name, so that all nodes run the same image.
+//! To *share* an image is to copy it from a node's container engine to that store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,8 +107,8 @@ impl ImageCatalog {
         Some(Image { id: image.digest.clone(), pulled_ms: Some(named_ms), ..Image::default() })
     }
 
-    /// Pins services to the cluster's images, for a plan (the dry run of a deployment). `pins` has the images of the
-    /// node's engine. An image that will be shared is planned with a placeholder.
+    /// Pins services to the cluster's images, for a plan. `pins` has the images of the node's engine. An image that
+    /// will be shared is planned with a placeholder.
     pub(crate) fn pin_for_plan(
         &self,
         services: &[&ServiceSpec],

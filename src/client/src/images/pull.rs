@@ -1,7 +1,6 @@
 //! Prepares the images of a deployment: an image is pulled or built, unless the node has it.
 //!
-//! To *pin* an image is to replace its name by a digest or an id, so that all nodes run the same image. The *catalog*
-//! lists the images in the cluster's own image store.
+//! The *catalog* lists the images in the cluster's own image store.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -62,7 +62,7 @@ pub struct Project {
     /// The project's Compose files.
     pub files: Vec<PathBuf>,
     /// The canonical model: the Compose files merged, interpolated and in the long syntax. It includes the contents of
-    /// configs, and each init container (a step of `pre_start`) as a service that runs once.
+    /// configs, and each init container as a service that runs once.
     pub model: Value,
     /// The model with the positions of its values in the files.
     tree: Node,

@@ -1,5 +1,5 @@
 //! Checks the images that a deployment requests by digest or id. A node would run any image whose id is known, also one
-//! of another project. Only an access token (a *grant*) with `--trusted` may do that.
+//! of another project. Only an access token with `--trusted` may do that.
 
 use std::collections::BTreeMap;
 

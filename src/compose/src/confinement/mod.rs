@@ -1,5 +1,5 @@
-//! Checks that a canonical model (a project as `fizz config` prints it) stays inside its project: it must give no
-//! access to the cluster's machines or to other projects. Otherwise, everyone who can deploy is root on every node.
+//! Checks that a canonical model stays inside its project: it must give no access to the cluster's machines or to other
+//! projects. Otherwise, everyone who can deploy is root on every node.
 //!
 //! An access token without `--trusted` can only deploy such models. The table in [`super::support`] has the allowed
 //! values of each key; a key that is not in the table is refused. [`check_processes`] checks a deployed model for users

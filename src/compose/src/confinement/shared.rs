@@ -1,6 +1,5 @@
 //! Checks the names in namespaces that all projects share: volumes, networks, built images and the hosts of HTTP routes
-//! (`http` in a service's `x-fizz` settings). Only an access token (a *grant*) with `--trusted` may use those of
-//! another project.
+//! (`http` in a service's `x-fizz` settings). Only an access token with `--trusted` may use those of another project.
 //!
 //! The default name of a volume or network is `PROJECT_KEY`. Both parts can contain `_`, so `shop_a_data` can be the
 //! volume `a_data` of `shop`, or `data` of `shop_a`.

@@ -1,8 +1,7 @@
 //! Checks the consistency of a project: references must resolve, settings must not exclude each other, and dependencies
 //! must have no cycles.
 //!
-//! The YAML tree must be normalised (have its implied dependencies and defaults). The checks follow those of
-//! compose-go, but all problems are reported at once.
+//! The YAML tree must be normalised. The checks follow those of compose-go, but all problems are reported at once.
 
 mod cycles;
 mod project;

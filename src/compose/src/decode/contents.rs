@@ -1,8 +1,8 @@
 //! Reads the contents of configs, secrets and seccomp profiles on the machine that `fizz up` runs on, as daemons have
 //! no access to its files and variables.
 //!
-//! Configs and profiles are sent as part of the canonical model, the project as `fizz config` prints it. Secrets are
-//! sent separately, so that no copy of the model has them.
+//! Configs and profiles are sent as part of the canonical model. Secrets are sent separately, so that no copy of the
+//! model has them.
 
 use std::{collections::BTreeMap, path::Path as FilePath};
 

@@ -1,8 +1,7 @@
 //! Decodes a canonical tree into typed specs. Every value is checked and converted here, once.
 //!
-//! The canonical tree is what `fizz config` prints, without short syntax and variables. The same functions run on the
-//! command line, where the tree has positions, and in the daemon, where it comes from JSON. The meaning of values
-//! follows the Compose specification and, where that is silent, `docker compose`.
+//! The same functions run on the command line, where the tree has positions, and in the daemon, where it comes from
+//! JSON. The meaning of values follows the Compose specification and, where that is silent, `docker compose`.
 
 mod container;
 mod contents;

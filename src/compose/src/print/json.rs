@@ -1,4 +1,4 @@
-//! Prints a model (the merged tree of a Compose project) as JSON, indented by two spaces.
+//! Prints a model as JSON, indented by two spaces.
 
 use std::fmt::Write as _;
 

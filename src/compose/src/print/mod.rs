@@ -1,5 +1,5 @@
-//! Prints a model (the merged tree of a Compose project) like `docker compose config`, with the same order of keys and
-//! the same style of YAML. Every `$` is doubled, so that the text can be loaded again.
+//! Prints a model like `docker compose config`, with the same order of keys and the same style of YAML. Every `$` is
+//! doubled, so that the text can be loaded again.
 
 mod json;
 mod order;

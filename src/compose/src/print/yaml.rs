@@ -1,5 +1,5 @@
-//! Prints a model (the merged tree of a Compose project) as YAML in block style, like go-yaml: texts are plain where
-//! that is safe and otherwise quoted, and texts of several lines are literal blocks (`|`).
+//! Prints a model as YAML in block style, like go-yaml: texts are plain where that is safe and otherwise quoted, and
+//! texts of several lines are literal blocks (`|`).
 
 use super::{
     super::{

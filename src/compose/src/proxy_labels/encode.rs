@@ -1,5 +1,4 @@
-//! Writes the HTTP routes that were derived from labels for other proxies into a model (the merged tree of a Compose
-//! project) as `x-fizz.http`.
+//! Writes the HTTP routes that were derived from labels for other proxies into a model as `x-fizz.http`.
 
 use fizz_model::{
     HostName,

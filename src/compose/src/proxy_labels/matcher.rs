@@ -1,4 +1,4 @@
-//! Which requests a rule of the original proxy (Traefik, Caddy or nginx-proxy) matches.
+//! Which requests a rule of the original proxy matches.
 //!
 //! The hosts and paths that the rules of a project name divide all requests into *cells*. A request belongs to the cell
 //! of the most specific named host and the longest named path that it matches. A rule of hosts and paths matches either

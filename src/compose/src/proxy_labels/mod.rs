@@ -2,8 +2,7 @@
 //! caddy-docker-proxy and nginx-proxy.
 //!
 //! The reader for each proxy turns labels into [claims](claim): what that proxy does with which requests. [`resolve`]
-//! turns the claims into routes, and [`encode`] writes these into the model, the merged tree of the Compose project.
-//! Two invariants hold:
+//! turns the claims into routes, and [`encode`] writes these into the model. Two invariants hold:
 //!
 //! - Labels cause warnings only. Every derived route is valid, so a file that Docker Compose loads still loads.
 //! - Labels never expose more than the original proxy did. What Fizz does not understand may restrict access, unless it

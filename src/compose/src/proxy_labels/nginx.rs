@@ -1,5 +1,5 @@
-//! Reads the variables of nginx-proxy and its ACME companion into [`Claim`]s: what nginx-proxy would do with which
-//! requests. These become routes of Fizz's own HTTP proxy.
+//! Reads the variables of nginx-proxy and its ACME companion into [`Claim`]s, which become routes of Fizz's own HTTP
+//! proxy.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

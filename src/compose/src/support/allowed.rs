@@ -1,5 +1,5 @@
 //! The values with which a key of a Compose file stays inside its project: it gives no access to the cluster's machines
-//! or to other projects. An access token (a *grant*) without `--trusted` may deploy only these.
+//! or to other projects. An access token without `--trusted` may deploy only these.
 
 use std::{fmt, net::IpAddr};
 

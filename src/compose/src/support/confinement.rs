@@ -1,6 +1,5 @@
 //! Whether the values of a key stay inside their project: they give no access to the cluster's machines or to other
-//! projects. This part of the table of Compose keys decides what an access token (a *grant*) without `--trusted` may
-//! deploy.
+//! projects. This part of the table of Compose keys decides what an access token without `--trusted` may deploy.
 //!
 //! The rules follow from what the runtimes do with a key (`runtime::docker::create`, `runtime::containerd::spec`), not
 //! from its name. They are allowlists, so that unknown values are refused.
@@ -22,7 +21,7 @@ pub enum Confinement {
     ConfinedIf(AllowedValues, &'static str),
     /// No value does. The text says what it gives access to. This covers all keys below.
     Escapes(&'static str),
-    /// `fizz up` resolves the key, and no canonical model (the project as `fizz config` prints it) has it.
+    /// `fizz up` resolves the key, and no canonical model has it.
     ResolvedByClient,
 }
 

@@ -1,5 +1,5 @@
-//! How Fizz supports each key of the Compose specification, and which keys have no effect if a project's networks are
-//! *overlay* networks, which span the nodes.
+//! How Fizz supports each key of the Compose specification, and which keys have no effect if a project's networks span
+//! the nodes.
 //!
 //! A key is supported (*honoured*), supported with a difference, ignored with a warning, or refused. It is refused if
 //! ignoring it would change isolation, safety or data. [`table`] has the support of each key, which the guide lists,

@@ -1,6 +1,6 @@
-//! Keys whose support depends on whether the project's networks are overlay networks, which span the nodes over the
-//! *mesh*, the WireGuard network between them. Some of them configure a bridge of the container engine, and have no
-//! effect on such networks, because Fizz creates the interfaces of these containers itself.
+//! Keys whose support depends on whether the project's networks span the nodes over the mesh. Some of them configure a
+//! bridge of the container engine, and have no effect on such networks, because Fizz creates the interfaces of these
+//! containers itself.
 
 use super::ValueFilter;
 

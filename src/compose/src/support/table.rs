@@ -1,8 +1,7 @@
 //! The support table: every key of the Compose specification (compose-spec, 2025) and of `x-fizz`.
 //!
 //! A key that is not in the table is below one that is ignored or refused. Each entry also has a [`Confinement`] rule,
-//! which says whether the key's values can give access to the nodes or to other projects; with `CONFINED` none can. In
-//! the messages, the *mesh* is the WireGuard network between the nodes, and the *engine* is the container runtime.
+//! which says whether the key's values can give access to the nodes or to other projects; with `CONFINED` none can.
 
 use super::{
     Key, Support, ValueFilter,

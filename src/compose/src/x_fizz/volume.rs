@@ -1,5 +1,4 @@
-//! Decodes `x-fizz` of a top-level volume: its backups, and its *standby copies*, periodic copies on other nodes with
-//! which its services continue if its node dies.
+//! Decodes `x-fizz` of a top-level volume: its backups and its standby copies.
 
 use std::collections::BTreeSet;
 

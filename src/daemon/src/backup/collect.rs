@@ -1,6 +1,4 @@
-//! Collects everything that users made in a cluster from its replicated state. A *deployment* is a deployed Compose
-//! project, and a *revision* is one of its versions. A service's *template* is the definition that its containers are
-//! created from. A *grant* holds the permissions of an API token.
+//! Collects everything that users made in a cluster from its replicated state.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,6 @@
 //! Creates the state of a new cluster from a backup.
 //!
-//! The restoring node is the only node of the new cluster. Secrets are sealed (encrypted) with the key in a [`Vault`].
-//! A *deployment* is a deployed Compose project, and a *revision* is one of its versions. A *grant* holds the
-//! permissions of an API token.
+//! The restoring node is the only node of the new cluster. Secrets are sealed with the key in a [`Vault`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},

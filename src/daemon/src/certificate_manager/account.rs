@@ -1,4 +1,4 @@
-//! Shows and sets the cluster's ACME account, for the API. The account is stored as a sealed (encrypted) secret.
+//! Shows and sets the cluster's ACME account, for the API. The account is stored as a sealed secret.
 
 use fizz_api as api;
 use fizz_certificates::acme::{Account, Registration};

@@ -1,5 +1,5 @@
-//! Maintains a managed certificate (one that the cluster orders) between orders: follows the authority's suggested
-//! renewal time (ARI, RFC 9773), and removes the certificate once it is unused and expired.
+//! Maintains a managed certificate between orders: follows the authority's suggested renewal time (ARI, RFC 9773), and
+//! removes the certificate once it is unused and expired.
 
 use fizz_cluster::state::{CertificateId, CertificateInfo, CertificateRecord};
 use fizz_model::{HostName, WallTime};

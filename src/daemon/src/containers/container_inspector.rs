@@ -1,8 +1,6 @@
 //! Inspects containers, the health checks of their images, and this node's *inventory*: the volumes, bind-mounted
 //! paths, built images and devices that it has. The node *advertises* these in its replicated record, so that services
 //! are placed where their data is.
-//!
-//! A *template* is one version of a service's definition and image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

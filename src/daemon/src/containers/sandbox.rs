@@ -1,4 +1,4 @@
-//! The network namespaces of the containers in the WireGuard mesh, as seen from the host.
+//! The network namespaces of the containers in the mesh, as seen from the host.
 
 use std::path::PathBuf;
 

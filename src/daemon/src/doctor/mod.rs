@@ -1,4 +1,4 @@
-//! Collects the facts that [`doctor`] evaluates, from this machine and from the other members (the cluster's nodes).
+//! Collects the facts that [`doctor`] evaluates, from this machine and from the other members.
 //!
 //! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.

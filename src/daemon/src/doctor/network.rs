@@ -1,5 +1,5 @@
-//! The facts that `fizz doctor` evaluates about this machine's network: the WireGuard mesh between the nodes, the MTU,
-//! routes, forwarding and its firewalls, and DNS.
+//! The facts that `fizz doctor` evaluates about this machine's network: the mesh, the MTU, routes, forwarding and its
+//! firewalls, and DNS.
 
 use std::{
     collections::BTreeSet,

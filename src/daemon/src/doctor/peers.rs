@@ -1,5 +1,5 @@
-//! The checks of `fizz doctor` for the other members (the cluster's nodes): each gets a request by UDP datagram and by
-//! TCP stream, and answers with its observations of this node.
+//! The checks of `fizz doctor` for the other members: each gets a request by UDP datagram and by TCP stream, and
+//! answers with its observations of this node.
 
 use std::{
     net::{IpAddr, SocketAddr},

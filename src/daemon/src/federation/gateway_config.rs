@@ -1,4 +1,4 @@
-//! Derives the relay's configuration from a view (a snapshot of a node's state). It does no I/O.
+//! Derives the relay's configuration from a view. It does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

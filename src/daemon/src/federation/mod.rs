@@ -1,4 +1,4 @@
-//! This node's part of federation. While it is a *gateway*, it runs a relay, which carries connections to and from other
+//! This node's part of federation. While it is a gateway, it runs a relay, which carries connections to and from other
 //! clusters, and it records what that relay learns.
 
 mod addresses;

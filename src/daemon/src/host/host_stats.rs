@@ -1,4 +1,4 @@
-//! Measures this machine for its metrics: the space on its disks, and the traffic with its peers in the WireGuard mesh.
+//! Measures this machine for its metrics: the space on its disks, and the traffic with its peers in the mesh.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,7 +1,5 @@
 //! The addresses at which Fizz's HTTP proxy listens. It leaves a port to a service that publishes it, and to any other
 //! program that was there first: that is usually the user's own proxy.
-//!
-//! The *doctor* is the diagnostics of `fizz doctor`.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 

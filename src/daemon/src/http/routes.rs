@@ -1,4 +1,4 @@
-//! Derives the HTTP proxy's routes from a view (a snapshot of a node's state). It does no I/O.
+//! Derives the HTTP proxy's routes from a view. It does no I/O.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 

@@ -1,4 +1,4 @@
-//! Opens (decrypts) the stored certificates that the HTTP proxy serves, and prepares its answers to ACME challenges.
+//! Opens the stored certificates that the HTTP proxy serves, and prepares its answers to ACME challenges.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,4 @@
 //! Reports on this node's HTTP proxy, for the API, for alerts and for `fizz doctor`.
-//!
-//! The *doctor* is the diagnostics of `fizz doctor`.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! The daemon's support for images that the cluster stores itself: the connection of this node's built-in registry to
-//! the other members (the cluster's nodes), the replication of images to several nodes, and garbage collection.
+//! the other members, the replication of images to several nodes, and garbage collection.
 
 mod copies;
 mod gc;

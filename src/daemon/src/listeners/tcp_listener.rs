@@ -1,7 +1,7 @@
 //! TCP listeners for optional services of a node, such as the metrics.
 //!
 //! A node also works without them. So a port that is in use is not an error at the start, but is tried again, and so is
-//! an address that this machine does not have yet, such as the node's address in the WireGuard mesh.
+//! an address that this machine does not have yet, such as the node's address in the mesh.
 
 use std::{io, net::SocketAddr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Transfers the Fizz binaries of upgrades between members (the cluster's nodes), each in its own encrypted TCP stream.
+//! Transfers the Fizz binaries of upgrades between members, each in its own encrypted TCP stream.
 //!
 //! A member that lacks a binary asks the others, one at a time, for the missing bytes. So an interrupted transfer
 //! resumes from the next member.

@@ -1,5 +1,5 @@
-//! Asks all members (the cluster's nodes) that are not known to be dead to confirm that they have applied a change,
-//! before this node acts on it.
+//! Asks all members that are not known to be dead to confirm that they have applied a change, before this node acts on
+//! it.
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
 //! Withdraws a container's endpoints before it stops: the node asks all others to stop routing clients to it.
-//!
-//! A *member* is a node of the cluster.
 
 use fizz_model::ContainerId;
 use fizz_node::NodeView;

@@ -1,5 +1,4 @@
-//! Joins a cluster: the side of the joining node, and the side of its *introducer*, the member (a node already in the
-//! cluster) that it contacts.
+//! Joins a cluster: the side of the joining node, and the side of its *introducer*, the member that it contacts.
 //!
 //! The joining node introduces itself to a member. That member admits it by a write to the replicated state, so that
 //! all members know it, and only then sends it the cluster's keys and the whole state. The joining node stores all of

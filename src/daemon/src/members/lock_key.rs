@@ -1,5 +1,5 @@
 //! Fetches the key that the cluster's secrets are locked with (`fizz secret lock`). It is on no disk, so a node that
-//! starts asks the other members (the cluster's nodes).
+//! starts asks the other members.
 
 use std::{collections::BTreeSet, time::Duration};
 

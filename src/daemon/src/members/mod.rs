@@ -1,5 +1,5 @@
-//! Communication with the other members (the cluster's nodes): UDP datagrams for short and frequent messages, encrypted
-//! TCP streams for long ones.
+//! Communication with the other members: UDP datagrams for short and frequent messages, encrypted TCP streams for long
+//! ones.
 //!
 //! Both use one port. A datagram that cannot be sent or queued is dropped; anti-entropy repairs the loss.
 

@@ -1,8 +1,5 @@
-//! Confirms with all members (the cluster's nodes) that they know this node's *claim*: its lease on the ACME order of a
-//! certificate. A certificate authority may send its challenge to any node, so the HTTP proxies of all must be able to
-//! answer it first.
-//!
-//! A *managed* certificate is one that the cluster obtains and renews itself.
+//! Confirms with all members that they know this node's claim on the ACME order of a certificate. A certificate
+//! authority may send its challenge to any node, so the HTTP proxies of all must be able to answer it first.
 
 use fizz_cluster::{
     state::{CertificateId, OrderAttempt, SecretPath},

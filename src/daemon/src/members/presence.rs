@@ -1,9 +1,9 @@
 //! Finds out whether another machine runs as this node, because one has a copy of the other's data directory.
 //!
-//! A daemon asks other members (the cluster's nodes). Each opens a stream to the address at which it knows the node,
-//! and compares the *run id* of the daemon there, a random number of the process, with that of the asking one. Both
-//! daemons have proven that they have the node's key. So a copy is never reported unless there is one, and a node that
-//! was only restarted, with whatever address, is never taken for one.
+//! A daemon asks other members. Each opens a stream to the address at which it knows the node, and compares the *run
+//! id* of the daemon there, a random number of the process, with that of the asking one. Both daemons have proven that
+//! they have the node's key. So a copy is never reported unless there is one, and a node that was only restarted, with
+//! whatever address, is never taken for one.
 
 use std::{
     net::{IpAddr, SocketAddr},

@@ -1,5 +1,4 @@
-//! Sends the replicated state over a TCP stream, for members (the cluster's nodes) that lack more writes than fit into
-//! UDP datagrams.
+//! Sends the replicated state over a TCP stream, for members that lack more writes than fit into UDP datagrams.
 //!
 //! The sender streams one durable snapshot of the state, so the version vector at its end covers exactly the writes
 //! before it. The receiver applies the batches one by one, and a slow receiver slows the sender down.

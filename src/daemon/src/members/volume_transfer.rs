@@ -1,5 +1,5 @@
-//! Copies volumes between members (the cluster's nodes). Each stream has one request: a check of the receiver, or a
-//! *pass*, one run of rsync over a volume. `docs/protocol/volumes.md` has the messages.
+//! Copies volumes between members. Each stream has one request: a check of the receiver, or a pass.
+//! `docs/protocol/volumes.md` has the messages.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

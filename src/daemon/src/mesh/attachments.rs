@@ -1,6 +1,4 @@
-//! Attaches this node's containers to the WireGuard mesh: a veth pair for each, and their common gateway.
-//!
-//! A *block* is a subnet of container addresses that belongs to one node.
+//! Attaches this node's containers to the mesh: a veth pair for each, and their common gateway.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

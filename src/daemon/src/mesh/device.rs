@@ -1,5 +1,4 @@
-//! This node's WireGuard device, in the kernel or in a userspace process, and its key. The devices of all nodes form
-//! the *mesh*, the cluster's overlay network.
+//! This node's WireGuard device, in the kernel or in a userspace process, and its key.
 
 use std::{
     net::SocketAddr,

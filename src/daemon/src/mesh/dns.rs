@@ -1,5 +1,5 @@
-//! DNS for the containers in the WireGuard mesh: derives the zone from the replicated state, and runs the server that
-//! answers from it, at the node's current addresses.
+//! DNS for the containers in the mesh: derives the zone from the replicated state, and runs the server that answers
+//! from it, at the node's current addresses.
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,4 @@
-//! WireGuard endpoints: this node's own, the choice among a peer's, and the report for the other members (the cluster's
-//! nodes). The *mesh* is the overlay network that the WireGuard devices of all nodes form.
+//! WireGuard endpoints: this node's own, the choice among a peer's, and the report for the other members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

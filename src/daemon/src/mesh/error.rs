@@ -1,4 +1,4 @@
-//! The errors of the controller of the WireGuard mesh.
+//! The errors of the mesh's controller.
 
 use fizz_cluster::topology::AddressPlanError;
 use fizz_network::{

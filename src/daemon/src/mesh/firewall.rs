@@ -1,7 +1,5 @@
-//! Fizz's nftables tables: network isolation in the WireGuard mesh, and the published ports that the eBPF programs do
-//! not forward.
-//!
-//! A *block* is a subnet of container addresses that belongs to one node.
+//! Fizz's nftables tables: network isolation in the mesh, and the published ports that the eBPF programs do not
+//! forward.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! This node's published ports, which forward to replicas anywhere in the WireGuard mesh. eBPF programs forward them if
-//! the kernel accepts the programs, else the firewall does. A *pool* is the set of backends of one port.
+//! This node's published ports, which forward to replicas anywhere in the mesh. eBPF programs forward them if the
+//! kernel accepts the programs, else the firewall does.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

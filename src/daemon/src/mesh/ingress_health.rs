@@ -1,5 +1,5 @@
-//! Health of the backends of published ports: probes replicas that the eBPF programs have ejected (taken out of
-//! rotation) for failed connections, and reports the results to this node's state machine.
+//! Health of the backends of published ports: probes replicas that the eBPF programs have ejected for failed
+//! connections, and reports the results to this node's state machine.
 
 use std::{sync::Arc, time::Duration};
 

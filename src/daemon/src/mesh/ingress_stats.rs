@@ -1,5 +1,5 @@
-//! Statistics of this node's published ports and their backends. In the WireGuard mesh, eBPF programs or the firewall
-//! forward these ports. Without a mesh, the container runtime does.
+//! Statistics of this node's published ports and their backends. In the mesh, eBPF programs or the firewall forward
+//! these ports. Without a mesh, the container runtime does.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 

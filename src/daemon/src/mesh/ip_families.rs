@@ -1,5 +1,5 @@
-//! Detects whether this node's containers in the WireGuard mesh listen on IPv6, as many programs listen on IPv4 only.
-//! The node publishes this, so that clients are not routed to an address that refuses connections.
+//! Detects whether this node's containers in the mesh listen on IPv6, as many programs listen on IPv4 only. The node
+//! publishes this, so that clients are not routed to an address that refuses connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,6 @@
-//! The controller of this node's part of the *mesh*, the WireGuard overlay network between all nodes. It makes the
-//! kernel, the firewall and DNS match the replicated state. Each of these has a module: the WireGuard [device] with its
-//! key, the [attachments] of containers, the [firewall], the published ports ([ingress]) and [dns].
+//! The controller of this node's part of the mesh. It makes the kernel, the firewall and DNS match the replicated
+//! state. Each of these has a module: the WireGuard [device] with its key, the [attachments] of containers, the
+//! [firewall], the published ports ([ingress]) and [dns].
 //!
 //! It is level-triggered: on each change, and periodically, the whole desired configuration is applied, and only
 //! differences are changed. A restarted daemon adopts the existing configuration, so that containers lose no packets.

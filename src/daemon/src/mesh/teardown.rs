@@ -1,5 +1,5 @@
-//! Removes the WireGuard mesh from a host. Its configuration stays in the kernel when the daemon stops, for the next
-//! daemon, so it must be removed explicitly.
+//! Removes the mesh from a host. Its configuration stays in the kernel when the daemon stops, for the next daemon, so
+//! it must be removed explicitly.
 
 use fizz_network::{
     Gateway, Namespace,

@@ -1,5 +1,5 @@
-//! The underlay (physical network) of the WireGuard mesh: this machine's addresses, the peers' endpoints and the
-//! device's key. Changes are passed to this node's state machine, which publishes them.
+//! The underlay (physical network) of the mesh: this machine's addresses, the peers' endpoints and the device's key.
+//! Changes are passed to this node's state machine, which publishes them.
 
 use std::{collections::BTreeSet, time::Duration};
 

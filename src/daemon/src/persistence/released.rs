@@ -1,9 +1,5 @@
 //! Tests that this release reads everything that earlier releases have stored and sent. `tests/released/README.md` says
 //! how the files were created.
-//!
-//! A *model* is a project's merged Compose files, as JSON. An *epoch* is a generation of the cluster's key. The *vault*
-//! holds the private key that decrypts secrets. A *writer id* names one node's copy of the replicated state; it changes
-//! if that copy is restored from a backup. A *version vector* has the number of the last write seen from each writer.
 
 use std::{collections::BTreeSet, path::Path};
 

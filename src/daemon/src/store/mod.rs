@@ -3,10 +3,7 @@
 //! One table has the rows of [`state::encode_rows`], another the data that belongs only to this node, and a third the
 //! times of image pulls. A commit batches the writes of many events, and is synced to disk before it returns.
 //!
-//! An *incarnation* is one run of the node, from a start to the next stop or restart. The *view* is the snapshot of the
-//! node's state that the API and other tasks read. The *vault* encrypts the cluster's secrets with its *identity*, a
-//! private key of the age encryption format. An *epoch* is a generation of the cluster's key. A *writer id* names one
-//! node's copy of the replicated state; it changes if that copy is restored from a backup.
+//! A *writer id* names one node's copy of the replicated state; it changes if that copy is restored from a backup.
 
 mod error;
 mod tables;

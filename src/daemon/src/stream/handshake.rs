@@ -15,8 +15,6 @@
 //! ```
 //!
 //! The responder sends its proof last, so it reveals its identity only to a node that has proved its own.
-//!
-//! An *epoch* is a generation of the cluster's key.
 
 use std::io;
 

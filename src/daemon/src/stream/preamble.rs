@@ -6,8 +6,7 @@
 //! ```
 //!
 //! A credential is a token's public fields (29), or cluster hash (6) and key epoch (4). The *cluster hash* is a short
-//! hash of the cluster's id. All keys derive from the cluster's *root key*, and each rotation of it begins a new
-//! *epoch*.
+//! hash of the cluster's id. All keys derive from the cluster's *root key*.
 
 use std::fmt;
 

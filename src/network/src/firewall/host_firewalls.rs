@@ -1,5 +1,5 @@
-//! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the packets of the mesh (the
-//! WireGuard network between the nodes), as a packet passes only if no table drops it.
+//! The host's other firewalls: iptables(8) and firewalld(1). They need rules that accept the packets of the mesh, as a
+//! packet passes only if no table drops it.
 
 use super::{FirewallError, imports::RELAY_ADDRESS, run};
 use crate::dns;

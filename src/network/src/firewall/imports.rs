@@ -1,4 +1,4 @@
-//! The nftables rules for imports on a gateway, a node that relays connections to other clusters.
+//! The nftables rules for imports on a gateway to other clusters.
 //!
 //! No link has an import's address. Connections to its open ports are redirected to the relay, which reads their original
 //! destination. All others are refused before they are established, so that clients try their next address.

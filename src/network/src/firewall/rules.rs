@@ -1,7 +1,6 @@
 //! Generates the nftables rules of a node from the cluster's network topology, without any I/O.
 //!
-//! The *mesh* is the WireGuard network between the nodes. *Members* are the nodes of the cluster, whose daemons talk to
-//! each other on ports that containers must not reach.
+//! The members' daemons talk to each other on ports that containers must not reach.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,6 @@
 //! Computes the desired contents of the maps of the eBPF load balancer for published ports, without any I/O.
 //!
-//! A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a frontend. A
-//! pool's *table* is its lookup table for Maglev consistent hashing.
+//! A pool's *table* is its lookup table for Maglev consistent hashing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

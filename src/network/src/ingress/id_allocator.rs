@@ -1,5 +1,5 @@
-//! Allocates the indexes of backends (replicas' ports) and pools (their sets) in the load balancer's eBPF maps. The id
-//! of a key does not change while the key exists, and is reused as late as possible.
+//! Allocates the indexes of backends and pools in the load balancer's eBPF maps. The id of a key does not change while
+//! the key exists, and is reused as late as possible.
 
 use std::collections::{BTreeMap, VecDeque};
 

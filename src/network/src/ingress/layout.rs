@@ -1,9 +1,7 @@
 //! The keys and values of the eBPF maps, as `ebpf/layout.h` declares them. The loader compares their sizes with those in
 //! the compiled programs.
 //!
-//! The maps belong to the load balancer for published ports. A *frontend* is a published port, a *backend* is a port of
-//! a replica, and a *pool* is the backends of a frontend. A backend that fails a connection is *ejected* from its pool.
-//! The *mesh* is the WireGuard network between the nodes, and a node's *gateway* is its IPv4 address there.
+//! The maps belong to the load balancer for published ports. Here a node's *gateway* is its IPv4 address in the mesh.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,6 +1,5 @@
 //! Tracks the contents of the load balancer's eBPF maps, and computes the updates for a new configuration, without any
-//! I/O. A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a
-//! frontend.
+//! I/O.
 
 use std::{
     cmp::Ordering,

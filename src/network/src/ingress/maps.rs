@@ -2,9 +2,6 @@
 //!
 //! Backends are added before their frontend and removed after it, so that no packet is ever routed to a missing
 //! backend.
-//!
-//! A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a frontend.
-//! The eBPF programs *eject* a backend from its pool when it fails a connection.
 
 use std::{
     borrow::BorrowMut,

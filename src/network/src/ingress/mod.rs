@@ -3,6 +3,9 @@
 //!
 //! The daemon only writes the ports and their backends to the maps. It writes only differences, so that a restarted
 //! daemon adopts the existing maps.
+//!
+//! A *frontend* is a published port, a *backend* is a port of a replica, and a *pool* is the backends of a frontend.
+//! The programs eject a backend from its pool when it fails a connection.
 
 mod error;
 mod map_contents;
@@ -32,7 +35,7 @@ pub use programs::{AttachPoint, Role};
 use fizz_cluster::topology::PublishedPort;
 use fizz_model::spec::Protocol;
 
-/// A replica's port that the programs have ejected (taken out of load balancing) after a failed connection.
+/// A replica's port that the programs have ejected after a failed connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailedBackend {
     /// Its address and port.

@@ -4,7 +4,7 @@
 //! second peer is removed from the first without an error. So all removals come before the additions, and no prefix is
 //! ever assigned to two peers. Only differences are sent, as replacing all peers would end their sessions.
 //!
-//! The desired peers come from `mesh`, this node's part of the WireGuard network between all nodes.
+//! The desired peers come from `mesh`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

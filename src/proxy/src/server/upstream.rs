@@ -1,5 +1,5 @@
 //! What the proxy knows about a backend, across routes and configurations: its pooled connections, and whether it is
-//! ejected (avoided for a while after a failure).
+//! ejected.
 
 use std::sync::{
     Arc, Mutex,

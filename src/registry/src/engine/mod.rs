@@ -1,5 +1,4 @@
-//! Serves the node's image store as a registry to its container engine (Docker, Podman or containerd), by the OCI
-//! distribution specification.
+//! Serves the node's image store as a registry to its container engine, by the OCI distribution specification.
 //!
 //! All repositories share one set of blobs. Tags are not stored: a manifest is pulled by its digest, or by the tag that
 //! is the digest's 64 digits.

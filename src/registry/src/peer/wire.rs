@@ -1,5 +1,5 @@
-//! The streams on which members (the cluster's nodes) exchange the blobs of images, and the messages on them: one
-//! request and one reply. Numbers are big-endian.
+//! The streams on which members exchange the blobs of images, and the messages on them: one request and one reply.
+//! Numbers are big-endian.
 
 use std::{io, time::Duration};
 

@@ -50,7 +50,7 @@ pub struct CreateContainer {
     pub service: ServiceName,
     /// Its replica number in the service, as in `web-1`.
     pub slot: Slot,
-    /// The hash of the service's container template (like a pod template) that it is created from.
+    /// The hash of the service's template that it is created from.
     pub template_hash: TemplateHash,
     /// Whether it is a one-off container of `fizz run`.
     pub one_off: bool,

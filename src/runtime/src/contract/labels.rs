@@ -12,7 +12,7 @@ pub const PROJECT: &str = "fizz.project";
 pub const SERVICE: &str = "fizz.service";
 /// The replica's number in its service, from one.
 pub const SLOT: &str = "fizz.slot";
-/// The hash of the service's container template (like a pod template) that the container was created from.
+/// The hash of the service's template that the container was created from.
 pub const REVISION: &str = "fizz.revision";
 /// `true` on a container of `fizz run`, which is no replica of a service.
 pub const ONE_OFF: &str = "fizz.one-off";

@@ -1,4 +1,4 @@
-//! Copies files into containers and out of them, as tar streams. The *engine* is Docker or Podman.
+//! Copies files into containers and out of them, as tar streams.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Builds images with the engine (Docker or Podman): with BuildKit, or with its classic builder.
+//! Builds images with the engine: with BuildKit, or with its classic builder.
 
 use bollard::{models::BuildInfo, query_parameters::BuildImageOptions};
 use bytes::Bytes;

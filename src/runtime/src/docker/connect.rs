@@ -1,4 +1,4 @@
-//! The connection to an engine (Docker or Podman): its API version, and the timeouts.
+//! The connection to an engine: its API version, and the timeouts.
 //!
 //! The engine is contacted at the first call, so that Fizz starts without it. Its version is queried then, and again
 //! after it did not answer, as it may have been upgraded meanwhile. The workarounds for `bollard`, the Docker client

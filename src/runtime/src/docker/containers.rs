@@ -1,4 +1,4 @@
-//! Creates, starts, stops, inspects and removes containers in the engine (Docker or Podman).
+//! Creates, starts, stops, inspects and removes containers in the engine.
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 

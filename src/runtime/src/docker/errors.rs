@@ -1,4 +1,4 @@
-//! Converts the errors of the engine (Docker or Podman) into [`RuntimeError`]s, which say what to do.
+//! Converts the errors of the engine into [`RuntimeError`]s, which say what to do.
 //!
 //! The engine's HTTP statuses are coarse: a missing network at start is a 404, a port in use a 500. So its messages are
 //! matched first, where they are known. All knowledge of these messages is in this file.

@@ -1,4 +1,4 @@
-//! The events of the engine (Docker or Podman) about the containers of this node.
+//! The events of the engine about the containers of this node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Pulls, pushes, inspects and removes the images of the engine (Docker or Podman).
+//! Pulls, pushes, inspects and removes the images of the engine.
 
 use std::time::Duration;
 

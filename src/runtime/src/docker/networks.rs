@@ -1,4 +1,4 @@
-//! Creates, compares, lists and removes the networks of the engine (Docker or Podman).
+//! Creates, compares, lists and removes the networks of the engine.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 

@@ -147,7 +147,7 @@ pub(super) fn extra_host(address: &str, gateway: Option<&str>) -> String {
 }
 
 /// Selects a free port of a range, because Podman accepts only single ports. The search starts at a different port for
-/// each slot (replica number), so that replicas that are created at the same time do not conflict.
+/// each slot, so that replicas that are created at the same time do not conflict.
 pub(super) fn select_port(port: &PortSpec, first: u16, last: u16, slot: u32) -> PublishedPorts {
     let count = u32::from(last.saturating_sub(first)) + 1;
     let start = slot.saturating_sub(1) % count;

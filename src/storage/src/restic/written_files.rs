@@ -1,5 +1,4 @@
-//! Makes sure that a last pass reads every file that was written since the first pass began. A *pass* is one run of
-//! `restic backup`: the first while containers write, the last while they are paused.
+//! Makes sure that a last pass reads every file that was written since the first pass began.
 //!
 //! restic skips a file whose size and times are those in the parent snapshot. But a write through a memory mapping
 //! updates the times only if its page was clean (mmap(2)), so a database can change unnoticed after the first pass has

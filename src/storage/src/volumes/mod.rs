@@ -2,7 +2,6 @@
 //!
 //! Copies received from other nodes are kept in the volume or path `NAME.fizz-copy`. Data that another node now owns
 //! is *set aside*: renamed to `NAME.before-TIME`. Both are next to the data, so one rename moves files in or out.
-//! A *pass* is one run of rsync over the data.
 
 use std::{
     collections::BTreeMap,
@@ -74,8 +73,8 @@ impl VolumeStore {
         LockedVolume { store: self, name: name.to_owned(), guard }
     }
 
-    /// Waits until containers are paused neither for a backup nor for a standby copy (a periodic copy to another node).
-    /// Otherwise one could mistake the other's pause for a user's, and still be reading when the other unpauses them.
+    /// Waits until containers are paused neither for a backup nor for a standby copy. Otherwise one could mistake the
+    /// other's pause for a user's, and still be reading when the other unpauses them.
     pub async fn acquire_pause_mutex(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.pause_lock).lock_owned().await
     }

@@ -1,7 +1,4 @@
 //! The conditions for which commands wait, such as that all services are ready. A snapshot of the project decides them.
-//!
-//! A service's `intent` is its desired state: running, stopped or removed. It is `stuck` if it cannot reach that state
-//! without the user's help. A *revision* is a version of a service's definition.
 
 use std::collections::BTreeSet;
 

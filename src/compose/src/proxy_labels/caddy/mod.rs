@@ -1,5 +1,4 @@
-//! Reads the labels for caddy-docker-proxy into [`Claim`]s: what Caddy would do with which requests. These become
-//! routes of Fizz's own HTTP proxy.
+//! Reads the labels for caddy-docker-proxy into [`Claim`]s, which become routes of Fizz's own HTTP proxy.
 
 mod directive;
 mod filters;

@@ -1,5 +1,5 @@
 //! Reads the labels for Traefik 2 and 3, of its Docker and Swarm providers, and Traefik's configuration files into
-//! [`Claim`]s: what Traefik would do with which requests. These become routes of Fizz's own HTTP proxy.
+//! [`Claim`]s, which become routes of Fizz's own HTTP proxy.
 //!
 //! Where Traefik may restrict access in a way that Fizz cannot, the claim denies the requests. A *listener* is an entry
 //! point with a scheme, a *backend* is a Traefik service, and a *pipeline* is the combined effect of a router's

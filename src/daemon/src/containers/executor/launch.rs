@@ -1,8 +1,7 @@
 //! Creates and starts containers. Each step is idempotent, so that a repeated launch continues an earlier attempt.
 //!
 //! A *launch* is the instruction of this node's state machine to create or start one container, with its spec, name,
-//! image and address in the *mesh*, the WireGuard overlay network between the nodes. A *view* is a snapshot of that
-//! state machine's state.
+//! image and address in the mesh.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

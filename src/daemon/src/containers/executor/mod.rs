@@ -2,9 +2,6 @@
 //!
 //! It makes no decisions and keeps no state. Every step is idempotent, so that a restarted daemon can repeat it. Each
 //! operation on a container ends in exactly one [`Event::OperationFinished`], unless the daemon stops.
-//!
-//! The *node* is the pure state machine that decides, and an *effect* is an action that it requests. The *view* is a
-//! read-only snapshot of the node's state.
 
 mod cleanup;
 mod cluster_image;

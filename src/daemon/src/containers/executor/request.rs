@@ -1,4 +1,4 @@
-//! Converts a launch (the node's instruction to create a container) into the runtime's request. It does no I/O.
+//! Converts a launch into the runtime's request. It does no I/O.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The sandbox of a container: its network namespace in the *mesh*, the cluster's overlay network.
+//! The sandbox of a container: its network namespace in the mesh.
 //!
 //! Fizz creates the namespace, or a pause container holds it. It is attached to the mesh before the container starts.
 

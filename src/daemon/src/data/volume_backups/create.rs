@@ -1,8 +1,8 @@
 //! Makes a backup of a volume or bind mount with restic.
 //!
-//! A first *pass* (one run of `restic backup`) copies the data while containers run. Then the containers that can write
-//! to it are paused, and a last pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup`
-//! has a `before` hook, that command writes a dump instead, and one pass follows without a pause.
+//! A first pass copies the data while containers run. Then the containers that can write to it are paused, and a last
+//! pass reads what has changed. So the snapshot is crash-consistent. If `x-fizz.backup` has a `before` hook, that
+//! command writes a dump instead, and one pass follows without a pause.
 
 use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Duration};
 

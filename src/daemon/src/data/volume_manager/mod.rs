@@ -1,8 +1,8 @@
 //! Copies volumes and bind-mounted paths to other nodes, and puts received copies in place. This node's state machine
 //! decides on these tasks ([`NodeView::volume_tasks`]), and gets their results.
 //!
-//! The state machine *lists* the tasks that it wants in each view (snapshot of its state). A task is retried until it
-//! is *unlisted*: missing from the latest view.
+//! The state machine *lists* the tasks that it wants in each view. A task is retried until it is *unlisted*: missing
+//! from the latest view.
 
 mod outgoing;
 mod standby;

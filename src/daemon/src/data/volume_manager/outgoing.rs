@@ -1,7 +1,7 @@
 //! Sends a volume group (the volumes and paths that move together) to another node.
 //!
-//! A *pass* is one run of rsync over each volume. *Pre-copy* passes run while the services write. The *last pass* runs
-//! while they are stopped or paused, and verifies and completes the copy.
+//! *Pre-copy* passes run while the services write. The *last pass* runs while they are stopped or paused, and verifies
+//! and completes the copy.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

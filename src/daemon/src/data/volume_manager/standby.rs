@@ -1,6 +1,5 @@
-//! Refreshes a *standby copy*: a periodic copy of a volume on another node, for failover. Pre-copy *passes* (runs of
-//! rsync) send most of the data while the containers run. The last pass runs while they are paused, so the copy is
-//! crash-consistent. Between two refreshes the *holder*, the node with the copy, is checked regularly.
+//! Refreshes a standby copy. Pre-copy passes send most of the data while the containers run. The last pass runs while
+//! they are paused, so the copy is crash-consistent. Between two refreshes the holder is checked regularly.
 
 use std::{sync::PoisonError, time::Duration};
 

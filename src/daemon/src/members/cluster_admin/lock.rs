@@ -1,8 +1,6 @@
 //! Locks the cluster's secrets, and unlocks them with shares of the lock's key.
 //!
-//! While secrets are *locked*, decrypting them also needs the lock's key, which is on no disk. Users keep Shamir shares
-//! of it. The *vault* holds the private key (an identity of the age encryption format) that decrypts the secrets, and
-//! opens once this node has that key.
+//! The lock's key is on no disk, and users keep Shamir shares of it. The vault opens once this node has that key.
 
 use std::{
     sync::{Arc, PoisonError},

@@ -1,6 +1,5 @@
 //! Administration of the cluster by this node: its identity and keys, requests of users, and encrypted TCP streams to
-//! other members (the cluster's nodes). Each rotation of the cluster's key begins a new *epoch*. A *vault* holds a
-//! private key of the age encryption format, with which it seals (encrypts) and opens (decrypts).
+//! other members.
 
 mod backup;
 mod leaving;

@@ -1,5 +1,4 @@
-//! Requests of users about the cluster: to create, join and leave it, to remove members (nodes), and to rotate its key.
-//! Each rotation begins a new key *epoch*.
+//! Requests of users about the cluster: to create, join and leave it, to remove members, and to rotate its key.
 
 use std::{collections::BTreeMap, io};
 

@@ -1,5 +1,5 @@
-//! Join tokens: creates, lists, checks and revokes them. A token is valid only in the *epoch* in which it was created:
-//! until the cluster's key is next rotated. Its record is stored as a sealed (encrypted) secret.
+//! Join tokens: creates, lists, checks and revokes them. A token is valid only in the epoch in which it was created.
+//! Its record is stored as a sealed secret.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Converts the request for a container into the format of the engine (Docker or Podman).
+//! Converts the request for a container into the format of the engine.
 //!
 //! Every field of [`ContainerSpec`] is converted in this folder, or belongs to the layers above the runtime (stop
 //! order, placement, health checks). Settings that the engine is too old for are refused.

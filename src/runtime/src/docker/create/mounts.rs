@@ -1,4 +1,4 @@
-//! Converts the mounts of a container into the format of the engine (Docker or Podman).
+//! Converts the mounts of a container into the format of the engine.
 //!
 //! The engine has two formats for paths of the node. *Mounts* have options, and fail if the path is missing. *Binds*
 //! create a missing path, and can relabel it for SELinux. The settings of a mount decide which of them is used.

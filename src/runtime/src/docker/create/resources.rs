@@ -1,4 +1,4 @@
-//! Converts resource limits and devices into the format of the engine (Docker or Podman).
+//! Converts resource limits and devices into the format of the engine.
 //!
 //! Reservations of CPU and of generic resources are used only for placement. The engine does not support them.
 

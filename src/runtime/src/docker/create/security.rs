@@ -1,4 +1,4 @@
-//! Converts capabilities, privileges and namespaces into the format of the engine (Docker or Podman).
+//! Converts capabilities, privileges and namespaces into the format of the engine.
 
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum, HostConfigIsolationEnum};
 use fizz_model::{ServiceName, spec::NamespaceMode};
