@@ -66,7 +66,7 @@ fn the_command_examines_a_machine_without_a_daemon_and_says_so() {
         "\nok           mtu         this machine can send packets of 1500 bytes\n",
         "\nok           range       10.100.0.0/16 is used only by this cluster\n",
         "\nok           runtime     disabled (`runtime.kind: none`)\n",
-        "\n16 checks: ",
+        "\n17 checks: ",
     ];
     for expected in expected_lines {
         assert!(stdout.contains(expected), "{expected}{stdout}");
