@@ -200,8 +200,8 @@ upgrades:
   # them, even if other nodes accept other binaries. Default: none (no signature is required).
   #trusted_keys: {releases: RWRQ2FjgmF7Mf4PXYeGpl1lL/H1vKzVCc2Rjbojkb1/v3kkDNN3LVZXJ}
 
-# The directory for the node's keys, the cluster state and containers' config files. Include it in backups. Only root
-# can read it, and only one daemon can use it at a time.
+# The directory for the node's keys, the cluster state and containers' config files. Only root can read it, and only one
+# daemon can use it at a time. Back it up with `fizz cluster backup`.
 # --data-dir, FIZZ_DATA_DIR
 data_dir: /var/lib/fizz
 
