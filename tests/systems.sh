@@ -14,6 +14,7 @@ source tests/systems/setup.sh
 source tests/systems/network.sh
 source tests/systems/firewalls.sh
 source tests/systems/operations.sh
+source tests/systems/removal.sh
 
 PACKAGES=(
     mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev unshare:util-linux ip:iproute2 pgrep:procps
@@ -40,6 +41,7 @@ main() {
     test_network
     test_firewalls
     test_operations
+    test_removal
     echo "all checks passed in $SECONDS s"
 }
 

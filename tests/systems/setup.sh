@@ -9,7 +9,7 @@ test_setup() {
 create_cluster_with_shop() {
     local name
     step "add the first node" laptop fizz node add ops@one --package fizz.deb
-    step "add the second node" laptop fizz node add ops@two
+    step "add the second node" add_awkward_node
     prints 'ssh://ops@one, ssh://ops@two' laptop fizz context ls
     step "create the base image" create_base_image
     step "deploy the shop" laptop env --chdir shop fizz up --wait
@@ -17,6 +17,14 @@ create_cluster_with_shop() {
     for name in "${NODES[@]}"; do
         prints lamp request "http://$name:8080/cgi-bin/items"
     done
+}
+
+# Its shell prints a banner, and apt is busy for the first seconds of the installation, as it is after a boot.
+add_awkward_node() {
+    local busy='until ls /var/tmp/fizz-*/install.sh; do sleep 0.2; done; sleep 8'
+    on two sh -c 'sed -i "1i echo \"[1] Welcome\"" ~ops/.bashrc'
+    on two systemd-run --quiet apt-get update -o "APT::Update::Pre-Invoke::=$busy"
+    laptop fizz node add ops@two
 }
 
 # The examples use no registry, so the node that builds their images needs their base image.
