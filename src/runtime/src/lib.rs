@@ -18,6 +18,7 @@ mod mount_point;
 mod none;
 mod options;
 mod progress;
+mod signals;
 mod traffic;
 mod weak_map;
 
@@ -39,4 +40,5 @@ pub use machine::{is_installed, memory_bytes};
 pub use mount_point::is_mount_point;
 pub use none::NoRuntime;
 pub use options::mount_options;
+pub use signals::signal_number;
 pub use weak_map::WeakMap;

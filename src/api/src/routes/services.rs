@@ -8,6 +8,7 @@ use axum::{
 };
 use fizz_model::{Millis, NodeState, ServiceKey};
 use fizz_node::{Request, ServiceVerb};
+use fizz_runtime::signal_number;
 use fizz_wire as wire;
 use futures_util::future::join_all;
 use serde::Deserialize;
@@ -140,6 +141,10 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
     {
         problems.push(format!("{field}: not supported by `{}`; omit it", action.action));
     }
+    if let Some(signal) = action.signal.as_ref().filter(|it| signal_number(it).is_none()) {
+        problems
+            .push(format!("signal: `{signal}` is unknown; use a name such as SIGHUP, or a number"));
+    }
     let grace = action.timeout_ms.map(Millis);
     match action.action {
         V::Start => Some(ServiceVerb::Start),
@@ -165,6 +170,16 @@ mod tests {
     fn the_default_signal_is_sigkill() {
         let kill = wire::ServiceAction { action: "kill".into(), ..Default::default() };
         assert_eq!(parse(kill), Ok(ServiceVerb::Kill("SIGKILL".into())));
+    }
+
+    #[test]
+    fn an_unknown_signal_is_refused() {
+        let kill = wire::ServiceAction {
+            action: "kill".into(),
+            signal: Some("HUPP".into()),
+            ..Default::default()
+        };
+        assert!(parse(kill).unwrap_err()[0].contains("`HUPP` is unknown"));
     }
 
     #[test]

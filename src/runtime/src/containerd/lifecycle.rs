@@ -1,8 +1,6 @@
 //! Starts, stops, inspects and removes containers in containerd, which calls a container's main process its *task*.
 
-use std::{
-    collections::BTreeMap, net::IpAddr, path::Path, process::Stdio, str::FromStr, time::Duration,
-};
+use std::{collections::BTreeMap, net::IpAddr, path::Path, process::Stdio, time::Duration};
 
 use containerd_client::{
     services::v1::{
@@ -30,7 +28,7 @@ use super::{
     reap::delete_task,
     spec, volumes,
 };
-use crate::{ProcessList, RuntimeError, cdi::CdiDirs};
+use crate::{ProcessList, RuntimeError, cdi::CdiDirs, signal_number};
 
 pub(super) async fn start(
     connection: &Connection,
@@ -218,29 +216,6 @@ pub(super) fn read_spec(
     let spec = container.spec.as_ref().map(|any| any.value.as_slice()).unwrap_or_default();
     serde_json::from_slice(spec)
         .map_err(|error| context.failed(format!("can't parse its spec: {error}")))
-}
-
-/// The number of a signal: `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3`.
-fn signal_number(text: &str) -> Option<u32> {
-    if let Ok(number) = text.parse::<u32>() {
-        return (1..=64).contains(&number).then_some(number);
-    }
-    let upper = text.to_uppercase();
-    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let offset_signal = |rest: &str, base: u32| match rest {
-        "" => Some(base),
-        rest => {
-            let offset: i64 = rest.parse().ok()?;
-            u32::try_from(i64::from(base) + offset).ok().filter(|n| (34..=64).contains(n))
-        }
-    };
-    if let Some(rest) = name.strip_prefix("RTMIN") {
-        return offset_signal(rest, 34);
-    }
-    if let Some(rest) = name.strip_prefix("RTMAX") {
-        return offset_signal(rest, 64);
-    }
-    Signal::from_str(&format!("SIG{name}")).ok().map(|signal| signal as u32)
 }
 
 async fn send_signal(
@@ -517,20 +492,6 @@ pub(super) async fn probe_address(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn signals_are_parsed_by_name_and_number() {
-        for (text, number) in [
-            ("SIGTERM", Some(15)),
-            ("kill", Some(9)),
-            ("3", Some(3)),
-            ("SIGRTMIN+3", Some(37)),
-            ("SIGNOT", None),
-            ("65", None),
-        ] {
-            assert_eq!(signal_number(text), number, "{text}");
-        }
-    }
 
     #[test]
     fn the_last_column_may_contain_spaces() {
