@@ -77,6 +77,11 @@ def kept_dependents(difference: Difference) -> bool:
     return difference.command.verb == "down" and bool(services) and all(map(is_kept, services))
 
 
+def kept_networks(difference: Difference) -> bool:
+    has_containers = any("-" in key for key in difference.fizz)
+    return difference.command.verb == "down" and difference.keys() == {"networks"} and has_containers
+
+
 RULES = {
     "pause": pause_is_no_error,
     "unknown": unknown_name,
@@ -84,6 +89,7 @@ RULES = {
     "scale": scale_without_file,
     "dependents": restarted_dependents,
     "down": kept_dependents,
+    "networks": kept_networks,
 }
 
 
