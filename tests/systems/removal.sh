@@ -25,6 +25,8 @@ install_package_on_two() {
 }
 
 leave_and_purge_two() {
+    # Its constraint would keep the node from being drained.
+    laptop fizz -p probe down two
     on two fizz leave
     wait_until "two runs no container" has_no_container two
     on two apt-get -qq purge fizz >/dev/null
