@@ -21,7 +21,9 @@ async fn the_engine_reports_its_kind_and_version() {
     // Podman's and containerd's containers always outlive the daemon.
     assert_eq!(info.live_restore, fixture.is_podman() || fixture.is_containerd(), "{info:?}");
     assert!(info.cpus > 0 && info.memory_bytes > 0, "{info:?}");
-    assert!(info.api_version.starts_with(['1', '2']) && info.root.ends_with("/data"), "{info:?}");
+    let is_containerd_2 = fixture.is_containerd() && info.version.starts_with("2.");
+    let major = if is_containerd_2 { "2." } else { "1." };
+    assert!(info.api_version.starts_with(major) && info.root.ends_with("/data"), "{info:?}");
 }
 
 #[tokio::test]

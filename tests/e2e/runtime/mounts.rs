@@ -234,7 +234,10 @@ async fn bind_mounts_have_their_options() {
         // Podman lists all bind mounts in this form, and the label only if the node has SELinux.
         let binds: Vec<&str> =
             binds.as_array().unwrap().iter().filter_map(|bind| bind.as_str()).collect();
-        for (target, options) in [("/slave", "ro,rslave,rbind"), ("/single", "bind,")] {
+        // Newer versions leave out `rw`, which is the default.
+        let is_terse = binds.contains(&format!("{source}:/single:bind,private").as_str());
+        let single = if is_terse { "bind,private" } else { "bind,rw," };
+        for (target, options) in [("/slave", "ro,rslave,rbind"), ("/single", single)] {
             let line = format!("{source}:{target}:{options}");
             assert!(binds.iter().any(|bind| bind.starts_with(&line)), "{line} in {binds:?}");
         }
