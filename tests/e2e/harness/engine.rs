@@ -329,6 +329,14 @@ impl Engine {
         self.kind
     }
 
+    /// Whether this is Docker with the containerd image store, where the id of an image is the digest of its manifest.
+    pub(crate) fn has_containerd_store(&self) -> bool {
+        self.kind() == EngineKind::Docker
+            && self
+                .docker(&["info", "--format", "{{.DriverStatus}}"])
+                .contains("io.containerd.snapshotter")
+    }
+
     pub(crate) fn socket(&self) -> PathBuf {
         self.dir.join("engine.sock")
     }

@@ -126,6 +126,7 @@ const REGISTRY_FUNCTIONS: &str = r#"
 set -e
 cd "$(mktemp -d)"
 digest() { echo "sha256:$(sha256sum "$1" | cut -d' ' -f1)"; }
+id() { if $has_containerd_store; then digest $2; else digest $1; fi; } # CONFIGURATION MANIFEST
 size() { stat -c %s "$1"; }
 blob() {
   location=$(curl -sfi -X POST "$registry/blobs/uploads/" | tr -d '\r' | sed -n 's/^[Ll]ocation: //p')
@@ -151,13 +152,14 @@ done
 printf '{"schemaVersion":2,"mediaType":"%s.list.v2+json","manifests":[{"mediaType":"%s.v2+json","size":%s,"digest":"%s","platform":{"os":"linux","architecture":"amd64"}},{"mediaType":"%s.v2+json","size":%s,"digest":"%s","platform":{"os":"linux","architecture":"arm64"}}]}' \
   $kind $kind $(size amd64) $(digest amd64) $kind $(size arm64) $(digest arm64) > list
 manifest $kind.list.v2+json list 1
-echo "$(digest config-amd64) $(digest config-arm64)"
+echo "$(id config-amd64 list) $(id config-arm64 list)"
 "#;
 
 /// Runs a script with the functions above for a repository, and returns its last line: the ids of the pushed images.
 fn push_manifest(fixture: &Fixture, repository: &str, script: &str) -> String {
     let registry = format!("registry=http://{REGISTRY_OPEN}/v2/{repository}");
-    let output = fixture.engine.shell(&format!("{registry}\n{REGISTRY_FUNCTIONS}{script}"));
+    let store = format!("has_containerd_store={}", fixture.engine.has_containerd_store());
+    let output = fixture.engine.shell(&format!("{registry} {store}\n{REGISTRY_FUNCTIONS}{script}"));
     output.lines().last().unwrap().to_owned()
 }
 
@@ -189,7 +191,7 @@ async fn an_image_that_lost_its_name_stays_until_it_is_removed() {
     let mut ids = vec![];
     for command in ["first", "second"] {
         let script = format!(
-            "image single amd64 {command}; manifest $kind.v2+json single 1; digest config-single"
+            "image single amd64 {command}; manifest $kind.v2+json single 1; id config-single single"
         );
         let id = push_manifest(&fixture, "moves", &script);
         pull(&fixture, &image, None).await.0.unwrap();
@@ -209,6 +211,29 @@ async fn an_image_that_lost_its_name_stays_until_it_is_removed() {
     for id in &ids {
         fixture.runtime.remove_image(id).await.unwrap();
         assert_eq!(fixture.runtime.image(id).await.unwrap(), None);
+    }
+}
+
+#[tokio::test]
+async fn an_image_stays_when_a_build_takes_its_name() {
+    let fixture = Fixture::new();
+    if fixture.is_containerd() {
+        let (result, _) = build(&fixture, BuildRequest::default(), &[]).await;
+        return assert!(matches!(result, Err(RuntimeError::Unsupported(_))), "{result:?}");
+    }
+    for buildkit in [true, false] {
+        let name = format!("{}/rebuilt:{buildkit}", fixture.project);
+        let mut ids = vec![];
+        for version in [1, 2] {
+            let request =
+                BuildRequest { tags: vec![name.clone()], buildkit, ..BuildRequest::default() };
+            let dockerfile = format!("FROM busybox\nLABEL version={name}-{version}\n");
+            ids.push(build(&fixture, request, &[("Dockerfile", &dockerfile)]).await.0.unwrap());
+        }
+        assert_eq!(fixture.runtime.image(&name).await.unwrap().unwrap().id.to_string(), ids[1]);
+        assert_eq!(fixture.runtime.image(&ids[0]).await.unwrap().unwrap().id.to_string(), ids[0]);
+        fixture.runtime.remove_image(&name).await.unwrap();
+        assert_eq!(fixture.runtime.image(&ids[1]).await.unwrap(), None);
     }
 }
 

@@ -26,7 +26,7 @@ use super::{
     build_query::extra_query,
     connect::{ApiVersion, Engine},
     errors::{CallError, error_context},
-    http_client,
+    http_client, images,
 };
 use crate::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporter};
 
@@ -62,18 +62,25 @@ pub(super) async fn build(
         })?;
     let session = Session::open(engine, &name, credentials, files).await;
     let session = session.map_err(|error| engine.error(error, error_context()))?;
-    let path = format!("/v{}/build?{}", engine.api, query(engine, request, &session.id));
+    // With the containerd image store, a build deletes the image whose name it takes (moby/moby#48907). Tagging keeps that
+    // image, which a rollback or another service may need.
+    let unnamed = BuildRequest { tags: Vec::new(), ..request.clone() };
+    let path = format!("/v{}/build?{}", engine.api, query(engine, &unnamed, &session.id));
     let mut output = Output { reporter: Reporter::new(progress), trace: Trace::default() };
     let built = tokio::select! {
         built = output.follow(engine, &path) => built,
         never = session.serve() => match never {},
     };
     output.reporter.finish().await;
-    built.map_err(|error| {
+    let id = built.map_err(|error| {
         engine.note_unavailable(&error);
         let image = output.trace.missing_base.as_deref().unwrap_or(&name);
         error.into_image_error(&engine.identity(), image, error_context())
-    })
+    })?;
+    for name in &request.tags {
+        images::tag(engine, &id.0, name).await?;
+    }
+    Ok(id)
 }
 
 /// The build options as a query. Without `networkmode`, the build uses the default network.
