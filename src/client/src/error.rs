@@ -85,7 +85,10 @@ pub fn problem_text(problem: &wire::Problem) -> String {
     for line in &problem.problems {
         text.push_str(&format!("\n  {line}"));
     }
-    if !problem.hint.is_empty() {
+    // The daemon's hint is for people who call the API themselves.
+    if problem.kind == wire::ProblemKind::NoRoute {
+        text.push_str("\n  hint: the node runs a version of Fizz without this feature; see `fizz version` and `fizz upgrade`");
+    } else if !problem.hint.is_empty() {
         text.push_str(&format!("\n  hint: {}", problem.hint));
     }
     text

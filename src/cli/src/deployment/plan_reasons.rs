@@ -28,9 +28,7 @@ fn row(reason: &ReplaceReason) -> Option<(String, String)> {
         ReplaceCause::Secret => (format!("secret {name}"), "its value changed".into()),
         ReplaceCause::Network => ("networks".into(), "they now span all nodes".into()),
         ReplaceCause::Dependent => ("job".into(), format!("it runs before each version of {name}")),
-        ReplaceCause::Forced => {
-            ("containers".into(), "recreated because of --force-recreate".into())
-        }
+        ReplaceCause::Forced => ("containers".into(), "the command asks to recreate them".into()),
         ReplaceCause::Outdated => {
             ("containers".into(), "they were created from an earlier definition".into())
         }
