@@ -196,7 +196,7 @@ impl Node {
     /// Applies an event. Returns whether a reconcile pass is needed.
     fn apply_event(&mut self, event: Event, now: Now) -> bool {
         let Self { store, agent, .. } = self;
-        enqueue_affected_projects(store, &event);
+        enqueue_affected_projects(store, agent, &event);
         match event {
             Event::Datagram(from, datagram) => {
                 return store.datagram_received(from, &datagram, now);

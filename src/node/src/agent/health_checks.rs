@@ -103,6 +103,17 @@ impl ContainerAgent {
         }
     }
 
+    /// Whether the container's current health check has found it healthy.
+    pub(super) fn is_known_healthy(&self, store: &Store, id: ContainerId) -> bool {
+        let monitor =
+            self.containers.get(&id).and_then(|container| container.health_monitor.as_ref());
+        monitor.is_some_and(Monitor::has_verdict)
+            && store
+                .state
+                .container(id)
+                .is_some_and(|record| record.state == ContainerState::Healthy)
+    }
+
     /// Applies the result of a health check.
     pub(crate) fn health_checked(
         &mut self,

@@ -131,8 +131,11 @@ impl ContainerAgent {
 }
 
 /// Enqueues the projects that an event on this machine affects, so that they are reconciled.
-pub(super) fn enqueue_affected_projects(store: &mut Store, event: &Event) {
+pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgent, event: &Event) {
     match event {
+        // The most frequent event of a node at rest changes nothing.
+        Event::HealthChecked(container, Some(result))
+            if result.passed && agent.is_known_healthy(store, *container) => {}
         Event::ContainersListed(..) | Event::RuntimeLost(_) | Event::RuntimeFound(_) => {
             store.work_queue.enqueue_all();
         }

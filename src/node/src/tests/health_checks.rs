@@ -39,6 +39,17 @@ fn a_health_check_is_added_changed_and_removed_without_a_restart() {
 }
 
 #[test]
+fn only_a_result_that_may_change_something_causes_a_reconcile_pass() {
+    for (is_healthy, passed) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut harness = Harness::new();
+        harness.set_healthy("web", is_healthy);
+        harness.up(web(99));
+        harness.advance(5_000);
+        assert_eq!(harness.reconciles_after_check(passed), !(is_healthy && passed));
+    }
+}
+
+#[test]
 fn the_start_period_outlives_the_daemon() {
     let mut harness = Harness::new();
     harness.set_healthy("web", false);

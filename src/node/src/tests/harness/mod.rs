@@ -241,6 +241,19 @@ impl Harness {
         }
     }
 
+    /// Whether this result of the only container's health check makes a reconcile pass due.
+    pub(super) fn reconciles_after_check(&mut self, passed: bool) -> bool {
+        let container = self.view().state.containers().next().unwrap().id;
+        let result = HealthCheckResult { passed, output: "".into() };
+        let Node { store, agent, .. } = &mut self.node;
+        crate::enqueue_affected_projects(
+            store,
+            agent,
+            &Event::HealthChecked(container, Some(result)),
+        );
+        store.work_queue.next_due().is_some_and(|due| due <= self.now.monotonic)
+    }
+
     fn remove(&mut self, id: &RuntimeId) {
         self.containers.remove(id);
         self.containers.retain(|_, other| {
