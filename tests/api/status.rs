@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fizz::{
     alerts::{Deadlines, Evidence, PortState, Report, RequestCounts, TakenPort, assess},
     api::wire::SubjectState,
+    doctor::TaskState,
     model::{
         ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
     },
@@ -345,6 +346,24 @@ async fn ports_that_other_programs_hold_are_problems() {
     shop.expect(0, "shop/web", SubjectState::Problem, &["port 8080", "in use by nginx"]);
     shop.evidence.record_listener("api.listen", Some("the port is in use".to_owned()));
     shop.expect(0, "node:here", SubjectState::Problem, &["listener_failed", "api.listen"]);
+}
+
+#[tokio::test]
+async fn a_background_task_that_has_ended_or_hangs_is_a_problem() {
+    let mut shop = Shop::deploy(json!({"web": {"image": "web"}})).await;
+    for (state, subject_state, parts) in [
+        (TaskState::Ran(Millis::from_secs(3600)), SubjectState::Ok, &[][..]),
+        (
+            TaskState::Hanging(Millis::from_secs(600)),
+            SubjectState::Problem,
+            &["task_failed", "busy for 10m"],
+        ),
+        (TaskState::Ended, SubjectState::Problem, &["task_failed", "running without it"]),
+        (TaskState::Waiting, SubjectState::Ok, &[]),
+    ] {
+        shop.evidence.record_tasks([("certificates", state)].into());
+        shop.expect(0, "node:here", subject_state, parts);
+    }
 }
 
 #[tokio::test]

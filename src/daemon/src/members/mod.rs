@@ -238,11 +238,14 @@ impl MemberClient {
 }
 
 impl MemberListener {
-    /// Receives until the daemon stops.
+    /// Receives datagrams until the daemon stops. It needs a task of its own, so that the failure detector does not wait for
+    /// the work on streams.
+    pub(super) fn receive_datagrams(&self) -> impl Future<Output = ()> + use<> {
+        receive_datagrams(Arc::clone(&self.socket), self.datagrams.clone())
+    }
+
+    /// Accepts streams until the daemon stops.
     pub(super) async fn run(self, api: mpsc::Sender<(MemberStream, NodeId)>, tasks: Tasks) {
-        // With its own task, the failure detector does not wait for the work on streams.
-        let datagrams = receive_datagrams(Arc::clone(&self.socket), self.datagrams.clone());
-        tasks.group(1).spawn("datagrams", datagrams);
         let streams = tasks.group(STREAMS_MAX);
         let handshakes = Arc::new(Semaphore::new(stream::HANDSHAKES_MAX));
         join_all(self.listeners.iter().map(|listener| async {
