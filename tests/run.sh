@@ -115,6 +115,8 @@ main() {
         --all) all=yes ;;
         *) die "takes --all or nothing, and got: $*" ;;
     esac
+    local cpu
+    cpu=$(cpu_of_machine)
     need_root
     need_disk "$DISK_GIB"
     need_packages "${PACKAGES[@]}"
@@ -147,6 +149,7 @@ main() {
 
     echo
     slowest
+    echo "$SECONDS s in total, and $(($(cpu_of_machine) - cpu)) s of the machine's CPU time"
     [[ ! -f $work/untested ]] || sed 's/^/not tested: /' "$work/untested"
     [[ ! -f $work/complaints ]] || sed 's/^/failed: /' "$work/complaints"
     awk '{ passed += $1; failed += $2 } END { print passed " passed, " failed " failed"; exit failed != 0 }' "$work/counts"
@@ -287,9 +290,15 @@ build() {
     compiled cargo test --locked --no-run --tests
 }
 
-# Compiles the benches, the examples and the tests in virtual machines, which are only run by hand.
+# Lints the benches, the examples and the tests in virtual machines, which are only run by hand. `cargo check` would check
+# every dependency again, so this is a build whose wrapper leaves out their code generation and linking.
 measures() {
-    compiled cargo test --locked --no-run --benches --examples --test vm
+    install -m 755 /dev/stdin "$work/rustc" <<'EOF'
+#!/usr/bin/env bash
+[[ " $* " =~ \ (tests/bench|tests/vm|src/[a-z]+/examples)/ ]] || exec "$@"
+exec "${@/#--emit=*/--emit=dep-info,metadata}"
+EOF
+    compiled env RUSTC_WRAPPER="$work/rustc" cargo test --locked --no-run --benches --examples --test vm
 }
 
 compiled() {
@@ -299,7 +308,7 @@ compiled() {
 # Runs rustdoc's lints and the examples in the documentation. `cargo doc` would check every dependency again. For the
 # examples, cargo passes the existing build to rustdoc, and the wrapper uses it for the lints, too.
 documents() {
-    cat >"$work/rustdoc" <<'EOF'
+    install -m 755 /dev/stdin "$work/rustdoc" <<'EOF'
 #!/usr/bin/env bash
 set -eu
 [[ " $* " == *" --test "* ]] || exec rustdoc "$@"
@@ -308,11 +317,12 @@ for word in "$@"; do
     [[ $word == --test || $word == --test-run-directory || $before == --test-run-directory ]] || words+=("$word")
     before=$word
 done
-# Links to private items are valid, because those items are documented, too.
-rustdoc "${words[@]}" --document-private-items --out-dir target/doc -D warnings -A rustdoc::private_intra_doc_links
-exec rustdoc "$@"
+# Links to private items are valid, because those items are documented, too. With --check, no pages are written.
+RUSTC_BOOTSTRAP=1 rustdoc "${words[@]}" -Z unstable-options --check --document-private-items \
+    -D warnings -A rustdoc::private_intra_doc_links
+# Most crates have no examples.
+if grep -rqE --include '*.rs' '//[/!] *```' "$CARGO_MANIFEST_DIR/src"; then exec rustdoc "$@"; fi
 EOF
-    chmod +x "$work/rustdoc"
     compiled env RUSTDOC="$work/rustdoc" cargo test --locked --doc
 }
 
@@ -462,10 +472,21 @@ count() {
     echo "$1 $2" >>"$work/counts"
 }
 
-# Runs a command with its output in a log, and prints its result and duration.
+# Prints the CPU time, in seconds, of the processes that the shell with this id has waited for. Labs are not among them.
+cpu_of_children() {
+    awk -v hertz="$(getconf CLK_TCK)" '{ sub(/.*\) /, ""); print int(($14 + $15) / hertz) }' "/proc/$1/stat"
+}
+
+# Prints the CPU time of the whole machine since its boot, in seconds.
+cpu_of_machine() {
+    awk -v hertz="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
+}
+
+# Runs a command with its output in a log, and prints its result, its duration and its CPU time.
 step() {
-    local name=$1 log="$work/${1// /-}.log" began=$SECONDS status=0
+    local name=$1 log="$work/${1// /-}.log" began=$SECONDS shell=$BASHPID status=0 cpu result=ok
     shift
+    cpu=$(cpu_of_children "$shell")
     printf '%-18s ' "$name"
     # In the background and with a process group of its own, so that an interruption ends it at once.
     set -m
@@ -474,10 +495,9 @@ step() {
     running=$!
     wait "$running" || status=$?
     running=
-    if ((status == 0)); then
-        printf 'ok      %4d s\n' $((SECONDS - began))
-    else
-        printf 'FAILED  %4d s\n' $((SECONDS - began))
+    ((status == 0)) || result=FAILED
+    printf '%-7s %4d s %5d s of CPU\n' "$result" $((SECONDS - began)) $(($(cpu_of_children "$shell") - cpu))
+    if ((status != 0)); then
         grep -vE '^ +(Compiling|Downloaded) | [.][.][.] ok( <[0-9.]+s>)?$' "$log" | tail -n 200 | sed 's/^/    /'
         echo "$name" >>"$work/complaints"
     fi
