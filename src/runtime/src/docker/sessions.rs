@@ -62,7 +62,7 @@ pub(super) async fn exec(
     let error_context = || error_context("run a command in", "container", &*id.0);
     let (tty, is_attached) = (request.tty.is_some(), !request.detach);
     let console_size = request.tty.map(|(columns, rows)| [rows, columns]);
-    let supports_console_size = engine.api >= ApiVersion(1, 42);
+    let supports_console_size = engine.supports(ApiVersion(1, 42));
     let config = ExecConfig {
         attach_stdin: Some(request.stdin && is_attached),
         attach_stdout: Some(is_attached),
@@ -102,7 +102,7 @@ pub(super) async fn exec(
     let connection = connection.map_err(|error| engine.error(error, error_context()))?;
     let process = Process::Exec(exec.clone());
     let session = session(engine.clone(), connection, process.clone(), tty, error_context());
-    // Older engines accept the size only once the command runs.
+    // Other engines accept the size only once the command runs.
     if let Some((columns, rows)) = request.tty.filter(|_| !supports_console_size) {
         // The queue is empty, so there is room.
         let _ = session.input.try_send(SessionInput::Resize(columns, rows));
