@@ -5,32 +5,20 @@
 #   --binary FILE           packages an existing binary instead, which needs no Rust
 #   --format deb|rpm|all    default: the format of this machine's distribution
 #   --arch amd64|arm64      default: the architecture of FILE, or of this machine
+#   --compression fast|best default: best with the profile `dist`, and fast otherwise. The best takes minutes.
 #
 # create_content below lists the files of the packages. packaging/debian/ and packaging/rpm/ have their metadata and the
-# scripts that run when they are installed and removed. The linker is downloaded once, into the user's cache.
+# scripts that run when they are installed and removed.
 set -euo pipefail
 CALLER_DIRECTORY=$PWD
 source "$(dirname "${BASH_SOURCE[0]}")/../tests/machine.sh"
 source packaging/system.sh
+source packaging/binary.sh
 
-CARGO_ZIGBUILD=0.24.1
-ZIGLANG=0.15.2
-# The oldest C library that the binary runs with: that of Debian 10 and RHEL 8.
-GLIBC=2.28
-
-# Each tool is COMMAND:DEBIAN_PACKAGE:FEDORA_PACKAGE.
-TOOLS=(strip:binutils:binutils readelf:binutils:binutils python3:python3:python3)
-BUILD_TOOLS=(
-    cc:gcc:gcc clang:clang:clang /usr/include/stdio.h:libc6-dev:glibc-devel protoc:protobuf-compiler:protobuf-compiler
-    /usr/include/google/protobuf/any.proto:libprotobuf-dev:protobuf-devel npm:npm:nodejs-npm
-)
-export FIZZ_REQUIRE_CONSOLE=1
-# The names that Rust, RPM and QEMU have for Debian's architectures.
-declare -A CPUS=([amd64]=x86_64 [arm64]=aarch64)
 OUT=target/packages
 CONTENT=$OUT/content
 
-profile='' binary='' format='' arch='' cpu='' work='' has_rust=yes
+profile='' binary='' format='' arch='' compression='' cpu='' work='' has_rust=yes
 
 main() {
     parse_options "$@"
@@ -42,11 +30,11 @@ main() {
         as_user env -u SUDO_UID -C "$CALLER_DIRECTORY" "$script" "$@"
         return
     fi
-    umask 022
-    export CARGO_TARGET_DIR=$PWD/target
-    # For reproducible builds: the time stamps in the packages depend only on the sources.
-    export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
-    [[ -n $binary ]] || build
+    prepare_build
+    if [[ -z $binary ]]; then
+        prepare_target "$arch" >&2
+        binary=$(compile "$arch" "$profile" fizz fizz)
+    fi
 
     work=$(mktemp -d)
     trap 'rm -rf "$work" "$CONTENT"' EXIT
@@ -63,7 +51,8 @@ parse_options() {
             --binary) binary=${2:-} ;;
             --format) format=${2:-} ;;
             --arch) arch=${2:-} ;;
-            *) die "unknown option $1; the options are --profile, --binary, --format and --arch" ;;
+            --compression) compression=${2:-} ;;
+            *) die "unknown option $1; the options are --profile, --binary, --format, --arch and --compression" ;;
         esac
         [[ -n ${2:-} ]] || die "$1 needs a value"
         shift 2
@@ -74,70 +63,29 @@ parse_options() {
     if [[ -n $binary ]]; then
         [[ -z $profile ]] || die "--profile and --binary cannot be used together"
         [[ $binary == /* ]] || binary=$CALLER_DIRECTORY/$binary
-        [[ -f $binary ]] || die "$binary is not a file"
         local actual
-        actual=$(binary_arch "$binary") || die "$binary is not a Linux binary for amd64 or arm64"
+        actual=$(binary_arch "$binary")
         [[ ${arch:=$actual} == "$actual" ]] || die "$binary is a binary for $actual, not for $arch"
     else
         profile=${profile:-dist} arch=${arch:-$(native_arch)}
     fi
     cpu=${CPUS[$arch]:-}
     [[ -n $cpu ]] || die "the architecture must be amd64 or arm64, not $arch"
-}
-
-# binary_arch FILE: prints the architecture from the fields e_ident and e_machine of an ELF header (elf(5)).
-binary_arch() {
-    case $(od -An -v -tx1 -N20 "$1" | tr -d ' \n') in
-        7f454c46*3e00) echo amd64 ;;
-        7f454c46*b700) echo arm64 ;;
-        *) return 1 ;;
-    esac
-}
-
-is_cross_build() {
-    [[ $arch != "$(native_arch)" ]]
+    if [[ $profile == dist ]]; then compression=${compression:-best}; else compression=${compression:-fast}; fi
+    [[ $compression =~ ^(fast|best)$ ]] || die "--compression must be fast or best, not $compression"
 }
 
 need_all_tools() {
-    local tools=("${TOOLS[@]}")
-    [[ -n $binary ]] || tools+=("${BUILD_TOOLS[@]}")
-    [[ $format == rpm ]] || tools+=(dpkg-deb:dpkg:dpkg)
-    [[ $format == deb ]] || tools+=(rpmbuild:rpm:rpm-build)
-    need_tools "${tools[@]}"
-    [[ -n $binary ]] || python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
-    is_cross_build || return 0
-    [[ $(native_format) == deb ]] || die "packages for another architecture can only be built on Debian or Ubuntu"
-    need_packages "qemu-$cpu:qemu-user" "$cpu-linux-gnu-strip:binutils-${cpu/_/-}-linux-gnu" \
-        "/usr/$cpu-linux-gnu/lib/libc.so.6:libc6-$arch-cross" \
-        "/usr/$cpu-linux-gnu/lib/libgcc_s.so.1:libgcc-s1-$arch-cross"
-}
-
-# Builds a binary that is linked against version GLIBC of the C library, and sets $binary to its path.
-build() {
-    local zig target=$cpu-unknown-linux-gnu directory=$profile
-    zig=$(user_cache)/zig-$ZIGLANG-$CARGO_ZIGBUILD
-    [[ -e $zig/done ]] || install_zig "$zig" >&2
-    [[ -d $(rustc --print target-libdir --target "$target") ]] || rustup target add "$target" >&2
-    PATH=$zig/bin:$PATH cargo-zigbuild zigbuild --locked --profile "$profile" --bin fizz --target "$target.$GLIBC" >&2
-    [[ $directory != dev ]] || directory=debug
-    binary=target/$target/$directory/fizz
-}
-
-# install_zig DIRECTORY: installs cargo-zigbuild and Zig, whose linker supports older C libraries and other
-# architectures, into a Python virtual environment.
-install_zig() {
-    python3 -m venv --clear "$1"
-    "$1/bin/pip" install --quiet --disable-pip-version-check "ziglang==$ZIGLANG" "cargo-zigbuild==$CARGO_ZIGBUILD"
-    touch "$1/done"
+    need_binary_tools "$arch"
+    [[ -n $binary ]] || need_compile_tools
+    [[ $format == rpm ]] || need_tools dpkg-deb:dpkg:dpkg
+    [[ $format == deb ]] || need_tools rpmbuild:rpm:rpm-build
 }
 
 # Creates the files that both formats have, at their paths on Debian.
 create_content() {
-    local strip=strip
-    ! is_cross_build || strip=$cpu-linux-gnu-strip
     mkdir -p "$CONTENT"/usr/{bin,share/man/man1}
-    "$strip" -o "$CONTENT/usr/bin/fizz" "$binary"
-    chmod 755 "$CONTENT/usr/bin/fizz"
+    strip_binary "$arch" "$binary" "$CONTENT/usr/bin/fizz"
     run_fizz man "$CONTENT/usr/share/man/man1" >&2
     gzip -9n "$CONTENT"/usr/share/man/man1/*
     run_fizz completion bash | add usr/share/bash-completion/completions/fizz
@@ -167,13 +115,8 @@ add() {
     cat >"$CONTENT/$1"
 }
 
-# Runs the packaged binary, in an emulator if it is for another architecture.
 run_fizz() {
-    if is_cross_build; then
-        "qemu-$cpu" -L "/usr/$cpu-linux-gnu" "$CONTENT/usr/bin/fizz" "$@"
-    else
-        "$CONTENT/usr/bin/fizz" "$@"
-    fi
+    run_binary "$arch" "$CONTENT/usr/bin/fizz" "$@"
 }
 
 # Prints the sample configuration with every value commented out. A value that the file sets would stay when a default
@@ -195,8 +138,7 @@ changelog() {
 create_deb() {
     local root=$work/deb package level=1 size_kib glibc
     package=$OUT/fizz_$(version)_$arch.deb
-    # Strong compression takes minutes, so only packages for a release have it.
-    [[ $profile != dist ]] || level=6
+    [[ $compression == fast ]] || level=6
     cp -R "$CONTENT" "$root"
     changelog | gzip -9n >"$root/usr/share/doc/fizz/changelog.gz"
     size_kib=$(find "$root" -type f -printf '%s\n' | awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }')
@@ -224,7 +166,7 @@ required_glibc() {
 
 create_rpm() {
     local root=$work/rpm/SOURCES/root payload=w6.gzdio
-    [[ $profile != dist ]] || payload=w6.xzdio
+    [[ $compression == fast ]] || payload=w6.xzdio
     mkdir -p "$work/rpm/SOURCES"
     cp -R "$CONTENT" "$root"
     mv "$root"/usr/share/zsh/{vendor-completions,site-functions}
@@ -238,11 +180,6 @@ create_rpm() {
 
 set_times() {
     find "$1" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
-}
-
-# Prints the version of Cargo.toml with `~` instead of `-`, so that Debian and RPM sort 0.2.0~rc.1 before 0.2.0.
-version() {
-    sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml | tr - '~'
 }
 
 # Prints the name and address of the person who builds the package, from the same variables as Debian's tools.
