@@ -1,0 +1,118 @@
+# shellcheck shell=sh
+# Installs a package of Fizz and starts the daemon. packaging/install.sh sources this file, and packaging/release.sh copies
+# it into the installer of a release. Both define `die`.
+
+APT_WAIT_SECONDS_MAX=300
+DAEMON_WAIT_SECONDS_MAX=30
+
+has() {
+    command -v "$1" >/dev/null
+}
+
+# Creates the directory $staging, which is removed at the end. apt reads packages as the user _apt, so all may read it.
+create_staging_directory() {
+    staging=$(mktemp -d)
+    trap 'rm -rf "$staging"' EXIT
+    trap 'exit 130' INT TERM HUP
+    chmod 755 "$staging"
+}
+
+# install_package FILE: also installs a container runtime if there is none. The packages only recommend one, and many
+# servers are set to ignore recommendations.
+install_package() {
+    runtime=
+    if ! has dockerd && ! has podman && ! has containerd; then
+        case $1 in
+            *.deb) runtime=docker.io ;;
+            *) runtime=podman ;;
+        esac
+        echo "This machine has no container runtime, so $runtime will be installed too."
+    fi
+    echo "Installing ${1##*/}"
+    case $1 in
+        *.deb) install_deb "$1" ${runtime:+"$runtime"} ;;
+        *) install_rpm "$1" ${runtime:+"$runtime"} ;;
+    esac || die "the package manager failed; fix the error above${runtime:+ or install Docker, Podman or containerd yourself},\
+ and run this command again"
+}
+
+# install_deb FILE [PACKAGE]
+install_deb() {
+    patient_apt update || echo "warning: could not update the package lists; using the existing ones" >&2
+    patient_apt install -y --reinstall --allow-downgrades -o DPkg::Options::=--force-confold "$@"
+}
+
+# A machine that has just booted may still be installing updates. apt itself can wait for only one of its locks.
+patient_apt() {
+    deadline=
+    until output=$(LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -q "$@" 2>&1 </dev/null); do
+        case $output in
+            *'Could not get lock'*) ;;
+            *) printf '%s\n' "$output" >&2 && return 1 ;;
+        esac
+        if [ -z "$deadline" ]; then
+            echo "Waiting for another program to finish using apt"
+            deadline=$(($(date +%s) + APT_WAIT_SECONDS_MAX))
+        elif [ "$(date +%s)" -ge "$deadline" ]; then
+            printf '%s\n' "$output" >&2
+            die "apt is still busy after $APT_WAIT_SECONDS_MAX seconds; run this command again when the process above has ended"
+        fi
+        sleep 2
+    done
+}
+
+# install_rpm FILE [PACKAGE]
+install_rpm() {
+    if [ "$(rpm -q fizz)" = "$(rpm -qp "$1")" ]; then
+        dnf reinstall -y "$1" || return
+    fi
+    dnf install -y "$@"
+}
+
+# start_fizz start|restart
+start_fizz() {
+    start_runtime
+    systemctl --quiet enable fizz.service || die "could not enable fizz.service; if it is masked, run: systemctl unmask fizz"
+    # The package's scripts do not start the daemon on every system, and they ignore its failures.
+    systemctl "$1" fizz.service || die_with_log "the daemon did not start"
+    deadline=$(($(date +%s) + DAEMON_WAIT_SECONDS_MAX))
+    until ask_daemon nodes >/dev/null 2>&1; do
+        [ "$(date +%s)" -lt "$deadline" ] || die_with_log "the daemon did not answer within $DAEMON_WAIT_SECONDS_MAX seconds"
+        sleep 0.5
+    done
+    print_next_steps
+}
+
+# Fedora and RHEL do not start a runtime when they install it.
+start_runtime() {
+    for unit in docker.service podman.socket; do
+        if systemctl cat "$unit" >/dev/null 2>&1; then
+            systemctl --quiet enable --now "$unit" ||
+                echo "warning: could not start $unit, so Fizz can't run containers yet; see: journalctl --unit $unit" >&2
+            return
+        fi
+    done
+}
+
+# ask_daemon COMMAND: asks the local daemon, even if the current context is another cluster.
+ask_daemon() {
+    timeout 10 env -u FIZZ_CONTEXT /usr/bin/fizz --host unix:///run/fizz/fizz.sock "$1"
+}
+
+die_with_log() {
+    journalctl --unit fizz.service --lines 20 --no-pager >&2 || true
+    die "$1; the end of its log is above"
+}
+
+print_next_steps() {
+    printf '\nFizz is installed and running.\n\n'
+    ask_daemon nodes
+    cat <<'TEXT'
+
+Next steps:
+  sudo fizz up --wait             deploy the compose.yaml in the current directory
+  sudo fizz init                  create a cluster that other machines can join
+  sudo fizz doctor                diagnose this node
+  sudo usermod -aG fizz $USER     use Fizz without sudo after your next login; this is equivalent to root access
+TEXT
+}
