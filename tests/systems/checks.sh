@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Steps, waits and assertions. Sourced by tests/systems.sh.
+# Steps, waits and assertions. Sourced by tests/systems.sh and tests/release.sh.
 
 WAIT_SECONDS_MAX=150
 COMMAND_SECONDS_MAX=300

@@ -1,7 +1,15 @@
 # shellcheck shell=bash disable=SC2154
-# Machines with systemd that share this machine's kernel, and the switch between them. Sourced by tests/systems.sh, which
-# sets $work.
+# Machines with systemd that share this machine's kernel, and the switch between them. Sourced by tests/systems.sh and
+# tests/release.sh, which set $work.
 
+# shellcheck disable=SC2034 # The caller installs them.
+MACHINE_PACKAGES=(
+    mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev unshare:util-linux ip:iproute2 pgrep:procps
+    ssh-keygen:openssh-client curl:curl jq:jq
+)
+# The release of the second node. The first node and the laptop have that of this machine.
+NEWEST_SUITE=trixie
+NODES=(one two)
 declare -A ADDRESS=([one]=192.0.2.1 [two]=192.0.2.2 [laptop]=192.0.2.10)
 # The switch forwards nothing, and rejects DNS queries at once.
 GATEWAY=192.0.2.254
@@ -15,6 +23,21 @@ MASKED_UNITS=(
     e2scrub_all.timer e2scrub_reap.service fstrim.timer
 )
 CGROUPS=$(findmnt --types cgroup2 --noheadings --first-only --output TARGET || true)
+
+# boot_machines NAME...
+boot_machines() {
+    local suite first second name
+    suite=$(debian_suite)
+    first=$(ensure_root one "$suite" ufw)
+    second=$(ensure_root two "$NEWEST_SUITE" network-manager firewalld)
+    create_switch
+    for name in "$@"; do
+        if [[ $name == two ]]; then start_machine "$name" "$second"; else start_machine "$name" "$first"; fi
+    done
+    for name in "$@"; do
+        wait_until "$name has booted" has_booted "$name"
+    done
+}
 
 create_switch() {
     [[ -n $CGROUPS ]] || die "needs a mounted cgroup2 file system"
@@ -135,6 +158,21 @@ on() {
 
 has_booted() {
     [[ $(on "$1" systemctl is-system-running) =~ ^(running|degraded)$ ]] && on "$1" ip route get "$GATEWAY"
+}
+
+# The EXIT trap: prints the nodes' logs after a failure, and cleans up.
+stop() {
+    local status=$? name
+    trap '' INT TERM HUP
+    set +e
+    if ((status != 0 && status != 130)); then
+        for name in "${NODES[@]}"; do
+            [[ ! -e $work/$name.pid ]] || on "$name" journalctl --no-pager --lines 40 --unit fizz --unit docker >&2
+        done
+    fi
+    stop_machines
+    (exit "$status")
+    finish
 }
 
 # Ends all processes of the machines, also those of an earlier run that was killed, and removes their cgroups.
