@@ -4,6 +4,7 @@
 
 APT_WAIT_SECONDS_MAX=300
 DAEMON_WAIT_SECONDS_MAX=30
+RUNTIME_WAIT_SECONDS_MAX=10
 
 has() {
     command -v "$1" >/dev/null
@@ -32,8 +33,9 @@ install_package() {
     case $1 in
         *.deb) install_deb "$1" ${runtime:+"$runtime"} ;;
         *) install_rpm "$1" ${runtime:+"$runtime"} ;;
-    esac || die "the package manager failed; fix the error above${runtime:+ or install Docker, Podman or containerd yourself},\
- and run this command again"
+    esac && return
+    advice="fix the error above${runtime:+ or install Docker, Podman or containerd yourself}"
+    die "the package manager failed; $advice, and run this command again"
 }
 
 # install_deb FILE [PACKAGE]
@@ -55,7 +57,7 @@ patient_apt() {
             deadline=$(($(date +%s) + APT_WAIT_SECONDS_MAX))
         elif [ "$(date +%s)" -ge "$deadline" ]; then
             printf '%s\n' "$output" >&2
-            die "apt is still busy after $APT_WAIT_SECONDS_MAX seconds; run this command again when the process above has ended"
+            die "apt is still busy; run this command again when the process above has ended"
         fi
         sleep 2
     done
@@ -75,20 +77,33 @@ start_fizz() {
     systemctl --quiet enable fizz.service || die "could not enable fizz.service; if it is masked, run: systemctl unmask fizz"
     # The package's scripts do not start the daemon on every system, and they ignore its failures.
     systemctl "$1" fizz.service || die_with_log "the daemon did not start"
-    deadline=$(($(date +%s) + DAEMON_WAIT_SECONDS_MAX))
-    until ask_daemon nodes >/dev/null 2>&1; do
-        [ "$(date +%s)" -lt "$deadline" ] || die_with_log "the daemon did not answer within $DAEMON_WAIT_SECONDS_MAX seconds"
+    wait_for "$DAEMON_WAIT_SECONDS_MAX" ask_daemon nodes ||
+        die_with_log "the daemon did not answer within $DAEMON_WAIT_SECONDS_MAX seconds"
+    wait_for "$RUNTIME_WAIT_SECONDS_MAX" has_reached_runtime ||
+        echo "warning: no container runtime answers, so Fizz can't run containers yet; run: sudo fizz doctor" >&2
+    print_next_steps
+}
+
+# wait_for SECONDS COMMAND...: repeats a command until it succeeds.
+wait_for() {
+    deadline=$(($(date +%s) + $1))
+    shift
+    until "$@" >/dev/null 2>&1; do
+        [ "$(date +%s)" -lt "$deadline" ] || return 1
         sleep 0.5
     done
-    print_next_steps
+}
+
+# The daemon answers before it has connected to the runtime. An asterisk marks the row of this node.
+has_reached_runtime() {
+    ask_daemon nodes | grep -F ' * ' | grep -v unreachable
 }
 
 # Fedora and RHEL do not start a runtime when they install it.
 start_runtime() {
     for unit in docker.service podman.socket; do
         if systemctl cat "$unit" >/dev/null 2>&1; then
-            systemctl --quiet enable --now "$unit" ||
-                echo "warning: could not start $unit, so Fizz can't run containers yet; see: journalctl --unit $unit" >&2
+            systemctl --quiet enable --now "$unit" || echo "warning: could not start $unit" >&2
             return
         fi
     done

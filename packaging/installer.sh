@@ -36,9 +36,9 @@ main() {
     case $(uname -m):$(getconf LONG_BIT) in
         x86_64:64) arch=amd64 cpu=x86_64 ;;
         aarch64:64) arch=arm64 cpu=aarch64 ;;
-        *) die "Fizz needs a 64-bit system on x86_64 or aarch64, and this is a $(getconf LONG_BIT)-bit system on $(uname -m)" ;;
+        *) die "Fizz needs a 64-bit system on x86_64 or aarch64, not a $(getconf LONG_BIT)-bit one on $(uname -m)" ;;
     esac
-    for tool in curl sha256sum; do
+    for tool in awk curl sha256sum; do
         has "$tool" || die "needs $tool; install it, and run this command again"
     done
     create_staging_directory
@@ -111,14 +111,14 @@ install_node() {
         start_fizz restart
     fi
     found=$(command -v fizz) || true
-    cmp -s "$found" /usr/bin/fizz || echo "warning: $found comes before /usr/bin/fizz in PATH; remove it" >&2
+    [ "$(readlink -f "$found")" = /usr/bin/fizz ] || echo "warning: $found comes before /usr/bin/fizz in PATH; remove it" >&2
 }
 
 # An older daemon may refuse the data of a newer one. After `fizz cluster upgrade`, the daemon is newer than the command.
 refuse_downgrade() {
     for present in $(ask_daemon version 2>/dev/null | awk '$1 == "Fizz" || $1 == "Daemon" { print $2 }' | tr - '~'); do
         ! is_older "$VERSION" "$present" ||
-            die "this machine has Fizz $present, which is newer than $VERSION; use the installer of that version or a later one"
+            die "this machine has Fizz $present, which is newer than $VERSION; use the installer of a newer release"
     done
 }
 

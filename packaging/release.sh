@@ -57,7 +57,10 @@ parse_options() {
             --url) url=${2%/} ;;
             --key) key=$(absolute "$2") ;;
             --output) output=$(absolute "$2") ;;
-            --arch) arches=("$2") ;;
+            --arch)
+                ((${#arches[@]} > 1)) || die "--arch can be given only once; leave it out to release both architectures"
+                arches=("$2")
+                ;;
             --binary) add_input binaries "$(absolute "$2")" ;;
             --client) add_input clients "$(absolute "$2")" ;;
             --compression) compression=$2 ;;

@@ -28,7 +28,8 @@ main() {
     trap stop EXIT
     trap 'exit 130' INT TERM HUP
 
-    inputs=(--arch "$ARCH" --binary "${1:-target/debug/fizz}" --client "${2:-target/debug/fizz-client}")
+    binary=${1:-target/debug/fizz}
+    client=${2:-target/debug/fizz-client}
     step "create the keys" create_keys
     step "fail to create a release" fail_to_create_release
     step "create the release" create_release
@@ -44,6 +45,7 @@ main() {
     step "install again" install_again
     step "upgrade the package while apt is busy" upgrade_package
     step "upgrade a cluster that requires signatures" upgrade_cluster
+    step "warn of a runtime that does not start" warn_of_stopped_runtime
     echo "all checks passed in $SECONDS s"
 }
 
@@ -62,18 +64,19 @@ create_keys() {
     release=$work/publisher/release
 }
 
-# make_release OPTION...
+# make_release BINARY CLIENT [OPTION...]
 make_release() {
-    packaging/release.sh --url "$URL" --key "$work/publisher/key" --output "$release" --compression fast "$@"
+    packaging/release.sh --url "$URL" --key "$work/publisher/key" --output "$release" --compression fast \
+        --arch "$ARCH" --binary "$1" --client "$2" "${@:3}"
 }
 
 fail_to_create_release() {
-    fails_with "can't read the key" make_release "${inputs[@]}" --key "$work/missing"
-    fails_with "--url must start with" make_release "${inputs[@]}" --url "http://$GATEWAY/it's"
-    fails_with "the password is wrong" make_release "${inputs[@]}" <<<wrong
-    fails_with "but this checkout is" make_release "${inputs[@]:0:4}" --client /bin/true <<<"$PASSWORD"
+    fails_with "can't read the key" make_release "$binary" "$client" --key "$work/missing"
+    fails_with "--url must start with" make_release "$binary" "$client" --url "http://$GATEWAY/it's"
+    fails_with "the password is wrong" make_release "$binary" "$client" <<<wrong
+    fails_with "but this checkout is" make_release "$binary" /bin/true <<<"$PASSWORD"
     # The client passes the first checks, and fails when it is packaged as a daemon.
-    fails_with "building the files" make_release --arch "$ARCH" --binary "${inputs[5]}" --client "${inputs[5]}" <<<"$PASSWORD"
+    fails_with "building the files" make_release "$client" "$client" <<<"$PASSWORD"
     expect_equal "files after the failures" $'key\nkey.pub' "$(ls -A "$work/publisher")"
 }
 
@@ -82,12 +85,12 @@ create_release() {
         "$DEB" "fizz-$(version)-1.${CPUS[$ARCH]}.rpm" "$BINARY" {fizz-client,copyright}"${BINARY#fizz}"
         fizz.service minisign.pub install.sh
     )
-    make_release "${inputs[@]}" <<<"$PASSWORD"
+    make_release "$binary" "$client" <<<"$PASSWORD"
     expect_equal "checksums" "$(cd "$release" && sha256sum "${files[@]}" | sort)" "$(sort "$release/SHA256SUMS")"
     for file in "${files[@]}" SHA256SUMS; do
         minisign -V -q -m "$release/$file" -p "$work/publisher/key.pub"
     done
-    fails_with "exists; remove it" make_release "${inputs[@]}"
+    fails_with "exists; remove it" make_release "$binary" "$client"
 }
 
 start_server() {
@@ -215,7 +218,7 @@ install_client() {
 install_and_measure() {
     local began=$SECONDS
     run_installer "$1"
-    prints alive on "$1" fizz nodes
+    prints docker on "$1" fizz nodes
     echo "from the command until Fizz answers, $2: $((SECONDS - began)) s"
     cmp "$release/$BINARY" "$work/$1/usr/bin/fizz"
 }
@@ -297,6 +300,12 @@ upgrade_cluster() {
 
 upgrade_state() {
     on two fizz cluster upgrade status --output json | jq -r .state
+}
+
+warn_of_stopped_runtime() {
+    on two systemctl --quiet mask --now docker.socket docker.service containerd.service
+    wait_until "Fizz has lost the runtime" prints unreachable on two fizz nodes
+    prints "no container runtime answers" run_installer two "sudo sh 2>&1"
 }
 
 main "$@"
