@@ -257,6 +257,7 @@ deep_checks() {
     check "vagrant" vagrantfile
     check "packages" tests/packages.sh
     check "systems" tests/systems.sh
+    check "release" tests/release.sh
     check "dashboard and alerts" tests/prometheus.sh
     observer
     if [[ -n ${FIZZ_TEST_CORPUS:-} ]]; then
