@@ -108,7 +108,7 @@ pub(super) async fn exec(
     }
     let (detach, stdin) = (exec.detach, exec.stdin);
     let upgrade = if detach { None } else { Some(upgrade.require()?) };
-    let process = exec_after_pause(&app, &id, exec_request(exec)).await?;
+    let process = exec_after_pause(&app, &record, &id, exec_request(exec)).await?;
     let Some((upgrade, after_response)) = upgrade else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
@@ -125,17 +125,24 @@ pub(super) async fn exec(
 /// Starts a command. Fizz pauses containers for a moment to copy their data, which must not make it fail.
 async fn exec_after_pause(
     app: &App,
+    record: &ContainerRecord,
     id: &RuntimeId,
     request: ExecRequest,
-) -> Result<ExecSession, RuntimeError> {
+) -> ApiResult<ExecSession> {
     let runtime = &app.backend.runtime;
     let deadline = Instant::now() + PAUSE_TIMEOUT;
     let mut was_paused = true;
     loop {
         let result = runtime.exec(id, request.clone()).await;
         let may_be_paused = matches!(result, Err(RuntimeError::Conflict(_)));
-        if !may_be_paused || !was_paused || deadline <= Instant::now() {
-            return result;
+        if !may_be_paused || !was_paused {
+            return Ok(result?);
+        }
+        if deadline <= Instant::now() {
+            return Err(ApiError::Conflict(format!(
+                "`{}` is paused, so it can't run a command; unless Fizz is copying its data, resume it with `fizz unpause`",
+                record.name
+            )));
         }
         // If it is not paused now, the pause may just have ended, so there is one more attempt.
         let state = runtime.observe(id).await?.map(|container| container.state);

@@ -140,6 +140,7 @@ impl ProgressTracker {
         let (kind, name) = match (event.resource(), &event.name, &event.project) {
             (Some(ResourceKind::Network), Some(name), _) => ("Network", name),
             (Some(ResourceKind::Volume), Some(name), _) => ("Volume", name),
+            (Some(ResourceKind::Image), Some(name), _) => ("Image", name),
             (_, Some(name), _) => ("Resource", name),
             (_, None, project) => ("Project", project.as_ref()?),
         };
