@@ -10,6 +10,7 @@ Each table has the machine's load average before and after it: on a busy machine
 """
 
 import argparse
+import atexit
 import ctypes
 import http.client
 import json
@@ -81,8 +82,17 @@ def parse_options():
 def keep_data_in_memory():
     """Restarts this program in a mount namespace where the data of labs is in memory. The kernel frees it with the last
     process."""
-    if os.environ.get("IN_MEMORY") != str(os.getpid()):
+    # `fizz lab down` removes the directory if it is empty, and the kernel then detaches the mount in every namespace.
+    marker = f".mounted-by-{os.getpid()}"
+    if os.environ.get("IN_MEMORY") == str(os.getpid()):
+        atexit.register(os.unlink, marker, dir_fd=int(os.environ["LAB_DATA_FD"]))
+        os.set_inheritable(int(os.environ["LAB_DATA_FD"]), False)
+    else:
         LAB_DATA.mkdir(parents=True, exist_ok=True)
+        (LAB_DATA / marker).touch()
+        directory = os.open(LAB_DATA, os.O_RDONLY)
+        os.set_inheritable(directory, True)
+        os.environ["LAB_DATA_FD"] = str(directory)
         script = f'export IN_MEMORY=$$; mount -t tmpfs -o mode=755 fizz-real {LAB_DATA} && exec "$0" "$@"'
         unshare = ["unshare", "--mount", "--propagation", "private", "sh", "-c", script]
         os.execvp("unshare", [*unshare, sys.executable, *sys.argv])
