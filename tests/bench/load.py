@@ -1,0 +1,391 @@
+#!/usr/bin/env python3
+"""Many containers on many nodes: Fizz compared with Docker Swarm.
+
+    sudo tests/bench/load.py [--nodes 10] [--containers 1000] [--only fizz|swarm] target/release/fizz [PHASE...]
+
+Each contender gets a new lab with the same engine and image, one after the other. The labs' data is in memory, as the
+nodes would otherwise share one disk. The swarm has three managers and overlay networks, and no Fizz daemon runs beside
+it. Both deploy the same services, two to a network, so that Swarm's default subnets of 256 addresses suffice. The
+services have no health checks, whose processes would keep a small machine busy. Times run from the start of a command
+until the engines' events show the desired containers and no others. The phases, in this order:
+
+  deploy   the first deployment. It always runs
+  rest     the CPU time and anonymous memory of all processes on the nodes, except those of the services
+  ps       `fizz ps` and `docker stack ps` on the first node; the median of five
+  update   a rolling update of the first `--updated` services: a tenth of the replicas at a time, start-first,
+           `monitor: 1s`
+  dead     from the power failure of the last node until the others run all replicas
+
+A phase that exceeds `--limit` reports how far it got, and the exit status is then 1. An unfinished deployment or update
+ends that contender's run. Kernel limits that are too low are raised for the run, and restored. Needs docker.io,
+busybox-static and a kernel with VXLAN.
+"""
+
+import argparse
+import http.client
+import math
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+from engines import VERSION_LABEL, Engine, engine_socket, get_json
+from kernel import available_mb, descendants, lab_cpu_seconds, machine_cpu_seconds, raised_limits
+from lab import PROJECT, Lab, idle_service, report_figure, wait_until
+from real import keep_data_in_memory, load_average
+from usage import anonymous_mb, cpu_seconds
+
+PHASES = ("deploy", "rest", "ps", "update", "dead")
+MANAGERS = 3
+SERVICES_PER_NETWORK = 2
+# A network's replicas, those that an update adds, and an address for each node must fit in 256 addresses.
+REPLICAS_MAX = 100
+PS_ROUNDS = 5
+PROGRESS_SECONDS = 30
+AVAILABLE_MB_MIN = 1000
+SERVICE_PROGRAMS = ("sh", "sleep")
+
+
+def has_ipvs() -> bool:
+    """Whether the kernel has Swarm's load balancer, built in or as a module."""
+    modules = Path("/lib/modules") / os.uname().release
+    return Path("/proc/net/ip_vs").exists() or any(modules.glob("kernel/net/netfilter/ipvs/ip_vs.ko*"))
+
+
+class Unfinished(Exception):
+    """A phase has not reached its end. The message says how far it got."""
+
+
+FAILURES = (Unfinished, RuntimeError, OSError, subprocess.SubprocessError, http.client.HTTPException)
+
+
+class Fizz(Lab):
+    title = "Fizz"
+
+    def socket(self) -> Path:
+        return engine_socket(self.name, "a").with_name("fizz.sock")
+
+    def service(self, keys: dict) -> dict:
+        return keys | {"pull_policy": "never"}
+
+    def command(self, *words: object) -> list[object]:
+        return [self.cli, "--host", f"unix://{self.socket()}", "-p", PROJECT, *words]
+
+    def deploy_command(self, file: Path) -> list[object]:
+        return self.command("up", "-f", file, "--detach")
+
+    def ps_command(self) -> list[object]:
+        return self.command("ps")
+
+    def is_settled(self) -> bool:
+        services = get_json(self.socket(), "/v1/services")
+        return all(service["ready"] and service["stage"] == "done" for service in services)
+
+
+class Swarm(Lab):
+    title = "Swarm"
+
+    def boot(self, runtime: str) -> None:
+        self.lab("up", "--nodes", self.nodes, "--runtime", runtime, "--no-cluster")
+        machines = self.machines()
+        self.names = [machine["name"] for machine in machines]
+        for machine in machines:
+            os.kill(machine["daemon"], signal.SIGTERM)
+        wait_until("Fizz has ended", lambda: not any(Path(f"/proc/{it['daemon']}").exists() for it in machines))
+        first = machines[0]["address"]
+        self.on("a", "docker", "swarm", "init", "--advertise-addr", first)
+        for number, machine in enumerate(machines[1:], 1):
+            token = self.on("a", "docker", "swarm", "join-token", "--quiet", "manager" if number < MANAGERS else "worker")
+            flags = ["--advertise-addr", machine["address"], "--token", token.strip()]
+            self.on(machine["name"], "docker", "swarm", "join", *flags, first)
+        wait_until("all nodes are ready", lambda: all(node["Status"]["State"] == "ready" for node in self.get("/nodes")))
+
+    def get(self, path: str) -> list[dict]:
+        return get_json(engine_socket(self.name, "a"), path)
+
+    def service(self, keys: dict) -> dict:
+        # Swarm has no pull policy: it asks the registry before each start, unless the image is given by its id.
+        image = get_json(engine_socket(self.name, "a"), f"/images/{keys['image']}/json")["Id"]
+        return keys | {"image": image, "deploy": keys["deploy"] | {"endpoint_mode": "vip" if has_ipvs() else "dnsrr"}}
+
+    def command(self, *words: object) -> list[object]:
+        return ["docker", "--host", f"unix://{engine_socket(self.name, 'a')}", "stack", *words, PROJECT]
+
+    def deploy_command(self, file: Path) -> list[object]:
+        return self.command("deploy", "--resolve-image", "never", "-c", file)
+
+    def ps_command(self) -> list[object]:
+        return self.command("ps")
+
+    def is_settled(self) -> bool:
+        return all(
+            service["ServiceStatus"]["RunningTasks"] == service["ServiceStatus"]["DesiredTasks"]
+            and service.get("UpdateStatus", {}).get("State", "completed") == "completed"
+            for service in self.get("/services?status=true")
+        )
+
+
+class Run:
+    """The phases of one contender. `figures` gets each result, by its name and unit."""
+
+    def __init__(self, lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str, str], float]) -> None:
+        self.lab, self.args, self.figures = lab, args, figures
+        self.engines = {node: Engine(engine_socket(lab.name, node)) for node in lab.names}
+        self.replicas = args.containers // args.services
+        self.desired: Counter[str] = Counter()
+
+    def record(self, name: str, unit: str, value: float, details: str = "") -> None:
+        self.figures[name, unit] = value
+        print(f"  {name}: {value:.3f} {unit}{details and f' ({details})'}", flush=True)
+
+    def deploy(self) -> None:
+        self.roll_out("first deployment", 0, self.args.containers)
+
+    def update(self) -> None:
+        self.roll_out("update", self.args.updated, self.args.updated * self.replicas)
+
+    def dead(self) -> None:
+        victim = self.lab.names[-1]
+        lost = len(self.engines.pop(victim).versions())
+        if not lost:
+            raise Unfinished(f"node {victim} has no containers")
+        self.time_command("dead node", [self.lab.daemon, "lab", "kill", "--name", self.lab.name, victim], lost)
+
+    def roll_out(self, name: str, updated: int, new_containers: int) -> None:
+        """Deploys the first `updated` services in version 2 and the others in version 1."""
+        versions = ["2" if number < updated else "1" for number in range(self.args.services)]
+        update = {"parallelism": math.ceil(self.replicas / 10), "order": "start-first", "monitor": "1s"}
+        services, networks = {}, {}
+        for number, version in enumerate(versions):
+            network = f"net{number // SERVICES_PER_NETWORK}"
+            networks[network] = {}
+            keys = {"labels": {VERSION_LABEL: version}, "environment": {"VERSION": version}, "networks": [network]}
+            keys["deploy"] = {"replicas": self.replicas, "update_config": update}
+            services[f"web{number}"] = self.lab.service(idle_service(keys))
+        # Only `docker stack deploy` needs the version.
+        file = self.lab.compose_file(PROJECT, services, networks=networks, version="3.8")
+        self.desired = Counter(versions * self.replicas)
+        self.time_command(name, self.lab.deploy_command(file), new_containers)
+        self.wait(self.lab.is_settled, lambda: "the containers run, but the services are not reported as ready", 1)
+
+    def running(self) -> Counter[str]:
+        return Counter(version for engine in self.engines.values() for version in engine.versions())
+
+    def listed(self) -> Counter[str]:
+        return Counter(version for engine in self.engines.values() for version in engine.listed_versions())
+
+    def time_command(self, name: str, words: list[object], new_containers: int) -> None:
+        """Records the time from the start of a command until exactly the desired containers run."""
+        lab_cpu, machine_cpu, start = lab_cpu_seconds(self.lab.name), machine_cpu_seconds(), time.monotonic()
+
+        def starts() -> list[float]:
+            return [it - start for engine in self.engines.values() for it in engine.start_times if start < it]
+
+        def progress() -> str:
+            running = self.running()
+            return (
+                f"{len(starts())} of {new_containers} started; {(running & self.desired).total()} of "
+                f"{self.args.containers} desired containers and {(running - self.desired).total()} others run"
+            )
+
+        with tempfile.TemporaryFile("w+") as output:
+            command = subprocess.Popen(list(map(str, words)), stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+            def is_done() -> bool:
+                # A command may give up while the cluster goes on.
+                if command.poll() and not starts():
+                    raise Unfinished("nothing has started")
+                return command.returncode is not None and self.running() == self.desired
+
+            try:
+                self.wait(is_done, progress, 0.1)
+            finally:
+                if command.poll():
+                    output.seek(0)
+                    print(f"    the command failed: {output.read()[-1000:].strip()}", flush=True)
+                command.kill()
+                command.wait()
+        seconds = max(engine.change_time for engine in self.engines.values()) - start
+        lab_cpu, machine_cpu = lab_cpu_seconds(self.lab.name) - lab_cpu, machine_cpu_seconds() - machine_cpu
+        # An engine sends an event shortly before its list changes.
+        self.wait(lambda: self.listed() == self.desired, lambda: f"the engines list {dict(self.listed())} by version", 1)
+        details = (
+            f"{len(starts())} starts for {new_containers} containers, the first after {min(starts()):.1f} s; CPU time for "
+            f"each: {lab_cpu / new_containers:.2f} s on the nodes, {machine_cpu / new_containers:.2f} s on the machine"
+        )
+        self.record(name, "s", seconds, details)
+
+    def wait(self, is_done: Callable[[], bool], progress: Callable[[], str], interval: float) -> None:
+        start, reports = time.monotonic(), 1
+        while not is_done():
+            seconds = time.monotonic() - start
+            if self.args.limit < seconds:
+                raise Unfinished(f"after {seconds:.0f} s, {progress()}")
+            if available_mb() < AVAILABLE_MB_MIN:
+                raise Unfinished(f"the machine is out of memory after {seconds:.0f} s, {progress()}")
+            if reports * PROGRESS_SECONDS < seconds:
+                reports += 1
+                print(f"    {seconds:.0f} s: {progress()}; load {load_average()}, {available_mb():.0f} MB free", flush=True)
+            time.sleep(interval)
+
+    def rest(self) -> None:
+        time.sleep(self.args.rest / 3)
+        processes = descendants([machine["pid"] for machine in self.lab.machines()])
+        programs = {pid: program for pid, program in processes.items() if program not in SERVICE_PROGRAMS}
+        before, machine_cpu, start = usages(programs), machine_cpu_seconds(), time.monotonic()
+        time.sleep(self.args.rest)
+        machine_cpu, seconds = machine_cpu_seconds() - machine_cpu, time.monotonic() - start
+        after = usages(programs)
+        if start < max(engine.change_time for engine in self.engines.values()):
+            raise Unfinished("containers have started or ended while the cluster should have been at rest")
+        parts: dict[str, list[tuple[float, float]]] = {}
+        for pid, (cpu, memory) in after.items():
+            parts.setdefault(programs[pid], []).append(((cpu - before[pid][0]) / seconds * 100, memory))
+        sums = {program: [sum(column) for column in zip(*rows)] for program, rows in parts.items()}
+        for program, (cpu, memory) in sorted(sums.items()):
+            print(f"    {len(parts[program]):5} x {program:<24} {cpu:7.2f} % of a core {memory:9.1f} MB")
+        print(f"    the whole machine: {machine_cpu / seconds * 100:.1f} % of a core, {available_mb():.0f} MB free")
+        daemons = [program for program in sums if program.split()[0] in ("fizz", "dockerd")]
+        for name, included in [("all parts", list(sums)), ("fizz and dockerd", daemons)]:
+            self.record(f"CPU at rest, {name}", "% of a core", sum(sums[program][0] for program in included))
+            self.record(f"memory at rest, {name}", "MB", sum(sums[program][1] for program in included))
+
+    def ps(self) -> None:
+        times, words = [], list(map(str, self.lab.ps_command()))
+        for _ in range(PS_ROUNDS):
+            start = time.monotonic()
+            done = subprocess.run(words, capture_output=True, text=True, timeout=self.args.limit / PS_ROUNDS, check=True)
+            times.append(time.monotonic() - start)
+            rows = len(done.stdout.splitlines()) - 1
+            if rows < self.args.containers:
+                raise Unfinished(f"it lists {rows} of {self.args.containers} containers")
+        self.record("ps", "s", statistics.median(times), f"{rows} rows; {min(times):.3f} to {max(times):.3f} s")
+
+
+def usages(programs: dict[int, str]) -> dict[int, tuple[float, float]]:
+    """The CPU seconds and the anonymous memory of each process that still runs."""
+    found = {}
+    for pid in programs:
+        try:
+            found[pid] = cpu_seconds(pid), anonymous_mb(pid)
+        except (OSError, StopIteration):
+            pass  # The process has ended.
+    return found
+
+
+def measure(lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str, str], float]) -> bool:
+    """Runs the phases in a new lab, and returns whether all have finished."""
+    start = time.monotonic()
+    print(f"\n{lab.title} (load {load_average()}, {available_mb():.0f} MB free)", flush=True)
+    try:
+        lab.up()
+        info = get_json(engine_socket(lab.name, "a"), "/info")
+        print(f"  up after {time.monotonic() - start:.0f} s: Docker {info['ServerVersion']}, {info['Driver']}", flush=True)
+        phases = Run(lab, args, figures)
+        has_finished = True
+        for phase in (it for it in PHASES if it == "deploy" or it in (args.phases or PHASES)):
+            try:
+                getattr(phases, phase)()
+            except FAILURES as error:
+                print(f"  {phase} did not finish: {error}", flush=True)
+                has_finished = False
+                if phase in ("deploy", "update"):
+                    break
+        return has_finished
+    except FAILURES as error:
+        print(f"  the lab did not start: {error}", flush=True)
+        return False
+    finally:
+        remove(lab)
+        print(f"  removed; {time.monotonic() - start:.0f} s in all", flush=True)
+
+
+def remove(lab: Lab) -> None:
+    """Thousands of processes may take longer to end than `fizz lab down` waits, so it is tried several times."""
+    for _ in range(10):
+        try:
+            return lab.down()
+        except RuntimeError as error:
+            print(f"  {error}", flush=True)
+    lab.down()
+
+
+def wait_for_idle_machine() -> None:
+    """The kernel goes on removing a lab's namespaces after the lab has ended. Gives up on a machine that stays busy."""
+    for _ in range(60):
+        before = machine_cpu_seconds()
+        time.sleep(1)
+        if machine_cpu_seconds() - before < 0.2:
+            return
+    print("\nThe machine is busy with other work.", flush=True)
+
+
+def compare(fizz: dict[tuple[str, str], float], swarm: dict[tuple[str, str], float]) -> None:
+    print()
+    for key in fizz | swarm:
+        name, unit = key
+        values = [f"{figures[key]:.3f} {unit}" if key in figures else "no result" for figures in (fizz, swarm)]
+        line = f"{name}: Fizz {values[0]}, Swarm {values[1]}"
+        if key in fizz and key in swarm:
+            report_figure(f"{line}, ratio {fizz[key] / swarm[key]:.2f}", "below 1", fizz[key] < swarm[key])
+        else:
+            print(line)
+
+
+def parse_args() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("fizz", type=Path)
+    parser.add_argument("phases", nargs="*", metavar="PHASE", help="default: all")
+    parser.add_argument("--nodes", type=int, default=10)
+    parser.add_argument("--containers", type=int, default=1000)
+    parser.add_argument("--services", type=int, help="default: one for every 50 containers")
+    parser.add_argument("--updated", type=int, help="services in the update; default: a quarter")
+    parser.add_argument("--only", choices=["fizz", "swarm"])
+    parser.add_argument("--limit", type=float, default=600, help="seconds for each phase")
+    parser.add_argument("--rest", type=float, default=60, help="seconds of the measurement at rest")
+    args = parser.parse_intermixed_args()
+    args.services = args.services or math.ceil(args.containers / 50)
+    args.updated = args.updated or math.ceil(args.services / 4)
+    if unknown := set(args.phases) - set(PHASES):
+        parser.error(f"there is no phase {', '.join(sorted(unknown))}")
+    if args.nodes < MANAGERS:
+        parser.error(f"--nodes must be at least {MANAGERS}")
+    if args.containers < 1 or args.containers % args.services or not 0 < args.containers // args.services <= REPLICAS_MAX:
+        parser.error(f"--services must divide --containers into equal services of 1 to {REPLICAS_MAX} replicas")
+    if not 0 < args.updated <= args.services:
+        parser.error(f"--updated must be 1 to {args.services}")
+    return args
+
+
+def main() -> None:
+    args = parse_args()
+    keep_data_in_memory()
+    # SIGTERM must remove the lab and restore the limits, too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    print(f"{args.nodes} nodes, {args.containers} containers in {args.services} services, {args.updated} of them updated")
+    if not has_ipvs():
+        print("The kernel has no IPVS, so Swarm's services use `endpoint_mode: dnsrr` and set up no load balancer.")
+    if not Path("/sys/module/wireguard").exists():
+        print("The kernel has not loaded WireGuard. Without it, Fizz's own implementation counts among its processes.")
+    contenders = [it for it in (Fizz, Swarm) if args.only in (None, it.title.lower())]
+    figures: list[dict[tuple[str, str], float]] = [{} for _ in contenders]
+    finished = []
+    with raised_limits(args.containers):
+        for contender, results in zip(contenders, figures):
+            if finished:
+                wait_for_idle_machine()
+            lab = contender(f"bench-load-{contender.title.lower()}", args.nodes, args.fizz, args.fizz)
+            finished.append(measure(lab, args, results))
+    if not args.only:
+        compare(*figures)
+    sys.exit(0 if all(finished) else 1)
+
+
+if __name__ == "__main__":
+    main()
