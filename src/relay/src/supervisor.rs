@@ -1,9 +1,9 @@
-//! The relay's process, from the daemon's side: starts, adopts, configures, replaces and stops it.
+//! The relay's process, from the daemon's side: what it is sent, and what outlasts it.
 
-use std::{borrow::Cow, io, net::SocketAddr, os::fd::RawFd, path::PathBuf};
+use std::{borrow::Cow, io, net::SocketAddr, path::PathBuf};
 
 use fizz_federation::{GatewayConfig, PrivateKey};
-use fizz_subprocess::{Launcher, Listeners, Subprocess};
+use fizz_subprocess::{self as subprocess, Channel, Program, Protocol};
 use socket2::SockRef;
 
 use crate::{
@@ -24,11 +24,8 @@ pub struct Listen {
 /// Keeps a relay running. If it is dropped, the relay continues, and the next supervisor of the directory adopts it.
 #[derive(Debug)]
 pub struct Supervisor {
-    launcher: Launcher,
-    listeners: Listeners,
-    key: PrivateKey,
-    /// Taken out during each call, so that a failed or cancelled call leaves no half-used channel.
-    relay: Option<Running>,
+    process: subprocess::Supervisor<Control>,
+    protocol: Control,
 }
 
 impl Supervisor {
@@ -39,16 +36,11 @@ impl Supervisor {
         directory: impl Into<PathBuf>,
         key: PrivateKey,
     ) -> Self {
-        let listeners = Listeners::new(|socket| {
+        let process = subprocess::Supervisor::new(program.into(), directory.into(), |socket| {
             SockRef::from(socket).set_freebind_v4(true)?;
             link::configure(socket)
         });
-        Self {
-            launcher: Launcher::new(&RELAY, program.into(), directory.into()),
-            listeners,
-            key,
-            relay: None,
-        }
+        Self { process, protocol: Control { key } }
     }
 
     /// Makes a relay of this build run with a configuration. Returns its report, and the addresses that could not be
@@ -58,95 +50,51 @@ impl Supervisor {
         listen: Listen,
         config: &GatewayConfig,
     ) -> io::Result<(Report, Vec<(SocketAddr, io::Error)>)> {
-        let (mut current, mut predecessor) = (self.relay.take(), None);
-        if current.is_none() {
-            let build = self.launcher.build()?;
-            match self.launcher.adopt(&Request::Identify, &mut self.listeners).await? {
-                Some((process, its_build)) if its_build == build => {
-                    current = Some(Running::new(process))
-                }
-                other => predecessor = other.map(|(process, _)| process),
-            }
-        }
-        let wanted =
-            [(Peers::Neighbours, listen.neighbours), (Peers::ImportClients, listen.import_clients)];
-        let (peers, addresses): (Vec<_>, Vec<_>) =
-            wanted.into_iter().filter_map(|it| Some((it.0, it.1?))).unzip();
-        let (mut bound, mut unbound) = (vec![], vec![]);
-        for (index, socket) in self.listeners.reconcile(&addresses).into_iter().enumerate() {
-            match socket {
-                Ok(socket) => bound.push((peers[index], socket)),
-                Err(error) => unbound.push((addresses[index], error)),
-            }
-        }
-        if let Some(mut relay) = current {
-            match relay.update(&bound, &self.key, config).await {
-                Ok(report) => {
-                    self.relay = Some(relay);
-                    return Ok((report, unbound));
-                }
-                Err(error) => relay.process.kill_if_hung(&error).await,
-            }
-        }
-        let (process, candidate) = self.launcher.start().await?;
-        let (mut relay, mut report) = (Running::new(process), Report::default());
-        let configured = relay.update(&bound, &self.key, config).await.map(|it| report = it);
-        self.launcher.promote(candidate, configured)?;
-        if let Some(mut predecessor) = predecessor
-            && let Err(error) = predecessor.channel.call::<()>(&Request::Drain).await
-        {
-            predecessor.kill_if_hung(&error).await;
-        }
-        self.relay = Some(relay);
-        Ok((report, unbound))
+        let neighbours = listen.neighbours.map(|address| (Peers::Neighbours, address));
+        let clients = listen.import_clients.map(|address| (Peers::ImportClients, address));
+        let listen: Vec<_> = neighbours.into_iter().chain(clients).collect();
+        let applied = self.process.apply(&mut self.protocol, &listen, config).await?;
+        let unbound = applied.unbound.into_iter().map(|((_, address), error)| (address, error));
+        Ok((applied.report, unbound.collect()))
     }
 
     /// Ends the relay and its connections, also if an earlier daemon has started it.
     pub async fn stop(&mut self) -> io::Result<()> {
-        self.relay = None;
-        // The process is looked up again, as the id of one that has exited may be another's by now.
-        if let Some((mut process, _)) =
-            self.launcher.adopt(&Request::Identify, &mut self.listeners).await?
-        {
-            process.kill().await;
-        }
-        self.listeners.reconcile(&[]);
-        self.launcher.remove_sockets()
+        self.process.kill().await
     }
 }
 
-/// A running relay, and what it was sent on this channel.
 #[derive(Debug)]
-struct Running {
-    process: Subprocess,
-    sockets: Option<Vec<(Peers, RawFd)>>,
-    config: Option<GatewayConfig>,
+struct Control {
+    key: PrivateKey,
 }
 
-impl Running {
-    fn new(process: Subprocess) -> Self {
-        Self { process, sockets: None, config: None }
+impl Protocol for Control {
+    type Request = Request<'static>;
+    type Config = GatewayConfig;
+    type Role = Peers;
+    type Report = Report;
+
+    const PROGRAM: Program = RELAY;
+    const IDENTIFY: Self::Request = Request::Identify;
+    const DRAIN: Self::Request = Request::Drain;
+    const REPORT: Self::Request = Request::Report;
+
+    fn listen(peers: Vec<Peers>) -> Self::Request {
+        Request::Listen(peers)
     }
 
-    /// Sends what has changed. The sockets are last, so that a new relay accepts no connection that it can't route yet.
-    async fn update(
+    async fn configure(
         &mut self,
-        sockets: &[(Peers, RawFd)],
-        key: &PrivateKey,
+        channel: &mut Channel,
         config: &GatewayConfig,
-    ) -> io::Result<Report> {
-        let channel = &mut self.process.channel;
-        if self.config.as_ref() != Some(config) {
-            channel
-                .call::<()>(&Request::Configure(Cow::Borrowed(key), Cow::Borrowed(config)))
-                .await?;
-            self.config = Some(config.clone());
+        sent: &mut Option<GatewayConfig>,
+    ) -> io::Result<()> {
+        if sent.as_ref() != Some(config) {
+            let request = Request::Configure(Cow::Borrowed(&self.key), Cow::Borrowed(config));
+            channel.call::<()>(&request).await?;
+            *sent = Some(config.clone());
         }
-        if self.sockets.as_deref() != Some(sockets) {
-            let (peers, descriptors): (Vec<Peers>, Vec<RawFd>) = sockets.iter().copied().unzip();
-            channel.call_with_sockets::<()>(&Request::Listen(peers), &descriptors).await?;
-            self.sockets = Some(sockets.to_vec());
-        }
-        channel.call(&Request::Report).await
+        Ok(())
     }
 }

@@ -58,7 +58,7 @@ impl Channel {
     }
 
     /// Sends a request with sockets, and returns its answer with the sockets of that.
-    pub async fn call_with_sockets<T: DeserializeOwned>(
+    pub(crate) async fn call_with_sockets<T: DeserializeOwned>(
         &mut self,
         request: &impl Serialize,
         sockets: &[RawFd],

@@ -1,19 +1,19 @@
 //! Processes without root that face the network and outlive the daemon, such as the HTTP proxy.
 //!
-//! The daemon starts one with a [`Launcher`], binds its [`Listeners`], and configures it over a [`Channel`]. The process
-//! itself begins by entering a [`Sandbox`].
+//! In the daemon, a [`Supervisor`] starts one, binds its ports, and configures it over a [`Channel`]. The process itself
+//! runs in a [`Sandbox`], which answers that channel.
 
 mod channel;
-mod launcher;
 mod listeners;
 mod privileges;
+mod process;
 mod program;
 mod sandbox;
 mod subscriber;
+mod supervisor;
 
 pub use channel::Channel;
-pub use launcher::{Candidate, Launcher, Subprocess};
-pub use listeners::Listeners;
 pub use program::{Build, Program};
-pub use sandbox::Sandbox;
+pub use sandbox::{Acceptors, Sandbox};
 pub use subscriber::subscriber;
+pub use supervisor::{Applied, Protocol, Supervisor};

@@ -17,15 +17,13 @@ use crate::channel::SOCKETS_MAX;
 
 /// The sockets by their addresses.
 #[derive(Debug)]
-pub struct Listeners {
+pub(crate) struct Listeners {
     sockets: BTreeMap<SocketAddr, TcpListener>,
     configure: fn(&OwnedFd) -> io::Result<()>,
 }
 
 impl Listeners {
-    /// No sockets. `configure` sets the options of each new one, which its connections inherit.
-    #[must_use]
-    pub fn new(configure: fn(&OwnedFd) -> io::Result<()>) -> Self {
+    pub(crate) fn new(configure: fn(&OwnedFd) -> io::Result<()>) -> Self {
         Self { sockets: BTreeMap::new(), configure }
     }
 
@@ -42,7 +40,7 @@ impl Listeners {
 
     /// Closes the sockets that are not wanted, and binds the missing ones. Returns the descriptor for each address, which
     /// is open until the next call.
-    pub fn reconcile(&mut self, wanted: &[SocketAddr]) -> Vec<io::Result<RawFd>> {
+    pub(crate) fn reconcile(&mut self, wanted: &[SocketAddr]) -> Vec<io::Result<RawFd>> {
         let addresses: Vec<_> = wanted.iter().map(|address| self.resolve(*address)).collect();
         for (_, listener) in self.sockets.extract_if(.., |address, _| !addresses.contains(address))
         {

@@ -5,35 +5,21 @@ mod workers;
 
 use std::{
     ffi::OsString,
-    io::{self, Write},
-    num::NonZero,
-    os::fd::OwnedFd,
+    io,
+    os::unix::net::UnixListener,
     path::{Path, PathBuf},
     process::ExitCode,
-    thread,
-    time::Duration,
 };
 
 use fizz_subprocess::{Channel, Sandbox};
-use tokio::{
-    net::UnixListener,
-    runtime,
-    signal::unix::{SignalKind, signal},
-    sync::Mutex,
-    task::JoinSet,
-    time::{sleep, timeout},
-};
-use tokio_util::sync::CancellationToken;
+use tokio::{runtime, time::timeout};
 
-use self::workers::{Acceptors, Workers};
+use self::workers::Workers;
 use super::{
     control::{PROXY, Request},
     limits::{CONNECTIONS_MAX, DRAIN_TIMEOUT, WORKERS_MAX},
     server::Server,
 };
-
-/// How often idle connections to backends are closed, and the control socket's file is checked.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The path of the control socket, if these arguments of the program ask for the proxy.
 pub fn control_socket(arguments: impl Iterator<Item = OsString>) -> Option<PathBuf> {
@@ -46,125 +32,64 @@ pub fn control_socket(arguments: impl Iterator<Item = OsString>) -> Option<PathB
 /// The calling process must have one thread, and must not use any descriptor but the standard streams.
 #[must_use]
 pub fn serve(control: &Path) -> ExitCode {
-    match run(control) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let _ = writeln!(io::stderr(), "{error}");
-            ExitCode::FAILURE
-        }
-    }
+    Sandbox::run(&PROXY, control, run)
 }
 
-fn run(control: &Path) -> io::Result<()> {
-    let threads = thread::available_parallelism().map_or(1, NonZero::get).min(WORKERS_MAX);
-    let (sandbox, listener) = Sandbox::enter(&PROXY, control)?;
+fn run(sandbox: &'static Sandbox, listener: UnixListener) -> io::Result<()> {
     // Each client may have a connection to a backend.
     let clients = u32::try_from(sandbox.descriptors / 2).unwrap_or(u32::MAX);
     let connections_max = clients.clamp(1, CONNECTIONS_MAX);
 
     // These live as long as the process. References spare each request the shared counters of an `Arc`.
-    let server = &*Box::leak(Box::new(Server::new(threads)?));
+    let server = &*Box::leak(Box::new(Server::new(sandbox.cores.min(WORKERS_MAX))?));
     let workers = &*Box::leak(Box::new(Workers::start(server, connections_max)?));
-    let (acceptors, stop) = (Mutex::default(), CancellationToken::new());
-    let process = &*Box::leak(Box::new(Process { sandbox, server, workers, acceptors, stop }));
+    let session = |channel| answer(sandbox, server, workers, channel);
+    let maintain = || {
+        server.close_expired_connections();
+        true
+    };
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        process.serve_control(UnixListener::from_std(listener)?).await?;
-        process.drain().await;
+        sandbox.serve(listener, session, maintain).await?;
+        server.drain();
+        let _ = timeout(DRAIN_TIMEOUT, workers.wait_until_idle()).await;
         Ok(())
     })
 }
 
-struct Process {
-    sandbox: Sandbox,
-    server: &'static Server,
+async fn answer(
+    sandbox: &Sandbox,
+    server: &Server,
     workers: &'static Workers,
-    acceptors: Mutex<Acceptors>,
-    /// Cancelled when the daemon has asked the proxy to drain.
-    stop: CancellationToken,
-}
-
-impl Process {
-    /// Answers the daemon until it is time to drain. Then it closes all control connections, so the daemon starts a
-    /// successor.
-    async fn serve_control(&'static self, listener: UnixListener) -> io::Result<()> {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut sessions = JoinSet::new();
-        let accept = async {
-            loop {
-                match listener.accept().await {
-                    Ok((stream, _)) => drop(sessions.spawn(self.session(Channel::new(stream)))),
-                    Err(_) => sleep(MAINTENANCE_INTERVAL).await,
-                }
-                while sessions.try_join_next().is_some() {}
-            }
-        };
-        let maintain_until_deleted = async {
-            while !self.sandbox.is_orphaned() {
-                self.server.close_expired_connections();
-                sleep(MAINTENANCE_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            () = accept => {}
-            () = maintain_until_deleted => {}
-            () = self.stop.cancelled() => {}
-            _ = terminate.recv() => {}
-        }
-        sessions.shutdown().await;
-        Ok(())
-    }
-
-    async fn session(&self, mut channel: Channel) -> io::Result<()> {
-        loop {
-            let (request, sockets) = channel.receive().await?;
-            self.answer(&mut channel, request, sockets).await?;
-        }
-    }
-
-    async fn answer(
-        &self,
-        channel: &mut Channel,
-        request: Request<'static>,
-        sockets: Vec<OwnedFd>,
-    ) -> io::Result<()> {
+    mut channel: Channel,
+) -> io::Result<()> {
+    loop {
+        let (request, sockets) = channel.receive().await?;
         match request {
-            Request::Identify => {
-                let acceptors = self.acceptors.lock().await;
-                return channel.send(&self.sandbox.build, &acceptors.descriptors()).await;
-            }
+            Request::Identify => sandbox.identify(&mut channel).await?,
+            Request::Drain => return sandbox.drain(&mut channel).await,
             Request::ExportCertificates => {
-                return channel.send(&self.server.export_certificates()?, &[]).await;
+                channel.send(&server.export_certificates()?, &[]).await?
             }
-            Request::Stats => {
-                return channel.send(&self.server.stats(self.workers.connections()), &[]).await;
-            }
+            Request::Stats => channel.send(&server.stats(workers.connections()), &[]).await?,
             Request::Log { from, count } => {
-                return channel.send(&self.server.read_log(from, count), &[]).await;
+                channel.send(&server.read_log(from, count), &[]).await?
             }
-            Request::Drain => {
-                let _stop_after_answer = self.stop.drop_guard_ref();
-                self.acceptors.lock().await.close().await;
-                return channel.send(&(), &[]).await;
+            Request::Ping => {
+                workers.ping().await;
+                channel.send(&(), &[]).await?;
             }
-            Request::Ping => self.workers.ping().await,
             Request::Listen(schemes) => {
-                let mut acceptors = self.acceptors.lock().await;
-                acceptors.close().await;
-                for (socket, scheme) in sockets.into_iter().zip(schemes) {
-                    acceptors.add(self.workers, socket.into(), scheme)?;
-                }
+                workers.listen(&mut *sandbox.close_listeners().await, sockets, schemes)?;
+                channel.send(&(), &[]).await?;
             }
-            Request::SetRoutes(routes) => self.server.set_routes(routes.into_owned()),
+            Request::SetRoutes(routes) => {
+                server.set_routes(routes.into_owned());
+                channel.send(&(), &[]).await?;
+            }
             Request::SetCertificates(certificates) => {
-                self.server.set_certificates(certificates.into_owned());
+                server.set_certificates(certificates.into_owned());
+                channel.send(&(), &[]).await?;
             }
         }
-        channel.send(&(), &[]).await
-    }
-
-    async fn drain(&self) {
-        self.acceptors.lock().await.close().await;
-        self.server.drain();
-        let _ = timeout(DRAIN_TIMEOUT, self.workers.wait_until_idle()).await;
     }
 }

@@ -7,19 +7,19 @@ use std::{
     future::pending,
     io,
     net::{SocketAddr, TcpListener, TcpStream},
-    os::fd::{AsRawFd, RawFd},
+    os::fd::OwnedFd,
     sync::Arc,
     thread,
     time::Duration,
 };
 
+use fizz_subprocess::Acceptors;
 use nix::libc::{SOCK_CLOEXEC, SOCK_NONBLOCK};
 use socket2::SockRef;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     runtime::{self, Handle},
     sync::{Semaphore, mpsc},
-    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -108,6 +108,25 @@ impl Workers {
         let _ = self.capacity.acquire_many(self.connections_max).await;
     }
 
+    /// Accepts connections at sockets. The first worker does that, so that a proxy with little load uses one thread only.
+    pub(super) fn listen(
+        &'static self,
+        acceptors: &mut Acceptors,
+        sockets: Vec<OwnedFd>,
+        schemes: Vec<Scheme>,
+    ) -> io::Result<()> {
+        let _context = self.workers[0].runtime.enter();
+        for (socket, scheme) in sockets.into_iter().zip(schemes) {
+            let listener = Arc::new(TcpListener::from(socket));
+            // SAFETY: the `Arc` keeps the one descriptor of the listener open for as long as it is registered.
+            let registered = unsafe {
+                AsyncFd::register_with_interest(Arc::clone(&listener), Interest::READABLE)
+            }?;
+            acceptors.add(listener, self.accept(registered, scheme));
+        }
+        Ok(())
+    }
+
     async fn accept(&self, listener: AsyncFd<Arc<TcpListener>>, scheme: Scheme) {
         // At the limit, connections wait in the kernel's queue.
         while let Ok(permit) = Arc::clone(&self.capacity).acquire_owned().await {
@@ -130,41 +149,4 @@ impl Workers {
 fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (socket, peer) = SockRef::from(listener).accept4(SOCK_NONBLOCK | SOCK_CLOEXEC)?;
     Ok((socket.into(), peer.as_socket().ok_or(io::ErrorKind::InvalidData)?))
-}
-
-/// The listening sockets, and a task for each.
-#[derive(Default)]
-pub(super) struct Acceptors {
-    listeners: Vec<Arc<TcpListener>>,
-    tasks: JoinSet<()>,
-}
-
-impl Acceptors {
-    /// Accepts connections at a socket. The first worker does that, so that a proxy with little load uses one thread
-    /// only.
-    pub(super) fn add(
-        &mut self,
-        workers: &'static Workers,
-        listener: TcpListener,
-        scheme: Scheme,
-    ) -> io::Result<()> {
-        let _context = workers.workers[0].runtime.enter();
-        let listener = Arc::new(listener);
-        // SAFETY: the `Arc` keeps the one descriptor of the listener open for as long as it is registered.
-        let registered =
-            unsafe { AsyncFd::register_with_interest(Arc::clone(&listener), Interest::READABLE) }?;
-        self.tasks.spawn(workers.accept(registered, scheme));
-        self.listeners.push(listener);
-        Ok(())
-    }
-
-    /// Closes all sockets. Every connection that was accepted is served.
-    pub(super) async fn close(&mut self) {
-        self.tasks.shutdown().await;
-        self.listeners.clear();
-    }
-
-    pub(super) fn descriptors(&self) -> Vec<RawFd> {
-        self.listeners.iter().map(AsRawFd::as_raw_fd).collect()
-    }
 }
