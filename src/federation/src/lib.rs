@@ -5,7 +5,6 @@
 //! state machine of one gateway's sessions.
 
 mod address;
-mod budget;
 mod config;
 mod endorsement;
 mod gateway;
@@ -16,9 +15,9 @@ mod report;
 mod simulation;
 
 pub use address::{InvalidAddress, LINK_PORT, LinkAddress, is_routable};
-pub use budget::Budget;
 pub use config::{Export, GatewayConfig, Import, LinkConfig, Replicas, Role};
 pub use endorsement::{Endorsement, PrivateKey, PublicKey};
+pub use fizz_model::Budget;
 pub use gateway::{Action, Event, Gateway, Route};
 pub use invitation::{INVITATION_LIFETIME, InvalidInvitation, Invitation};
 pub use message::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use fizz_model::{Millis, MonotonicTime};
+use fizz_model::{Budget, Millis, MonotonicTime};
 
 /// The rate at which queries of one client are forwarded, and the size of its burst.
 pub(super) const FORWARDED_PER_SECOND_MAX: u64 = 100;
@@ -16,9 +16,9 @@ pub(super) const PENDING_MAX: usize = 512;
 /// The number of clients with a token bucket: more than the containers that fit on a node.
 const CLIENTS_MAX: usize = 4096;
 
-/// One token, in the unit of the buckets: thousandths of tokens, as time is in milliseconds.
-const TOKEN: u64 = 1000;
-const BUCKET_SIZE: u64 = FORWARDED_PER_SECOND_MAX * TOKEN;
+/// The cost of a query, and the budget of a client.
+const QUERY_COST: Millis = Millis(1_000 / FORWARDED_PER_SECOND_MAX);
+const BURST: Millis = Millis::from_secs(1);
 
 /// Why a query is not forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,24 +32,14 @@ pub(super) enum Refusal {
 /// The token buckets of the clients, and the number of pending queries.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
-    clients: BTreeMap<IpAddr, Bucket>,
+    clients: BTreeMap<IpAddr, Client>,
     pending: usize,
 }
 
-#[derive(Debug)]
-struct Bucket {
-    tokens: u64,
-    updated_at: MonotonicTime,
+#[derive(Debug, Default)]
+struct Client {
+    budget: Budget,
     pending: usize,
-}
-
-impl Bucket {
-    fn refill(&mut self, now: MonotonicTime) {
-        let Millis(elapsed) = now - self.updated_at;
-        self.tokens = BUCKET_SIZE
-            .min(self.tokens.saturating_add(elapsed.saturating_mul(FORWARDED_PER_SECOND_MAX)));
-        self.updated_at = now;
-    }
 }
 
 impl Limits {
@@ -59,19 +49,17 @@ impl Limits {
             return Err(Refusal::TotalLimit);
         }
         if CLIENTS_MAX <= self.clients.len() && !self.clients.contains_key(&client) {
-            self.remove_idle_clients(now);
+            self.clients.retain(|_, client| 0 < client.pending || !client.budget.is_full(now));
             if CLIENTS_MAX <= self.clients.len() {
                 return Err(Refusal::TotalLimit);
             }
         }
-        let full = Bucket { tokens: BUCKET_SIZE, updated_at: now, pending: 0 };
-        let bucket = self.clients.entry(client).or_insert(full);
-        bucket.refill(now);
-        if bucket.tokens < TOKEN || PENDING_PER_CLIENT_MAX <= bucket.pending {
+        let client = self.clients.entry(client).or_default();
+        if PENDING_PER_CLIENT_MAX <= client.pending || !client.budget.spend(QUERY_COST, BURST, now)
+        {
             return Err(Refusal::ClientLimit);
         }
-        bucket.tokens -= TOKEN;
-        bucket.pending += 1;
+        client.pending += 1;
         self.pending += 1;
         Ok(())
     }
@@ -79,17 +67,9 @@ impl Limits {
     /// Counts one pending query less.
     pub(super) fn release(&mut self, client: IpAddr) {
         self.pending = self.pending.saturating_sub(1);
-        if let Some(bucket) = self.clients.get_mut(&client) {
-            bucket.pending = bucket.pending.saturating_sub(1);
+        if let Some(client) = self.clients.get_mut(&client) {
+            client.pending = client.pending.saturating_sub(1);
         }
-    }
-
-    /// Removes idle clients, whose buckets are full.
-    fn remove_idle_clients(&mut self, now: MonotonicTime) {
-        self.clients.retain(|_, bucket| {
-            bucket.refill(now);
-            bucket.tokens < BUCKET_SIZE || 0 < bucket.pending
-        });
     }
 }
 

@@ -1,8 +1,8 @@
-//! Limits the requests of each client to a route, by the generic cell rate algorithm (GCRA).
+//! Limits the requests of each client to a route, by a token bucket.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Mutex, time::Duration};
 
-use fizz_model::spec::RateLimit;
+use fizz_model::{Budget, MonotonicTime, spec::RateLimit};
 use fizz_subprocess::subscriber;
 use tokio::time::Instant;
 
@@ -15,10 +15,12 @@ pub(super) struct RateLimiter(Mutex<Clients>);
 
 #[derive(Debug, Default)]
 struct Clients {
-    /// When each client will have its whole burst again. `None` stands for all clients for which there was no room.
-    restored_at: BTreeMap<Option<IpAddr>, Instant>,
-    /// When the table was last searched for clients that can be forgotten.
-    swept_at: Option<Instant>,
+    /// `None` stands for all clients for which there was no room.
+    budgets: BTreeMap<Option<IpAddr>, Budget>,
+    /// The time of the first request, from which the budgets count.
+    start: Option<Instant>,
+    /// When the table was last searched for clients that can be forgotten, in seconds since the start.
+    swept_at: u64,
 }
 
 impl RateLimiter {
@@ -29,28 +31,25 @@ impl RateLimiter {
         client: IpAddr,
         now: Instant,
     ) -> Result<(), Error> {
-        let interval = Duration::from_millis(limit.period_ms) / limit.requests.max(1);
+        let cost = Duration::from_millis(limit.period_ms) / limit.requests.max(1);
+        let burst = cost.saturating_mul(limit.burst.max(1));
         let mut clients = lock(&self.0);
-        let restored_at = clients.entry(subscriber(client), now);
-        let debt = restored_at.saturating_duration_since(now);
-        let tolerance = interval.saturating_mul(limit.burst.saturating_sub(1));
-        if tolerance < debt {
-            return Err(Error::RateLimited(debt - tolerance));
-        }
-        *restored_at = now + debt + interval;
-        Ok(())
+        let now = now.saturating_duration_since(*clients.start.get_or_insert(now));
+        let budget = clients.entry(subscriber(client), now);
+        budget.spend_precisely(cost, burst, now).map_err(Error::RateLimited)
     }
 }
 
 impl Clients {
-    fn entry(&mut self, client: IpAddr, now: Instant) -> &mut Instant {
-        if self.swept_at.is_none_or(|time| time + Duration::from_secs(1) <= now) {
-            self.restored_at.retain(|_, restored_at| now < *restored_at);
-            self.swept_at = Some(now);
+    fn entry(&mut self, client: IpAddr, now: Duration) -> &mut Budget {
+        if self.swept_at < now.as_secs() {
+            self.swept_at = now.as_secs();
+            let now = MonotonicTime(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
+            self.budgets.retain(|_, budget| !budget.is_full(now));
         }
-        let has_room = self.restored_at.len() < RATE_LIMITED_CLIENTS_MAX
-            || self.restored_at.contains_key(&Some(client));
-        self.restored_at.entry(has_room.then_some(client)).or_insert(now)
+        let has_room = self.budgets.len() < RATE_LIMITED_CLIENTS_MAX
+            || self.budgets.contains_key(&Some(client));
+        self.budgets.entry(has_room.then_some(client)).or_default()
     }
 }
 
