@@ -8,3 +8,5 @@ pub mod http_client;
 pub mod platform;
 pub mod tick;
 pub mod tls;
+#[cfg(target_os = "linux")]
+pub mod tun;

@@ -7,13 +7,12 @@ use std::{
     fs::File,
     io::{self, Read, Write},
     num::NonZero,
-    os::fd::AsRawFd,
     sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
 
-use nix::{errno::Errno, libc};
+use nix::libc;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::Instant};
 
@@ -41,19 +40,7 @@ pub struct Quality {
 
 /// Creates a TUN device in this thread's network namespace. It exists until the file is closed.
 pub(super) fn create_device(name: &str) -> io::Result<File> {
-    let file = File::options().read(true).write(true).open("/dev/net/tun")?;
-    // A `struct ifreq` of netdevice(7): the name, and then the flags.
-    let mut request = [0_u8; 64];
-    let flags = u16::try_from(libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR)
-        .map_err(io::Error::other)?;
-    (&mut request[..libc::IFNAMSIZ - 1]).write_all(name.as_bytes())?;
-    (&mut request[libc::IFNAMSIZ..]).write_all(&flags.to_ne_bytes())?;
-    // SAFETY: the buffer is longer than a `struct ifreq`, and outlives the call.
-    Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, request.as_mut_ptr()) })?;
-    let offloads = libc::c_ulong::from(libc::TUN_F_CSUM | libc::TUN_F_TSO4);
-    // SAFETY: the argument of this request is a number, not a pointer.
-    Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETOFFLOAD, offloads) })?;
-    Ok(file)
+    fizz_io::tun::create(name, libc::TUN_F_CSUM | libc::TUN_F_TSO4, 0)
 }
 
 /// Starts the threads for both directions. They run until the process ends.

@@ -1,28 +1,20 @@
-//! A TUN device (the kernel's `Documentation/networking/tuntap.rst`): packets that are sent to the link are read from a file,
-//! and packets that are written to the file arrive from the link. The link is removed when the file is closed.
+//! Reads and writes the packets of the [TUN device](tun). The link is removed when its file is closed.
 //!
 //! TCP streams are passed in [large packets](offload), which the `tun` crate does not support; and its licence is a different
 //! one.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, IoSlice, Read, Write},
-    os::{
-        fd::{AsRawFd, RawFd},
-        unix::fs::OpenOptionsExt,
-    },
-    path::Path,
     sync::Arc,
 };
 
+use fizz_io::tun;
 use gotatun::{
     packet::{Ip, Packet, PacketBufPool},
     tun::{IpRecv, IpSend, MtuWatcher},
 };
-use nix::{
-    libc,
-    sys::socket::{AddressFamily, SockFlag, SockType, socket},
-};
+use nix::libc;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     sync::{mpsc, watch},
@@ -30,9 +22,6 @@ use tokio::{
 };
 
 use super::offload::{self, OFFLOADS, READ_BYTES_MAX};
-
-/// The file by which TUN devices are created.
-const CLONE_DEVICE: &str = "/dev/net/tun";
 
 /// The most packets that are read or written together. The last one that is read may be split into several more.
 const BATCH_PACKETS_MAX: usize = 128;
@@ -65,38 +54,19 @@ pub(super) struct Writer {
 impl Tun {
     /// Creates a device in this thread's network namespace. Fails if a link of this name exists.
     pub(super) fn new(name: &str) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).custom_flags(libc::O_NONBLOCK | libc::O_CLOEXEC);
-        let file = options.open(Path::new(CLONE_DEVICE))?;
-        let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_VNET_HDR | libc::IFF_TUN_EXCL;
-        let mut request = LinkRequest::new(name)?;
-        // The kernel's field is a `short`, so only the lower 16 bits are copied. IFF_TUN_EXCL is its sign bit.
-        request.value[..2].copy_from_slice(&flags.to_ne_bytes()[..2]);
-        request.send(file.as_raw_fd(), libc::TUNSETIFF)?;
-        // SAFETY: the argument of this request is a number, not a pointer.
-        let result = unsafe {
-            libc::ioctl(file.as_raw_fd(), libc::TUNSETOFFLOAD, libc::c_ulong::from(OFFLOADS))
-        };
-        if result < 0 {
-            return Err(io::Error::last_os_error());
-        }
+        let file = tun::create(name, OFFLOADS, libc::O_NONBLOCK)?;
+        tun::set_queue_length(name, QUEUE_PACKETS_MAX)?;
         // SAFETY: a `File` has one descriptor, which is open until it is dropped, and nothing replaces the `File` in
         // the `AsyncFd`.
         let file = unsafe { AsyncFd::register(file) }.map_err(io::Error::from)?;
         let tun = Self { name: name.into(), file: Arc::new(file), mtu: watch::Sender::new(0) };
         tun.update_mtu()?;
-        let mut request = LinkRequest::new(name)?;
-        request.value[..4].copy_from_slice(&QUEUE_PACKETS_MAX.to_ne_bytes());
-        request.send_by_socket(libc::SIOCSIFTXQLEN)?;
         Ok(tun)
     }
 
     /// Reads the MTU. Fails when the link is gone.
     pub(super) fn update_mtu(&self) -> io::Result<()> {
-        let mut request = LinkRequest::new(&self.name)?;
-        request.send_by_socket(libc::SIOCGIFMTU)?;
-        let [a, b, c, d, ..] = request.value;
-        let mtu = u16::try_from(i32::from_ne_bytes([a, b, c, d])).unwrap_or(u16::MAX);
+        let mtu = u16::try_from(tun::mtu(&self.name)?).unwrap_or(u16::MAX);
         self.mtu.send_if_modified(|current| std::mem::replace(current, mtu) != mtu);
         Ok(())
     }
@@ -111,38 +81,6 @@ impl Tun {
             Writer { queue, _task: task },
             Reader { file: self.file.clone(), mtu: self.mtu.subscribe(), buffer },
         )
-    }
-}
-
-/// A request about a link: `struct ifreq` (netdevice(7)).
-#[repr(C)]
-struct LinkRequest {
-    name: [u8; libc::IFNAMSIZ],
-    value: [u8; 24],
-}
-
-impl LinkRequest {
-    fn new(link: &str) -> io::Result<Self> {
-        let mut name = [0; libc::IFNAMSIZ];
-        if name.len() <= link.len() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the name is too long"));
-        }
-        name[..link.len()].copy_from_slice(link.as_bytes());
-        Ok(Self { name, value: [0; 24] })
-    }
-
-    /// Sends the request by any socket, which is possible for all requests that do not need the device's file.
-    fn send_by_socket(&mut self, number: libc::Ioctl) -> io::Result<()> {
-        let any_socket =
-            socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
-        self.send(any_socket.as_raw_fd(), number)
-    }
-
-    fn send(&mut self, file: RawFd, number: libc::Ioctl) -> io::Result<()> {
-        // SAFETY: all requests for which this is called read and write a `struct ifreq`, which has the size of `Self`, during
-        // the call only. The kernel copies it, so it needs no alignment.
-        let result = unsafe { libc::ioctl(file, number, std::ptr::from_mut(self)) };
-        if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 }
 
