@@ -13,6 +13,7 @@ use std::{
     thread,
 };
 
+use fizz_io::atomic_file;
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},
@@ -57,20 +58,15 @@ impl Namespace {
     pub fn create_named(name: &str) -> Result<PathBuf, NetworkError> {
         let operation = format!("create the network namespace {name}");
         let path = Self::path_of(name);
-        let created = thread::scope(|scope| {
-            let create = || {
-                fs::create_dir_all(NAMED_DIR)?;
-                if is_namespace(&path)? {
-                    return Ok(());
-                }
-                File::create(&path)?;
-                unshare(CloneFlags::CLONE_NEWNET)?;
-                let current = Some("/proc/thread-self/ns/net");
-                Ok(mount(current, &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
-            };
-            let thread = thread::Builder::new().name("netns".to_owned());
-            let thread = thread.spawn_scoped(scope, create)?;
-            thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+        let created = on_new_thread(|| {
+            fs::create_dir_all(NAMED_DIR)?;
+            if is_namespace(&path)? {
+                return Ok(());
+            }
+            File::create(&path)?;
+            unshare(CloneFlags::CLONE_NEWNET)?;
+            let current = Some("/proc/thread-self/ns/net");
+            Ok(mount(current, &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
         });
         created.map_err(|error| NetworkError::Refused { operation, error })?;
         Ok(path)
@@ -88,10 +84,7 @@ impl Namespace {
             Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
             Err(error) => return Err(refused(error.into())),
         }
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused(error)),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        atomic_file::remove(&path).map_err(refused)
     }
 
     /// The namespace of this thread.
@@ -115,15 +108,10 @@ impl Namespace {
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<T> {
         let reactor = runtime::Handle::current();
-        thread::scope(|scope| {
-            let work = || {
-                setns(&self.0, CloneFlags::CLONE_NEWNET)?;
-                let _reactor = reactor.enter();
-                work()
-            };
-            let thread = thread::Builder::new().name("netns".to_owned());
-            let thread = thread.spawn_scoped(scope, work)?;
-            thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+        on_new_thread(|| {
+            setns(&self.0, CloneFlags::CLONE_NEWNET)?;
+            let _reactor = reactor.enter();
+            work()
         })
     }
 
@@ -141,6 +129,13 @@ impl Namespace {
         };
         result.map_err(|error| error.during(operation))
     }
+}
+
+fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("netns".to_owned()).spawn_scoped(scope, work)?;
+        thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+    })
 }
 
 /// Whether a namespace is mounted at a path. Otherwise there may be only the file on which one was mounted.

@@ -1,6 +1,6 @@
 //! Errors of ingress, the eBPF load balancer for published ports.
 
-use std::{io, path::PathBuf};
+use std::{fmt::Display, io, path::PathBuf};
 
 use aya::maps::MapError;
 
@@ -63,6 +63,14 @@ pub enum IngressError {
     /// Network namespaces have no cookies, by which the programs distinguish the host from its containers.
     #[error("this kernel has no network namespace cookies, which require Linux 5.14 or later")]
     NoCookies,
+}
+
+/// Adds the program and its attach point to an error.
+pub(super) fn attach_error(
+    program: &'static str,
+    at: impl Display,
+) -> impl Fn(String) -> IngressError {
+    move |error| IngressError::Attach { program, attach_point: at.to_string(), error }
 }
 
 /// Adds the map's name to an error.

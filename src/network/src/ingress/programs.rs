@@ -24,10 +24,11 @@ use aya::{
     },
     util::KernelVersion,
 };
+use fizz_io::atomic_file;
 use fizz_model::with_causes;
 use nix::net::if_::{if_nameindex, if_nametoindex};
 
-use super::IngressError;
+use super::{IngressError, error::attach_error};
 
 /// The compiled programs (`ebpf/build.rs`).
 pub(super) static OBJECT: &[u8] =
@@ -175,11 +176,7 @@ impl Programs {
     /// needs no pin to stay.
     fn add_filter(&mut self, attach_point: &AttachPoint) -> Result<(), IngressError> {
         let program = attach_point.role.program();
-        let attach_error = |error: String| IngressError::Attach {
-            program,
-            attach_point: attach_point.name.clone(),
-            error,
-        };
+        let attach_error = attach_error(program, &attach_point.name);
         // The queueing discipline may exist already.
         drop(tc::qdisc_add_clsact(&attach_point.name));
         let classifier: &mut SchedClassifier = get_program(&mut self.loaded, program)?;
@@ -207,11 +204,7 @@ impl Programs {
     /// Attaches a program by a pinned BPF link.
     fn attach(&mut self, attach_point: &AttachPoint) -> Result<(), IngressError> {
         let program = attach_point.role.program();
-        let attach_error = |error: String| IngressError::Attach {
-            program,
-            attach_point: attach_point.name.clone(),
-            error,
-        };
+        let attach_error = attach_error(program, &attach_point.name);
         let pin = self.link_pins.join(pin_name(attach_point));
         let classifier: &mut SchedClassifier = get_program(&mut self.loaded, program)?;
         if let Ok(pinned) = PinnedLink::from_pin(&pin) {
@@ -287,11 +280,7 @@ impl Programs {
     fn attach_socket_programs(&mut self, group: &Path) -> Result<(), IngressError> {
         let file = File::open(group).map_err(IngressError::HostConnections)?;
         for program in SOCKET_PROGRAMS {
-            let attach_error = |error: String| IngressError::Attach {
-                program,
-                attach_point: group.display().to_string(),
-                error,
-            };
+            let attach_error = attach_error(program, group.display());
             let socket_program: &mut CgroupSockAddr = get_program(&mut self.loaded, program)?;
             let id = socket_program
                 .attach(&file, CgroupAttachMode::Single)
@@ -307,8 +296,7 @@ impl Programs {
     /// Attaches the program that traces sockets which start or stop listening.
     pub(super) fn attach_to_listeners(&mut self) -> Result<(), IngressError> {
         let (program, event) = LISTENER_PROGRAM;
-        let attach_error =
-            |error: String| IngressError::Attach { program, attach_point: event.to_owned(), error };
+        let attach_error = attach_error(program, event);
         let kernel_types = Btf::from_sys_fs().map_err(IngressError::NoBtf)?;
         let tracepoint: &mut BtfTracePoint = get_program(&mut self.loaded, program)?;
         tracepoint
@@ -331,10 +319,7 @@ impl Programs {
     fn replace(&self, name: &str, link: FdLink) -> io::Result<()> {
         let pin = self.link_pins.join(name);
         let old = PinnedLink::from_pin(&pin).ok();
-        match fs::remove_file(&pin) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        atomic_file::remove(&pin)?;
         let pinned = link.pin(&pin).map(drop).map_err(io::Error::other);
         drop(old);
         pinned

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::atomic_file;
 use nix::{
     fcntl::{Flock, FlockArg},
     sys::signal::{Signal, kill},
@@ -133,9 +134,7 @@ impl Userspace {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(START_TIMEOUT, response)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        timeout(START_TIMEOUT, response).await?
     }
 
     /// Reads the status of a device.
@@ -164,9 +163,7 @@ impl Userspace {
             }
             parse_response(&String::from_utf8_lossy(&response))
         };
-        timeout(RESPONSE_TIMEOUT, exchange)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        timeout(RESPONSE_TIMEOUT, exchange).await?
     }
 
     /// Stops the process of a device, and waits until its link is removed with it.
@@ -203,10 +200,7 @@ impl Userspace {
             }
         }
         for extension in ["sock", "pid", "log"] {
-            match fs::remove_file(self.file(name, extension)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
+            atomic_file::remove(&self.file(name, extension))?;
         }
         Ok(was_running)
     }

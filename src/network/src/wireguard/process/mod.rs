@@ -12,14 +12,15 @@ mod offload;
 mod tun;
 
 use std::{
-    fs::{self, OpenOptions, Permissions},
+    fs::{self, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::PermissionsExt,
     path::Path,
     process::ExitCode,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use fizz_io::{atomic_file, platform::options_with_mode};
 use fizz_model::{PublicKey, WallTime};
 use futures_util::future::join_all;
 use gotatun::{
@@ -117,9 +118,7 @@ async fn run(name: &str, control: &Path) -> io::Result<()> {
 
 /// Locks the PID file, and writes the PID into it. The process with the lock is the one of the device.
 fn lock(pid_file: &Path) -> io::Result<Flock<fs::File>> {
-    let mut options = OpenOptions::new();
-    options.create(true).write(true).truncate(false).mode(0o600);
-    let file = options.open(pid_file)?;
+    let file = options_with_mode(0o600).create(true).write(true).truncate(false).open(pid_file)?;
     let mut lock = Flock::lock(file, FlockArg::LockExclusiveNonblock)
         .map_err(|(_, error)| io::Error::new(io::Error::from(error).kind(), "already running"))?;
     lock.set_len(0)?;
@@ -128,10 +127,7 @@ fn lock(pid_file: &Path) -> io::Result<Flock<fs::File>> {
 }
 
 fn bind_socket(control: &Path) -> io::Result<UnixListener> {
-    match fs::remove_file(control) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    atomic_file::remove(control)?;
     // The umask prevents that other users connect before the permissions are set.
     let old_mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
     let listener = UnixListener::bind(control);
@@ -237,7 +233,7 @@ async fn serve_client(
 }
 
 async fn with_client_timeout<T>(client: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(CLIENT_TIMEOUT, client).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(CLIENT_TIMEOUT, client).await?
 }
 
 async fn apply(device: &Device<Transports>, change: Change) -> io::Result<()> {
