@@ -66,9 +66,9 @@ mod tests {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut channel = Channel::new(ours);
         for request in [Request::Identify, Request::ExportCertificates, Request::Drain] {
-            channel.send(&request, &[]).await.unwrap();
+            channel.send(&request).await.unwrap();
         }
-        channel.send(&Build("id".to_owned()), &[]).await.unwrap();
+        channel.send(&Build("id".to_owned())).await.unwrap();
         drop(channel);
         let mut bytes = vec![];
         theirs.read_to_end(&mut bytes).await.unwrap();

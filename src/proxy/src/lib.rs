@@ -3,8 +3,8 @@
 //! | Module | Runs in | Content |
 //! |---|---|---|
 //! | `config`, `report`, `control` | both | What the daemon and the proxy tell each other, and how |
-//! | `supervisor`, `client` | the daemon | Binds the ports; starts, replaces and queries the process |
-//! | `process` | the proxy | Drops privileges, starts threads, accepts connections, drains |
+//! | `supervisor`, `client` | the daemon | Configures and queries the process |
+//! | `process` | the proxy | Starts threads, answers the daemon, accepts connections, drains |
 //! | `server` | the proxy | The path of a request |
 //!
 //! The proxy opens no file and resolves no name: all that it knows arrives on its control socket.

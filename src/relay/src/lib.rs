@@ -3,7 +3,7 @@
 //! | Module | Runs in | Content |
 //! |---|---|---|
 //! | `control` | both | What the daemon and the relay tell each other |
-//! | `supervisor` | the daemon | Binds the ports; starts, replaces and queries the process |
+//! | `supervisor` | the daemon | Configures and queries the process |
 //! | `link`, `tls`, `pairing` | both | A connection to a neighbour; how an invitation is accepted |
 //! | `process`, `relay` | the relay | Its control socket; the state that its tasks share |
 //! | `host`, `guest`, `session` | the relay | Accepts and dials connections to neighbours |

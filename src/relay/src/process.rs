@@ -88,13 +88,13 @@ async fn answer(sandbox: &Sandbox, relay: Arc<Relay>, mut channel: Channel) -> i
             Request::Drain => return sandbox.drain(&mut channel).await,
             Request::Configure(key, config) => {
                 relay.configure(&key, config.into_owned())?;
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
             Request::Listen(peers) => {
                 listen(sandbox, &relay, peers, sockets).await?;
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
-            Request::Report => channel.send(&relay.report(), &[]).await?,
+            Request::Report => channel.send(&relay.report()).await?,
         }
     }
 }

@@ -64,25 +64,23 @@ impl Channel {
         sockets: &[RawFd],
     ) -> io::Result<(T, Vec<OwnedFd>)> {
         let exchange = async {
-            self.send(request, sockets).await?;
+            self.send_with_sockets(request, sockets).await?;
             self.receive().await
         };
         timeout(ANSWER_TIMEOUT, exchange).await?
     }
 
-    /// Sends a message with sockets.
-    pub async fn send(&mut self, value: &impl Serialize, sockets: &[RawFd]) -> io::Result<()> {
+    /// Sends a message.
+    pub async fn send(&mut self, value: &impl Serialize) -> io::Result<()> {
+        self.send_with_sockets(value, &[]).await
+    }
+
+    pub(crate) async fn send_with_sockets(
+        &mut self,
+        value: &impl Serialize,
+        sockets: &[RawFd],
+    ) -> io::Result<()> {
         let payload = postcard::to_stdvec(value).map_err(io::Error::other)?;
-        self.send_frame(&payload, sockets).await
-    }
-
-    /// Receives a message with its sockets.
-    pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<OwnedFd>)> {
-        let (payload, sockets) = self.receive_frame().await?;
-        Ok((postcard::from_bytes(&payload).map_err(io::Error::other)?, sockets))
-    }
-
-    async fn send_frame(&mut self, payload: &[u8], sockets: &[RawFd]) -> io::Result<()> {
         let length = checked_length(payload.len())?.to_be_bytes();
         let rights = (!sockets.is_empty()).then_some(ControlMessage::ScmRights(sockets));
         let send = || {
@@ -91,17 +89,18 @@ impl Channel {
         };
         let sent = self.0.async_io(Interest::WRITABLE, send).await?;
         self.0.write_all(&length[sent..]).await?;
-        self.0.write_all(payload).await
+        self.0.write_all(&payload).await
     }
 
-    async fn receive_frame(&mut self) -> io::Result<(Vec<u8>, Vec<OwnedFd>)> {
+    /// Receives a message with its sockets.
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<OwnedFd>)> {
         let mut length = [0; 4];
         let receive = || receive_with_sockets(&self.0, &mut length);
         let (received, sockets) = self.0.async_io(Interest::READABLE, receive).await?;
         self.0.read_exact(&mut length[received..]).await?;
         let mut payload = vec![0; checked_length(u32::from_be_bytes(length) as usize)? as usize];
         self.0.read_exact(&mut payload).await?;
-        Ok((payload, sockets))
+        Ok((postcard::from_bytes(&payload).map_err(io::Error::other)?, sockets))
     }
 }
 

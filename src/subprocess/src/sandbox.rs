@@ -157,17 +157,17 @@ impl Sandbox {
     pub async fn identify(&self, channel: &mut Channel) -> io::Result<()> {
         let acceptors = self.acceptors.lock().await;
         let sockets: Vec<_> = acceptors.listeners.iter().map(|it| it.as_raw_fd()).collect();
-        channel.send(&self.build, &sockets).await
+        channel.send_with_sockets(&self.build, &sockets).await
     }
 
     /// Answers [`Protocol::DRAIN`](crate::Protocol::DRAIN), and ends [`Self::serve`].
     pub async fn drain(&self, channel: &mut Channel) -> io::Result<()> {
         let _stop_after_answer = self.stop.drop_guard_ref();
         drop(self.close_listeners().await);
-        channel.send(&(), &[]).await
+        channel.send(&()).await
     }
 
-    /// Closes the listening sockets, and lets the caller add others. Every connection that was accepted is served.
+    /// Closes the listening sockets, and lets the caller add others. Connections that were accepted stay open.
     pub async fn close_listeners(&self) -> MutexGuard<'_, Acceptors> {
         let mut acceptors = self.acceptors.lock().await;
         acceptors.tasks.shutdown().await;

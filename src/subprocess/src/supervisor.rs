@@ -224,7 +224,7 @@ impl<P: Protocol> Supervisor<P> {
         self.current.insert(running).process.id.as_raw().unsigned_abs()
     }
 
-    /// Makes all processes drain that no channel leads to.
+    /// Makes any other process of this directory drain, too.
     fn remove_control_sockets(&self) -> io::Result<()> {
         atomic_file::remove(&self.directory.join(NEXT_SOCKET))?;
         atomic_file::remove(&self.control_socket())

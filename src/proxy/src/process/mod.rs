@@ -67,28 +67,24 @@ async fn answer(
         match request {
             Request::Identify => sandbox.identify(&mut channel).await?,
             Request::Drain => return sandbox.drain(&mut channel).await,
-            Request::ExportCertificates => {
-                channel.send(&server.export_certificates()?, &[]).await?
-            }
-            Request::Stats => channel.send(&server.stats(workers.connections()), &[]).await?,
-            Request::Log { from, count } => {
-                channel.send(&server.read_log(from, count), &[]).await?
-            }
+            Request::ExportCertificates => channel.send(&server.export_certificates()?).await?,
+            Request::Stats => channel.send(&server.stats(workers.connections())).await?,
+            Request::Log { from, count } => channel.send(&server.read_log(from, count)).await?,
             Request::Ping => {
                 workers.ping().await;
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
             Request::Listen(schemes) => {
                 workers.listen(&mut *sandbox.close_listeners().await, sockets, schemes)?;
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
             Request::SetRoutes(routes) => {
                 server.set_routes(routes.into_owned());
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
             Request::SetCertificates(certificates) => {
                 server.set_certificates(certificates.into_owned());
-                channel.send(&(), &[]).await?;
+                channel.send(&()).await?;
             }
         }
     }
