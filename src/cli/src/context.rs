@@ -43,7 +43,7 @@ pub(super) enum ContextCommand {
     #[command(visible_alias = "list")]
     Ls(LsArgs),
     /// Print the name of the context in use
-    Show(ShowArgs),
+    Show,
     /// Display detailed information on contexts
     Inspect(InspectArgs),
     /// Remove contexts and their access tokens, and close their SSH connections
@@ -126,10 +126,6 @@ pub(super) struct LsArgs {
     listing: Listing,
 }
 
-/// `fizz context show`.
-#[derive(Args, Debug)]
-pub(super) struct ShowArgs {}
-
 /// `fizz context inspect`.
 #[derive(Args, Debug)]
 pub(super) struct InspectArgs {
@@ -162,7 +158,7 @@ pub(super) async fn dial_stdio(args: DialStdioArgs) -> Result<(), CliError> {
 }
 
 /// Makes a value parser for clap from a check.
-fn parser_from(
+pub(crate) fn parser_from(
     check: fn(&str) -> Result<(), String>,
 ) -> impl Fn(&str) -> Result<String, String> + Clone {
     move |text| check(text).map(|()| text.to_owned())
@@ -179,7 +175,7 @@ pub(super) async fn context(
         ContextCommand::Update(args) => update(invocation, &store, args).await,
         ContextCommand::Use(args) => use_context(invocation, &store, &args.name),
         ContextCommand::Ls(args) => ls(invocation, &store.read()?, &args),
-        ContextCommand::Show(ShowArgs {}) => {
+        ContextCommand::Show => {
             let (choice, contexts) = (invocation.globals.daemon_choice()?, store.read()?);
             invocation.output.line(choice.context_name(contexts.current()))
         }

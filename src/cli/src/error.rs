@@ -47,6 +47,11 @@ pub(super) fn exit_with(exit_code: i64) -> Result<(), CliError> {
     if exit_code == 0 { Ok(()) } else { Err(CliError::Exit(shell_status(exit_code))) }
 }
 
+/// The result of a command that prints until a signal ends it. Ctrl-C is its regular end.
+pub(super) fn end_by_signal(status: u8) -> Result<(), CliError> {
+    if status == EXIT_INTERRUPTED { Ok(()) } else { Err(CliError::Exit(status)) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

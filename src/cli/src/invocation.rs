@@ -45,4 +45,25 @@ impl Invocation {
         }
         Ok(project)
     }
+
+    /// Removes one thing after another, and prints its name. If the daemon refuses one, the others are still removed.
+    pub(super) async fn remove_each(
+        &self,
+        names: &[String],
+        remove: impl AsyncFn(&str) -> Result<serde_json::Value, CliError>,
+    ) -> Result<(), CliError> {
+        let mut failure = None;
+        for name in names {
+            match remove(name).await {
+                Ok(_) => self.output.line(name)?,
+                Err(error @ CliError::Refused(_)) => {
+                    if let Some(previous) = failure.replace(error) {
+                        self.output.error(&previous);
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
 }

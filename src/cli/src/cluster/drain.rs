@@ -253,12 +253,8 @@ impl Drain<'_> {
     /// Adds rows for new containers, and marks those of containers that have left the node.
     fn show_rows(&mut self, remaining: &[&Container]) {
         let ids: BTreeSet<&String> = remaining.iter().map(|container| &container.id).collect();
-        let removed: Vec<String> =
-            self.rows.keys().filter(|id| !ids.contains(id)).cloned().collect();
-        for id in removed {
-            if let Some(row) = self.rows.remove(&id) {
-                self.display.show(&Row { status: "Gone".into(), severity: Severity::Done, ..row });
-            }
+        for (_, row) in self.rows.extract_if(.., |id, _| !ids.contains(id)) {
+            self.display.show(&Row { status: "Gone".into(), severity: Severity::Done, ..row });
         }
         for container in remaining {
             if !self.rows.contains_key(&container.id) {

@@ -31,11 +31,7 @@ use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Locate, Located, N
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    error::CliError,
-    invocation::Invocation,
-    output::{ListFormat, Listing},
-};
+use super::{error::CliError, invocation::Invocation, output::Listing};
 use crate::{
     cluster::{
         backup::BackupArgs, restore::RestoreArgs, tokens::parse_lifetime, upgrade::UpgradeArgs,
@@ -111,25 +107,14 @@ pub(super) struct LeaveArgs {
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
     /// Show the cluster's status as seen by this node
-    Status(StatusArgs),
+    Status(Listing),
     /// Back up the cluster's configuration and secrets, encrypted with age keys or a passphrase
     Backup(BackupArgs),
     /// Rotate the cluster key; offline members receive it when they reconnect
-    RotateKeys(RotateKeysArgs),
+    RotateKeys,
     /// Upgrade all nodes, one at a time
     Upgrade(UpgradeArgs),
 }
-
-/// `fizz cluster status`.
-#[derive(Args, Debug)]
-pub(super) struct StatusArgs {
-    #[command(flatten)]
-    pub(super) listing: Listing,
-}
-
-/// `fizz cluster rotate-keys`.
-#[derive(Args, Debug)]
-pub(super) struct RotateKeysArgs {}
 
 /// `fizz init`.
 pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), CliError> {
@@ -396,10 +381,10 @@ pub(super) async fn cluster(
     command: ClusterCommand,
 ) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Status(args) => status(invocation, &args).await,
+        ClusterCommand::Status(listing) => status(invocation, listing).await,
         ClusterCommand::Upgrade(args) => upgrade::upgrade(invocation, args).await,
         ClusterCommand::Backup(args) => backup::backup(invocation, args).await,
-        ClusterCommand::RotateKeys(RotateKeysArgs {}) => {
+        ClusterCommand::RotateKeys => {
             let rotated: Rotated =
                 invocation.client.post(&cluster_route("rotate"), &json!({})).await?;
             invocation.output.note(&format!(
@@ -411,12 +396,9 @@ pub(super) async fn cluster(
     }
 }
 
-async fn status(invocation: &Invocation, args: &StatusArgs) -> Result<(), CliError> {
+async fn status(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
     let cluster: Cluster = invocation.client.get(&Route::new(&["cluster"])).await?;
-    match args.listing.format {
-        ListFormat::Json => invocation.output.json(&cluster),
-        ListFormat::Table => invocation.output.line(&status_text(&cluster)),
-    }
+    invocation.output.listing(listing.format, &cluster, || status_text(&cluster))
 }
 
 fn status_text(cluster: &Cluster) -> String {

@@ -6,10 +6,10 @@ use clap::{Args, Subcommand};
 use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
 use fizz_wire::{Labels, Node, NodeAvailability};
-use serde_json::Value;
 
 use super::add_node;
 use crate::{
+    containers::container_row::labels_text,
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
@@ -149,26 +149,14 @@ async fn change_labels(invocation: &Invocation, args: LabelArgs) -> Result<(), C
 
 /// Removes all nodes that can be removed, and fails if one cannot.
 async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
-    let mut failure = None;
-    for name in &args.nodes {
+    let remove = async |name: &str| {
         let route = Route::new(&["nodes", name])
             .with_flag("force", args.force)
             .with_param("rotate", !args.no_rotate);
-        let removal = async {
-            data_plan::confirm_departure(invocation, name, args.yes).await?;
-            invocation.client.delete::<Value>(&route).await
-        };
-        match removal.await {
-            Ok(_) => invocation.output.line(name)?,
-            Err(error @ CliError::Refused(_)) => {
-                if let Some(previous_error) = failure.replace(error) {
-                    invocation.output.error(&previous_error);
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    failure.map_or(Ok(()), Err)
+        data_plan::confirm_departure(invocation, name, args.yes).await?;
+        invocation.client.delete(&route).await
+    };
+    invocation.remove_each(&args.nodes, remove).await
 }
 
 /// The nodes as a table, in which `*` marks the node that answered. It has a column for labels only if there are any.
@@ -259,10 +247,6 @@ fn mesh(node: &Node) -> String {
     }
 }
 
-fn labels_text(labels: &BTreeMap<String, String>) -> String {
-    labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
-}
-
 /// Warnings about join tokens with which more nodes joined than they allow. A node's `admission` says how it joined.
 fn overused_token_warnings(nodes: &[Node]) -> Vec<String> {
     let mut tokens: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -288,7 +272,7 @@ mod tests {
     use serde_json::json;
 
     /// A node with the given fields in addition to the required ones.
-    fn node(name: &str, fields: Value) -> Node {
+    fn node(name: &str, fields: serde_json::Value) -> Node {
         let mut node = json!({
             "id": "0123456789abcdef0123456789abcdef", "name": name, "state": "alive",
             "version": "0.1.0", "labels": {}, "cpus": 2, "memory_bytes": 25_769_803_776_u64,

@@ -28,9 +28,8 @@ pub(crate) async fn rebalance(
     let request = Rebalance { dry_run: args.dry_run };
     let moves: Vec<Move> = invocation.client.post(&Route::new(&["rebalance"]), &request).await?;
     let output = &invocation.output;
-    match args.listing.format {
-        ListFormat::Json => return output.json(&moves),
-        ListFormat::Table => {}
+    if args.listing.format == ListFormat::Json {
+        return output.json(&moves);
     }
     if moves.is_empty() {
         output.note("Nothing to move: no move would improve the balance.");

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 use super::backup::{BACKUP_BYTES_MAX, read_passphrase_file, read_secret_file};
 use crate::{
+    containers::container_row::labels_text,
     error::CliError,
     output::{
         Output,
@@ -226,8 +227,7 @@ fn data_row(data: &SavedData) -> [String; 4] {
 
 /// The table row of a node.
 fn node_row(node: &SavedNode) -> [String; 3] {
-    let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
-    let labels = labels.collect::<Vec<_>>().join(",");
+    let labels = labels_text(&node.labels);
     let labels = if labels.is_empty() { "-".to_owned() } else { labels };
     [node.name.clone(), node.availability.to_string(), labels]
 }

@@ -4,14 +4,13 @@ use clap::{Args, Subcommand};
 use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
 use fizz_wire::{CreateToken, NewToken, Token};
-use serde_json::Value;
 
 use crate::{
     error::CliError,
     invocation::Invocation,
     output::{
-        ListFormat, Listing,
-        format::{ago, human_duration, now, parse_duration},
+        Listing,
+        format::{ago, now, parse_duration, relative_time},
         table::columns,
     },
 };
@@ -87,22 +86,12 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     if args.quiet {
         return tokens.iter().try_for_each(|token| output.line(&token.id));
     }
-    match args.listing.format {
-        ListFormat::Json => output.json(&tokens),
-        ListFormat::Table => output.line(&tokens_table(&tokens, now())),
-    }
+    output.listing(args.listing.format, &tokens, || tokens_table(&tokens, now()))
 }
 
 fn tokens_table(tokens: &[Token], now: WallTime) -> String {
     let rows = tokens.iter().map(|token| {
         let uses = if token.uses == 0 { "any".to_owned() } else { token.uses.to_string() };
-        let expires =
-            match token.expires_ms.checked_sub(now.0).filter(|remaining_ms| *remaining_ms > 0) {
-                Some(remaining_ms) => {
-                    format!("in {}", human_duration(Millis(remaining_ms)).to_lowercase())
-                }
-                None => ago(now, token.expires_ms),
-            };
         let creator =
             if token.by_name.is_empty() { token.by.clone() } else { token.by_name.clone() };
         [
@@ -110,7 +99,7 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
             token.state.to_string(),
             format!("{} of {uses}", token.used),
             ago(now, token.created_ms),
-            expires,
+            relative_time(now, token.expires_ms),
             creator,
         ]
     });
@@ -119,19 +108,8 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
 
 /// Revokes all tokens that can be revoked, and fails if one cannot.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let mut failure = None;
-    for id in &args.ids {
-        match invocation.client.delete::<Value>(&Route::new(&["tokens", id])).await {
-            Ok(_) => invocation.output.line(id)?,
-            Err(error @ CliError::Refused(_)) => {
-                if let Some(previous_error) = failure.replace(error) {
-                    invocation.output.error(&previous_error);
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    failure.map_or(Ok(()), Err)
+    let revoke = async |id: &str| invocation.client.delete(&Route::new(&["tokens", id])).await;
+    invocation.remove_each(&args.ids, revoke).await
 }
 
 #[cfg(test)]

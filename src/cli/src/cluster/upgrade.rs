@@ -13,7 +13,7 @@ use crate::{
     edition::Edition,
     error::CliError,
     invocation::Invocation,
-    output::{ListFormat, Listing, table::columns},
+    output::{Listing, table::columns},
     security::secrets_lock,
 };
 
@@ -43,41 +43,27 @@ pub(crate) struct UpgradeArgs {
 #[derive(Debug, Subcommand)]
 enum UpgradeCommand {
     /// Show the upgrade progress of each node
-    Status(ControlArgs),
+    Status(Listing),
     /// Pause the upgrade before the next node starts
-    Pause(ControlArgs),
+    Pause(Listing),
     /// Resume the upgrade, retrying any node that failed
-    Resume(ControlArgs),
+    Resume(Listing),
     /// Cancel the upgrade; upgraded nodes keep the new version
-    Abort(ControlArgs),
-}
-
-/// `fizz cluster upgrade status`, `pause`, `resume` and `abort`.
-#[derive(Args, Debug)]
-struct ControlArgs {
-    #[command(flatten)]
-    listing: Listing,
+    Abort(Listing),
 }
 
 /// `fizz cluster upgrade`.
 pub(crate) async fn upgrade(invocation: &Invocation, args: UpgradeArgs) -> Result<(), CliError> {
     let client = &invocation.client;
-    let (verb, listing) = match args.command {
-        None => {
-            let started = start(invocation, &args).await?;
-            return print(invocation, args.listing, &started);
-        }
-        Some(UpgradeCommand::Status(args)) => {
-            let upgrade = client.get(&route(&[])).await?;
-            return print(invocation, args.listing, &upgrade);
-        }
-        Some(UpgradeCommand::Pause(args)) => (UpgradeVerb::Pause, args.listing),
-        Some(UpgradeCommand::Resume(args)) => (UpgradeVerb::Resume, args.listing),
-        Some(UpgradeCommand::Abort(args)) => (UpgradeVerb::Abort, args.listing),
+    let control = async |action| client.post(&route(&["actions"]), &UpgradeAction { action }).await;
+    let (upgrade, listing) = match args.command {
+        None => (start(invocation, &args).await?, args.listing),
+        Some(UpgradeCommand::Status(listing)) => (client.get(&route(&[])).await?, listing),
+        Some(UpgradeCommand::Pause(listing)) => (control(UpgradeVerb::Pause).await?, listing),
+        Some(UpgradeCommand::Resume(listing)) => (control(UpgradeVerb::Resume).await?, listing),
+        Some(UpgradeCommand::Abort(listing)) => (control(UpgradeVerb::Abort).await?, listing),
     };
-    let action = UpgradeAction { action: verb };
-    let upgrade = client.post(&route(&["actions"]), &action).await?;
-    print(invocation, listing, &upgrade)
+    invocation.output.listing(listing.format, &upgrade, || text(&upgrade))
 }
 
 /// The route of the upgrade API with further path segments.
@@ -137,13 +123,6 @@ fn read_signature(program: &Path) -> Result<Option<String>, CliError> {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(CliError::io(format!("can't read {}", path.display()))(error)),
-    }
-}
-
-fn print(invocation: &Invocation, listing: Listing, upgrade: &Upgrade) -> Result<(), CliError> {
-    match listing.format {
-        ListFormat::Json => invocation.output.json(upgrade),
-        ListFormat::Table => invocation.output.line(&text(upgrade)),
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use clap::Args;
 use fizz_client::{Client, Route};
-use fizz_wire::{Container, NodeState};
+use fizz_wire::Container;
 use futures_util::{StreamExt, future::join_all};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{Method, body::Frame};
@@ -135,8 +135,8 @@ fn select_containers(
     index: Option<u32>,
     include_one_off: bool,
 ) -> Vec<Container> {
-    let is_lost = |container: &Container| container.node_state == Some(NodeState::Dead);
-    containers.retain(|container| container.runtime_id.is_some() && !is_lost(container));
+    containers
+        .retain(|container| container.runtime_id.is_some() && !containers::is_lost(container));
     let replicas = containers
         .iter()
         .filter(|container| !container.one_off && containers::is_running(container));
@@ -338,10 +338,7 @@ fn upload_target(
     is_directory: Option<bool>,
 ) -> Result<(String, String), CliError> {
     let only_content = source.as_os_str().to_string_lossy().ends_with("/.");
-    let source_name = match source.file_name() {
-        Some(name) => name.to_string_lossy().into_owned(),
-        None => String::new(),
-    };
+    let source_name = source.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (parent, name) = match destination.trim_end_matches('/').rsplit_once('/') {
         Some(("", name)) => ("/", name),
         Some((parent, name)) => (parent, name),

@@ -10,7 +10,8 @@ use super::{
     follow::{LineStyle, LineWriter, print_lines},
 };
 use crate::{
-    error::{CliError, EXIT_INTERRUPTED},
+    deployment::watch::interrupt_error,
+    error::CliError,
     invocation::Invocation,
     output::format::{now, parse_time},
     projects::deployments,
@@ -113,10 +114,7 @@ pub(crate) async fn logs(invocation: &Invocation, mut args: LogsArgs) -> Result<
                     return Ok(());
                 }
             }
-            status = signals.next() => return match status {
-                EXIT_INTERRUPTED => Err(CliError::Interrupted),
-                status => Err(CliError::Exit(status)),
-            },
+            status = signals.next() => return Err(interrupt_error(status)),
         }
     }
 }

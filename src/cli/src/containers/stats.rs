@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{self as containers, container_row::short_id};
 use crate::{
-    error::{CliError, EXIT_INTERRUPTED},
+    error::{CliError, end_by_signal},
     invocation::Invocation,
     monitoring::{charts::charts, period::Period},
     output::{
@@ -118,10 +118,7 @@ pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<()
     loop {
         let message = tokio::select! {
             message = lines.next() => message?,
-            status = signals.next() => return match status {
-                EXIT_INTERRUPTED => Ok(()),
-                status => Err(CliError::Exit(status)),
-            },
+            status = signals.next() => return end_by_signal(status),
         };
         let Some(stats) = message else { break };
         if let Some(warning) = &stats.warning {

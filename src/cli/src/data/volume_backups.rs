@@ -221,9 +221,6 @@ pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(
     let route = Route::new(&["volume-backups", "list"]);
     let request = args.common.request(&args.volume)?;
     let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
-    if args.common.listing.format == ListFormat::Json {
-        return invocation.output.json(&snapshots);
-    }
     let rows = snapshots.iter().map(|snapshot| {
         [
             short_id(&snapshot.id).to_owned(),
@@ -236,7 +233,7 @@ pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(
         ]
     });
     let headings = ["SNAPSHOT", "TIME", "CREATED", "NODE", "SIZE", "KIND", "NAME"];
-    invocation.output.line(&columns(headings, rows))
+    invocation.output.listing(args.common.listing.format, &snapshots, || columns(headings, rows))
 }
 
 fn kind_text(snapshot: &VolumeSnapshot) -> String {

@@ -72,6 +72,11 @@ impl DeployFlags {
         invocation.load_scaled_project(services, parse_scale(&self.scale)?)
     }
 
+    /// Which progress of images is hidden.
+    fn quiet(&self) -> Quiet {
+        Quiet { transfers: self.quiet_pull, builds: self.quiet_build }
+    }
+
     /// The options for a deployment of these services.
     pub(crate) fn options(
         &self,
@@ -111,11 +116,7 @@ pub(crate) async fn deploy(
         return Ok(None);
     };
     let plan = planned.plan.clone();
-    let on_event = image_progress::show(
-        display,
-        invocation.output,
-        Quiet { transfers: flags.quiet_pull, builds: flags.quiet_build },
-    );
+    let on_event = image_progress::show(display, invocation.output, flags.quiet());
     let result = fizz_client::deploy(&invocation.client, planned, &on_event).await;
     display.finish();
     report(invocation, &plan, result).await.map(Some)
@@ -133,11 +134,7 @@ pub(crate) async fn prepare(
         return Ok(None);
     };
     let plan = planned.plan.clone();
-    let on_event = image_progress::show(
-        display,
-        invocation.output,
-        Quiet { transfers: flags.quiet_pull, builds: flags.quiet_build },
-    );
+    let on_event = image_progress::show(display, invocation.output, flags.quiet());
     let request = fizz_client::deploy::prepare(&invocation.client, planned, &on_event).await?;
     display.finish();
     Ok(Some((request, plan)))
@@ -166,7 +163,7 @@ pub(crate) async fn report(
     result: Result<Deployed, CliError>,
 ) -> Result<Deployed, CliError> {
     let deployed = explain_conflict(invocation, &plan.project, plan, result).await?;
-    note_differences(invocation, plan, &deployed.plan);
+    differences(plan, &deployed.plan).iter().for_each(|text| invocation.output.note(text));
     Ok(deployed)
 }
 
@@ -288,7 +285,7 @@ fn confirm_plan(
         output.line(&plan::text_with_builds(plan, to_build, output.colour))?;
         return Ok(false);
     }
-    plan::note_with_builds(output, plan, to_build);
+    plan::note(output, plan, to_build);
     data_plan::confirm(invocation, &plan.data, flags.yes)?;
     let removed = plan::removed_services(plan);
     if removed.is_empty() || flags.yes || !io::stdin().is_terminal() {
@@ -298,13 +295,6 @@ fn confirm_plan(
     match output.confirm(&question)? {
         true => Ok(true),
         false => Err(CliError::Failed("nothing was changed".into())),
-    }
-}
-
-/// Prints how the result differs from the plan, as the images that were built or pulled since may be new.
-fn note_differences(invocation: &Invocation, planned: &Plan, deployed: &Plan) {
-    for text in differences(planned, deployed) {
-        invocation.output.note(&text);
     }
 }
 

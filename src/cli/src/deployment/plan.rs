@@ -76,12 +76,7 @@ pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -
 }
 
 /// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
-pub(crate) fn note(output: &Output, plan: &Plan) {
-    note_with_builds(output, plan, &[]);
-}
-
-/// The same if the images of some services are built first.
-pub(crate) fn note_with_builds(output: &Output, plan: &Plan, to_build: &[String]) {
+pub(crate) fn note(output: &Output, plan: &Plan, to_build: &[String]) {
     match output.progress == ProgressMode::Quiet {
         true => data_plan::lines(&plan.data, output.colour_err)
             .iter()

@@ -175,11 +175,7 @@ impl RolloutWait {
         }
         let is_incomplete =
             service.stage == RolloutStage::Progressing && service.previous.is_some();
-        if self.until_complete && is_incomplete {
-            ConditionStatus::Waiting
-        } else {
-            ConditionStatus::Done
-        }
+        ConditionStatus::waiting_if(self.until_complete && is_incomplete)
     }
 
     /// Whether a service still changes to the revision that the command saw first.

@@ -131,26 +131,6 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
         let names = not_pulled.join(" ");
         invocation.output.note(&format!("To build the missing images, run: fizz build {names}"));
     }
-    report_failures(invocation, results, args.ignore_pull_failures)
-}
-
-/// Prints the failures of pulls, and returns the last one unless they are ignored.
-fn report_failures(
-    invocation: &Invocation,
-    results: Vec<(String, Result<String, CliError>)>,
-    are_ignored: bool,
-) -> Result<(), CliError> {
-    let mut failure = None;
-    for (_, result) in results {
-        match result {
-            Ok(_) => {}
-            Err(error) if are_ignored => invocation.output.warn(&error.to_string()),
-            Err(error) => {
-                if let Some(previous_error) = failure.replace(error) {
-                    invocation.output.error(&previous_error);
-                }
-            }
-        }
-    }
-    failure.map_or(Ok(()), Err)
+    let errors = results.into_iter().filter_map(|(_, result)| result.err());
+    invocation.output.failures(errors, args.ignore_pull_failures)
 }

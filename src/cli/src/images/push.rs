@@ -55,12 +55,8 @@ pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), 
         false => project.services(&args.services)?,
     };
     if args.dry_run.is_set {
-        return dry_run::show(
-            invocation,
-            "Image",
-            &built_images(invocation, &project, &services),
-            "pushed",
-        );
+        let images = built_images(invocation, &project, &services);
+        return dry_run::show(invocation, "Image", &images, "pushed");
     }
     push_all(invocation, &project, &services, args.flags).await
 }
@@ -107,15 +103,8 @@ pub(crate) async fn push_all(
     });
     let results: Vec<_> = stream::iter(pushes).buffer_unordered(PUSHES_MAX).collect().await;
     display.finish();
-    let mut failure = None;
-    for error in results.into_iter().filter_map(Result::err) {
-        if flags.ignore_push_failures {
-            invocation.output.warn(&error.to_string());
-        } else if let Some(previous_error) = failure.replace(error) {
-            invocation.output.error(&previous_error);
-        }
-    }
-    failure.map_or(Ok(()), Err)
+    let errors = results.into_iter().filter_map(Result::err);
+    invocation.output.failures(errors, flags.ignore_push_failures)
 }
 
 /// The message that a service's image is not pushed. Init containers have none, as no Compose file names them.

@@ -72,22 +72,17 @@ pub(super) fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError>
             state: if record.is_some_and(|record| record.ready) { "made" } else { "unfinished" },
         });
     }
-    let output = &invocation.output;
-    match args.format {
-        ListFormat::Json => output.json(&rows),
-        ListFormat::Table => output.line(&columns(
-            ["NAME", "STATE", "RUNNING", "RUNTIME", "NETWORK"],
-            rows.iter().map(|row| {
-                [
-                    row.name.clone(),
-                    row.state.to_owned(),
-                    format!("{} of {}", row.running, row.nodes),
-                    row.runtime.map_or_else(|| "-".to_owned(), |runtime| runtime.to_string()),
-                    row.network.clone().unwrap_or_else(|| "-".to_owned()),
-                ]
-            }),
-        )),
-    }
+    let cells = rows.iter().map(|row| {
+        [
+            row.name.clone(),
+            row.state.to_owned(),
+            format!("{} of {}", row.running, row.nodes),
+            row.runtime.map_or_else(|| "-".to_owned(), |runtime| runtime.to_string()),
+            row.network.clone().unwrap_or_else(|| "-".to_owned()),
+        ]
+    });
+    let headings = ["NAME", "STATE", "RUNNING", "RUNTIME", "NETWORK"];
+    invocation.output.listing(args.format, &rows, || columns(headings, cells))
 }
 
 /// `fizz lab status`.

@@ -124,13 +124,13 @@ async fn boot_missing(
             // The caller removes the lab, and nothing of it may be created meanwhile.
             is_cancelled.store(true, Ordering::Relaxed);
             drop(boot_task.await);
-            return Err(interrupted(status));
+            return Err(CliError::Exit(status));
         }
     };
     result.map_err(|error| CliError::Failed(error.to_string()))??;
     tokio::select! {
         result = set_up(output, paths, record) => result,
-        status = signals.next() => Err(interrupted(status)),
+        status = signals.next() => Err(CliError::Exit(status)),
     }
 }
 
@@ -202,10 +202,6 @@ pub(super) fn note(output: &Output, text: &str) {
 /// Prints that the command waits for the lab's lock.
 pub(super) fn note_lock_wait(output: &Output) {
     note(output, " Waiting for another `fizz lab` command");
-}
-
-fn interrupted(status: u8) -> CliError {
-    CliError::Exit(status)
 }
 
 /// A number of nodes as text.

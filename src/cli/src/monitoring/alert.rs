@@ -84,10 +84,9 @@ async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError>
     let status: Status = client.get(&Route::new(&["status"])).await?;
     let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
     status.warnings.iter().for_each(|warning| output.warn(warning));
-    match format {
-        ListFormat::Json => output.json(&json!({"alerts": status.problems, "silences": silences})),
-        ListFormat::Table => output.line(&tables(&status.problems, &silences, now())),
-    }
+    output.listing(format, &json!({"alerts": status.problems, "silences": silences}), || {
+        tables(&status.problems, &silences, now())
+    })
 }
 
 fn tables(alerts: &[Alert], silences: &[Silence], now: WallTime) -> String {

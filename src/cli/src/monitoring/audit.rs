@@ -9,7 +9,7 @@ use super::period::Period;
 use crate::{
     error::CliError,
     invocation::Invocation,
-    output::{ListFormat, Listing, format::rfc3339, table::columns},
+    output::{Listing, format::rfc3339, table::columns},
 };
 
 /// `fizz audit`.
@@ -38,25 +38,19 @@ pub(crate) async fn audit(invocation: &Invocation, args: AuditArgs) -> Result<()
         entries.extend(page.entries);
         period.since = page.next_ms.map(WallTime);
     }
-    match args.listing.format {
-        ListFormat::Json => invocation.output.json(&entries),
-        ListFormat::Table => {
-            let rows = entries.iter().map(|entry| {
-                let from = entry.caller.address.clone().unwrap_or_else(|| "-".to_owned());
-                [
-                    rfc3339(entry.at_ms / 1000, ""),
-                    caller_text(&entry.caller),
-                    from,
-                    entry.node.clone(),
-                    result(entry),
-                    request(entry),
-                ]
-            });
-            invocation
-                .output
-                .line(&columns(["TIME", "WHO", "FROM", "NODE", "RESULT", "REQUEST"], rows))
-        }
-    }
+    let rows = entries.iter().map(|entry| {
+        let from = entry.caller.address.clone().unwrap_or_else(|| "-".to_owned());
+        [
+            rfc3339(entry.at_ms / 1000, ""),
+            caller_text(&entry.caller),
+            from,
+            entry.node.clone(),
+            result(entry),
+            request(entry),
+        ]
+    });
+    let headings = ["TIME", "WHO", "FROM", "NODE", "RESULT", "REQUEST"];
+    invocation.output.listing(args.listing.format, &entries, || columns(headings, rows))
 }
 
 /// A caller without the address: `ops as root (ssh)`, `ci (token)`.

@@ -12,7 +12,7 @@ use crate::{
     error::CliError,
     invocation::Invocation,
     output::{
-        ListFormat, Listing,
+        Listing,
         format::{ago, now},
         table::columns,
     },
@@ -63,10 +63,7 @@ pub(crate) async fn notify(
         NotifyCommand::Add(args) => add(invocation, args).await,
         NotifyCommand::Ls(listing) => {
             let channels: Vec<Channel> = client.get(&Route::new(&["channels"])).await?;
-            match listing.format {
-                ListFormat::Json => output.json(&channels),
-                ListFormat::Table => output.line(&channels_table(&channels, now())),
-            }
+            output.listing(listing.format, &channels, || channels_table(&channels, now()))
         }
         NotifyCommand::Test { name } => {
             client.post_with_warnings::<Value>(&Route::new(&["channels", &name, "test"])).await?;

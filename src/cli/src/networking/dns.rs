@@ -38,16 +38,8 @@ pub(crate) struct QueryArgs {
 
 /// `fizz dns`.
 pub(crate) async fn dns(invocation: &Invocation, command: DnsCommand) -> Result<(), CliError> {
-    match command {
-        DnsCommand::Query(args) => query(invocation, &args).await,
-    }
-}
-
-async fn query(invocation: &Invocation, args: &QueryArgs) -> Result<(), CliError> {
-    let mut route = Route::new(&["names", &args.name]);
-    if let Some(kind) = &args.kind {
-        route = route.with_param("kind", kind);
-    }
+    let DnsCommand::Query(args) = &command;
+    let mut route = Route::new(&["names", &args.name]).with_optional("kind", args.kind.as_ref());
     if let Some(service) = &args.from {
         let project = invocation.project_name()?;
         let container =

@@ -16,7 +16,7 @@ use crate::{
     error::CliError,
     invocation::Invocation,
     output::{
-        ListFormat, Listing,
+        Listing,
         format::{now, relative_time},
         table::columns,
     },
@@ -78,10 +78,7 @@ pub(crate) async fn run(
         FederationCommand::Ls(listing) => {
             let federation: Federation = client.get(&Route::new(&["federation"])).await?;
             federation.warnings.iter().for_each(|warning| output.warn(warning));
-            match listing.format {
-                ListFormat::Json => output.json(&federation),
-                ListFormat::Table => output.line(&tables(&federation, now())),
-            }
+            output.listing(listing.format, &federation, || tables(&federation, now()))
         }
         FederationCommand::Rm { names } => {
             for name in names {

@@ -56,10 +56,7 @@ async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
     let routes: Vec<HttpRoute> = client.get(&Route::new(&["http", "routes"])).await?;
     let (proxies, warnings): (Vec<HttpProxy>, _) =
         client.get_with_warnings(&Route::new(&["http", "proxies"])).await?;
-    match listing.format {
-        ListFormat::Json => output.json(&routes)?,
-        ListFormat::Table => output.line(&routes_table(&routes, &proxies))?,
-    }
+    output.listing(listing.format, &routes, || routes_table(&routes, &proxies))?;
     warnings
         .into_iter()
         .chain(problems(&routes, &proxies))

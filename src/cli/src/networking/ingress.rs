@@ -12,7 +12,7 @@ use fizz_wire::{IngressPort, IngressReplica, IngressReplicaState, NodeIngress, P
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    error::{CliError, EXIT_INTERRUPTED},
+    error::{CliError, end_by_signal},
     invocation::Invocation,
     output::{CLEAR_SCREEN, ListFormat, Listing, table::table},
     signals::ShutdownSignals,
@@ -47,12 +47,7 @@ pub(crate) async fn ingress(
     invocation: &Invocation,
     command: IngressCommand,
 ) -> Result<(), CliError> {
-    match command {
-        IngressCommand::Ls(args) => ls(invocation, &args).await,
-    }
-}
-
-async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
+    let IngressCommand::Ls(args) = &command;
     let output = &invocation.output;
     let (first, warnings) = collect_ingress(invocation, args).await?;
     warnings.iter().for_each(|warning| output.warn(warning));
@@ -71,10 +66,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     loop {
         tokio::select! {
             () = sleep_until(previous_time + WATCH_INTERVAL) => {}
-            status = signals.next() => return match status {
-                EXIT_INTERRUPTED => Ok(()),
-                status => Err(CliError::Exit(status)),
-            },
+            status = signals.next() => return end_by_signal(status),
         }
         let (nodes, _) = collect_ingress(invocation, args).await?;
         let now = Instant::now();

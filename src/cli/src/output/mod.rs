@@ -160,6 +160,19 @@ impl Output {
         self.line(&text)
     }
 
+    /// Prints a value as JSON, or else its text.
+    pub(super) fn listing(
+        &self,
+        format: ListFormat,
+        value: &impl serde::Serialize,
+        text: impl FnOnce() -> String,
+    ) -> Result<(), CliError> {
+        match format {
+            ListFormat::Json => self.json(value),
+            ListFormat::Table => self.line(&text()),
+        }
+    }
+
     /// Prints a line on standard error. Errors are ignored, so that a closed pipe does not end the command's work.
     pub(super) fn note(&self, text: &str) {
         self.note_bytes(format!("{}\n", sanitize(text, self.colour_err)).as_bytes());
@@ -189,6 +202,21 @@ impl Output {
         if let Some(message) = message(error) {
             self.note(&format!("{} {message}", styled(self.colour_err, RED, "error:")));
         }
+    }
+
+    /// Prints the errors of transfers, except the last, which it returns. Ignored ones are printed as warnings.
+    pub(super) fn failures(
+        &self,
+        errors: impl Iterator<Item = CliError>,
+        are_ignored: bool,
+    ) -> Result<(), CliError> {
+        let mut errors: Vec<CliError> = errors.collect();
+        if are_ignored {
+            errors.drain(..).for_each(|error| self.warn(&error.to_string()));
+        }
+        let last = errors.pop();
+        errors.iter().for_each(|error| self.error(error));
+        last.map_or(Ok(()), Err)
     }
 
     /// Asks a question, and returns whether the answer is yes. The answer is a

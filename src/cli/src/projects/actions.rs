@@ -282,7 +282,7 @@ pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), 
     let selected = match args.remove_orphans && args.services.is_empty() {
         true => {
             let deployment = invocation.client.deployment(&invocation.project_name()?).await?;
-            deployment.map(|deployment| Selected { deployment, services: vec![] })
+            deployment.map(|deployment| Selected::new(deployment, vec![]))
         }
         false => Selected::find(invocation, &args.services).await?,
     };
@@ -313,12 +313,8 @@ pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
         return Ok(());
     }
     if args.dry_run.is_set {
-        return dry_run::show(
-            invocation,
-            "Container",
-            removed_containers.iter().map(|it| &it.name),
-            "removed",
-        );
+        let names = removed_containers.iter().map(|it| &it.name);
+        return dry_run::show(invocation, "Container", names, "removed");
     }
     let names: Vec<_> =
         removed_containers.iter().map(|container| container.name.as_str()).collect();
@@ -335,7 +331,7 @@ pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
         let is_left = removed_containers
             .iter()
             .any(|removed| snapshot.containers.iter().any(|container| container.id == removed.id));
-        if is_left { ConditionStatus::Waiting } else { ConditionStatus::Done }
+        ConditionStatus::waiting_if(is_left)
     })
     .await
 }
@@ -378,7 +374,7 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
     let deployment =
         deployments::get_with_services(&invocation.client, &invocation.project_name()?, &services)
             .await?;
-    let selected = Selected { deployment, services };
+    let selected = Selected::new(deployment, services);
     if args.dry_run.is_set {
         return scale.iter().try_for_each(|(name, count)| {
             dry_run::show(invocation, "Service", [name], &format!("scaled to {count}"))

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
-    error::{CliError, EXIT_INTERRUPTED},
+    error::{CliError, end_by_signal},
     invocation::Invocation,
     monitoring::period::{Period, lacks_history},
     output::format::{now, one_line, rfc3339_ms},
@@ -95,10 +95,7 @@ pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<
     loop {
         let event = tokio::select! {
             biased;
-            status = shutdown.next() => return match status {
-                EXIT_INTERRUPTED => Ok(()),
-                status => Err(CliError::Exit(status)),
-            },
+            status = shutdown.next() => return end_by_signal(status),
             event = events.next() => event?,
             () = &mut timer, if until.is_some() => return Ok(()),
         };

@@ -204,14 +204,8 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         ..Rollback::default()
     };
     let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };
-    plan_and_apply(
-        invocation,
-        project,
-        &route,
-        request_for,
-        PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: args.yes },
-    )
-    .await
+    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: args.yes };
+    plan_and_apply(invocation, project, &route, request_for, options).await
 }
 
 /// The options of commands that show a plan before they apply it.
@@ -241,7 +235,7 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     if options.dry_run {
         return output.line(&plan::text(&plan, output.colour));
     }
-    plan::note(output, &plan);
+    plan::note(output, &plan, &[]);
     data_plan::confirm(invocation, &plan.data, options.yes)?;
     let watch = ProjectWatcher::begin(invocation, project).await?;
     let result = invocation.client.post(route, &request(false, Some(plan.version))).await;

@@ -1,5 +1,7 @@
 //! The deployed services to which a command such as `stop` applies.
 
+use std::cell::OnceCell;
+
 use fizz_client::project::no_such_service;
 use fizz_wire::{Container, Deployment, ServiceAction, ServiceIntent, ServiceVerb};
 
@@ -14,9 +16,16 @@ pub(super) struct Selected {
     pub(super) deployment: Deployment,
     /// Their names. Empty if they are all services of the project.
     pub(super) services: Vec<String>,
+    /// What the Compose files select with the active profiles, once they have been read. `None` if they are invalid.
+    selection: OnceCell<Option<Selection>>,
 }
 
 impl Selected {
+    /// These services, or all if there are none.
+    pub(super) fn new(deployment: Deployment, services: Vec<String>) -> Self {
+        Self { deployment, services, selection: OnceCell::new() }
+    }
+
     /// The named services, or else those that the Compose files select. `None`, after a warning, if the files have them
     /// and none is deployed.
     pub(super) async fn find(
@@ -52,7 +61,7 @@ impl Selected {
         } else {
             active.into_iter().map(str::to_owned).collect()
         };
-        Ok(Some(Self { deployment, services }))
+        Ok(Some(Self { deployment, services, selection: Some(selection).into() }))
     }
 
     async fn find_named(
@@ -69,7 +78,7 @@ impl Selected {
             else {
                 let deployment =
                     deployments::get_with_services(&invocation.client, &project, named).await?;
-                return Ok(Some(Self { deployment, services: named.to_vec() }));
+                return Ok(Some(Self::new(deployment, named.to_vec())));
             };
             if let Some(name) = missing.iter().find(|name| !outline.services.contains_key(*name)) {
                 return Err(no_such_service(
@@ -83,7 +92,7 @@ impl Selected {
         }
         Ok(deployment
             .filter(|_| !services.is_empty())
-            .map(|deployment| Self { deployment, services }))
+            .map(|deployment| Self::new(deployment, services)))
     }
 
     /// These services without those whose containers `fizz rm` has removed, with a warning for each. `None` if none is left.
@@ -112,11 +121,10 @@ impl Selected {
     /// The deployed services that these depend on, directly or not, without these themselves. An optional dependency counts
     /// only if its profile is active.
     pub(super) fn dependencies(&self, invocation: &Invocation) -> Vec<String> {
-        let mut selection = None;
-        let mut is_active = |name: &str| {
-            let read = selection
-                .get_or_insert_with(|| Selection::read(invocation, &[], OnInvalidFile::UseName));
-            read.as_ref().is_ok_and(|selection| selection.standing(name) == Standing::Active)
+        let read = || Selection::read(invocation, &[], OnInvalidFile::UseName).ok();
+        let is_active = |name: &str| {
+            let selection = self.selection.get_or_init(read).as_ref();
+            selection.is_some_and(|selection| selection.standing(name) == Standing::Active)
         };
         let deployed = main_services(&self.deployment);
         let mut pending = self.services.clone();

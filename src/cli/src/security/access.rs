@@ -4,14 +4,13 @@ use clap::{Args, Subcommand, ValueEnum};
 use fizz_client::Route;
 use fizz_model::{Millis, ProjectPattern, WallTime};
 use fizz_wire::{AccessRole, CreateGrant, Grant, NewGrant};
-use serde_json::Value;
 
 use crate::{
     cluster::tokens::parse_lifetime,
     error::CliError,
     invocation::Invocation,
     output::{
-        ListFormat, Listing,
+        Listing,
         format::{ago, now, relative_time},
         table::columns,
     },
@@ -123,10 +122,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     if args.quiet {
         return grants.iter().try_for_each(|grant| output.line(&grant.name));
     }
-    match args.listing.format {
-        ListFormat::Json => output.json(&grants),
-        ListFormat::Table => output.line(&grants_table(&grants, now())),
-    }
+    output.listing(args.listing.format, &grants, || grants_table(&grants, now()))
 }
 
 fn grants_table(grants: &[Grant], now: WallTime) -> String {
@@ -142,19 +138,8 @@ fn grants_table(grants: &[Grant], now: WallTime) -> String {
 
 /// Revokes each token. A token that cannot be revoked does not stop the others, but the command fails.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let mut failure = None;
-    for name in &args.names {
-        match invocation.client.delete::<Value>(&Route::new(&["grants", name])).await {
-            Ok(_) => invocation.output.line(name)?,
-            Err(error @ CliError::Refused(_)) => {
-                if let Some(previous) = failure.replace(error) {
-                    invocation.output.error(&previous);
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    failure.map_or(Ok(()), Err)
+    let revoke = async |name: &str| invocation.client.delete(&Route::new(&["grants", name])).await;
+    invocation.remove_each(&args.names, revoke).await
 }
 
 async fn authority(invocation: &Invocation) -> Result<(), CliError> {

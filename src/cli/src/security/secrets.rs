@@ -10,7 +10,6 @@ use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::WallTime;
 use fizz_wire::{CreateSecret, RotateSecret, Secret, SecretRotated, SecretValue};
-use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::secrets_lock::{self, LockArgs, SharesArgs, UnlockArgs};
@@ -19,7 +18,7 @@ use crate::{
     error::CliError,
     invocation::Invocation,
     output::{
-        ListFormat, Listing, ProgressMode,
+        Listing, ProgressMode,
         format::{ago, now},
         table::columns,
         terminal,
@@ -194,10 +193,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     if args.quiet {
         return list.iter().try_for_each(|secret| output.line(&secret.name));
     }
-    match args.listing.format {
-        ListFormat::Json => output.json(&list),
-        ListFormat::Table => output.line(&secrets_table(&list, now())),
-    }
+    output.listing(args.listing.format, &list, || secrets_table(&list, now()))
 }
 
 fn secrets_table(list: &[Secret], now: WallTime) -> String {
@@ -223,20 +219,11 @@ async fn inspect(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliErr
 /// Removes each secret. A secret that cannot be removed does not stop the others, but the command fails.
 async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let mut failure = None;
-    for name in &args.names {
+    let remove = async |name: &str| {
         let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-        match invocation.client.delete::<Value>(&route).await {
-            Ok(_) => invocation.output.line(name)?,
-            Err(error @ CliError::Refused(_)) => {
-                if let Some(before) = failure.replace(error) {
-                    invocation.output.error(&before);
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    failure.map_or(Ok(()), Err)
+        invocation.client.delete(&route).await
+    };
+    invocation.remove_each(&args.names, remove).await
 }
 
 /// Shows the plan (the services that would be replaced), rotates the secret unless `--dry-run` is set, and waits for

@@ -27,7 +27,11 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::doctor::problems_text;
-use crate::{context::absolute_path, error::CliError, invocation::Invocation};
+use crate::{
+    context::{absolute_path, parser_from},
+    error::CliError,
+    invocation::Invocation,
+};
 use machine::{Facts, InstallFile, Machine};
 
 /// The lifetime of the join token.
@@ -45,7 +49,7 @@ const DATA_DIR: &str = "/var/lib/fizz";
 #[derive(Args, Debug)]
 pub(crate) struct AddArgs {
     /// The machine, as you would pass it to `ssh`; the user must be root or may use `sudo`
-    #[arg(value_name = "USER@HOST", value_parser = parse_destination)]
+    #[arg(value_name = "USER@HOST", value_parser = parser_from(check_destination))]
     destination: String,
     /// A .deb or .rpm package, or a Linux binary, to install [default: the cluster's binary]
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
@@ -59,10 +63,6 @@ pub(crate) struct AddArgs {
     /// SSH configuration file to use instead of your own [default: that of the context]
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
     ssh_config: Option<PathBuf>,
-}
-
-fn parse_destination(text: &str) -> Result<String, String> {
-    check_destination(text).map(|()| text.to_owned())
 }
 
 /// A step of the command.

@@ -54,6 +54,13 @@ pub(crate) enum ConditionStatus {
     },
 }
 
+impl ConditionStatus {
+    /// `Waiting` while something is pending, and `Done` afterwards.
+    pub(crate) fn waiting_if(is_pending: bool) -> Self {
+        if is_pending { Self::Waiting } else { Self::Done }
+    }
+}
+
 /// The names of the services to which a command applies. An empty set means all services.
 pub(crate) type ServiceFilter = BTreeSet<String>;
 
@@ -227,11 +234,7 @@ pub(crate) fn stopped(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
             && !container.one_off
             && (containers::is_running(container) || is_starting_or_stopping(container))
     };
-    if snapshot.containers.iter().any(is_active) {
-        ConditionStatus::Waiting
-    } else {
-        ConditionStatus::Done
-    }
+    ConditionStatus::waiting_if(snapshot.containers.iter().any(is_active))
 }
 
 /// The selected services and their containers were removed, and without a filter also all networks and volumes.
@@ -244,11 +247,7 @@ pub(crate) fn removed(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
             .iter()
             .any(|container| is_selected(&container.service) && !container.one_off);
     // A project stays deployed until its networks and volumes are removed.
-    if is_left || (filter.is_empty() && snapshot.deployed) {
-        ConditionStatus::Waiting
-    } else {
-        ConditionStatus::Done
-    }
+    ConditionStatus::waiting_if(is_left || (filter.is_empty() && snapshot.deployed))
 }
 
 /// Whether all replicas of a service were started, and no container of an older revision runs.
