@@ -19,6 +19,7 @@ use bytes::Bytes;
 use fizz_model::ProjectSelector;
 use fizz_node::{Request, Response as NodeResponse};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use rand_core::{OsRng, RngCore};
 use serde::Serialize;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
@@ -175,15 +176,8 @@ impl App {
     /// the id of the last event before the request.
     pub(super) async fn send_change(&self, request: Request) -> ApiResult<u64> {
         let event = self.backend.events.last();
-        match self.send_request(request).await? {
-            NodeResponse::Done
-            | NodeResponse::Planned(_)
-            | NodeResponse::Recorded(_)
-            | NodeResponse::Explained(_)
-            | NodeResponse::Moves(_)
-            | NodeResponse::SecretRotated(_)
-            | NodeResponse::SecretsLocked(_) => Ok(event),
-        }
+        self.send_request(request).await?;
+        Ok(event)
     }
 
     /// A permit for a stream, to be held while the stream is open. Fails if too many streams are open.
@@ -254,6 +248,12 @@ fn abort_on_shutdown<T>(
         shutdown.is_cancelled().then(error)
     });
     items.chain(last.filter_map(std::future::ready))
+}
+
+/// Fills a key or an id with random bytes from the operating system.
+pub(super) fn fill_random(bytes: &mut [u8]) -> ApiResult<()> {
+    let filled = OsRng.try_fill_bytes(bytes);
+    filled.map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))
 }
 
 #[cfg(test)]

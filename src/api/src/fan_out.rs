@@ -141,20 +141,10 @@ pub(super) async fn fetch_lists<T: DeserializeOwned>(
     nodes: impl IntoIterator<Item = NodeId>,
     path: &str,
 ) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
-    fetch_lists_with(app, nodes, path, &HeaderMap::new()).await
+    fetch_documents(app, nodes, path, &HeaderMap::new()).await
 }
 
-/// Like [`fetch_lists`], with additional headers in each request.
-pub(super) async fn fetch_lists_with<T: DeserializeOwned>(
-    app: &App,
-    nodes: impl IntoIterator<Item = NodeId>,
-    path: &str,
-    headers: &HeaderMap,
-) -> (Vec<(NodeId, Vec<T>)>, Vec<String>) {
-    fetch_documents(app, nodes, path, headers).await
-}
-
-/// Like [`fetch_lists_with`], for any JSON document.
+/// Like [`fetch_lists`], for any JSON document, and with additional headers in each request.
 pub(super) async fn fetch_documents<T: DeserializeOwned>(
     app: &App,
     nodes: impl IntoIterator<Item = NodeId>,
@@ -185,10 +175,7 @@ async fn fetch_list<T: DeserializeOwned>(
 ) -> Result<T, String> {
     let mut request = build_request(app, "GET", path)?;
     request.headers_mut().extend(headers.clone());
-    let body =
-        http_body_util::Limited::new(request_body(app, node, request).await?, LIST_BYTES_MAX);
-    let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-    serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
+    member::read_json(request_body(app, node, request).await?, LIST_BYTES_MAX).await
 }
 
 /// Builds a request to another member on behalf of a client. A header names the projects that the client may see.

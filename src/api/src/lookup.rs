@@ -133,6 +133,17 @@ pub(super) fn runtime_id(view: &NodeView, record: &ContainerRecord) -> ApiResult
     })
 }
 
+/// Finds a container of this node that the runtime has created.
+pub(super) fn created_container(
+    app: &App,
+    text: &str,
+) -> ApiResult<(Arc<ContainerRecord>, RuntimeId)> {
+    let view = app.backend.view();
+    let record = container(&view, text)?;
+    let id = runtime_id(&view, &record)?;
+    Ok((record, id))
+}
+
 /// Fails if another node runs the container.
 pub(super) fn require_local(view: &NodeView, record: &ContainerRecord) -> ApiResult<()> {
     if record.node == view.me {

@@ -26,6 +26,7 @@ use hyper::{
     body::{Body as HttpBody, Frame, SizeHint},
     header,
 };
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::{
@@ -178,38 +179,40 @@ pub(super) async fn successful_body(
     Err(problem.map_or_else(|| status.to_string(), |problem| problem.detail))
 }
 
-/// Sends a request without a body, and returns the body of a successful response.
-async fn request(stream: MemberStream, method: &str, path: &str) -> Result<StreamingBody, String> {
+/// Sends a request, and returns the body of a successful response.
+async fn send(stream: MemberStream, request: Request<Body>) -> Result<StreamingBody, String> {
     let never: MemberLost = Box::pin(std::future::pending());
-    successful_body(exchange(stream, empty_request(method, path)?, never, None).await?).await
+    successful_body(exchange(stream, request, never, None).await?).await
 }
 
 /// Requests a JSON document from another member.
-pub async fn get_from_member<T: serde::de::DeserializeOwned>(
+pub async fn get_from_member<T: DeserializeOwned>(
     stream: MemberStream,
     path: &str,
 ) -> Result<T, String> {
-    read_json(request(stream, "GET", path).await?).await
+    read_json(send(stream, empty_request("GET", path)?).await?, RESPONSE_BYTES_MAX).await
 }
 
 /// Sends bytes to another member, and reads the JSON document of its response.
-pub async fn post_bytes_to_member<T: serde::de::DeserializeOwned>(
+pub async fn post_bytes_to_member<T: DeserializeOwned>(
     stream: MemberStream,
     path: &str,
     bytes: Vec<u8>,
 ) -> Result<T, String> {
     let request = empty_request("POST", path)?.map(|_| Body::from(bytes));
-    let never: MemberLost = Box::pin(std::future::pending());
-    read_json(successful_body(exchange(stream, request, never, None).await?).await?).await
+    read_json(send(stream, request).await?, RESPONSE_BYTES_MAX).await
 }
 
-async fn read_json<T: serde::de::DeserializeOwned>(body: StreamingBody) -> Result<T, String> {
-    let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+pub(super) async fn read_json<T: DeserializeOwned>(
+    body: StreamingBody,
+    bytes_max: usize,
+) -> Result<T, String> {
+    let body = http_body_util::Limited::new(body, bytes_max).collect().await;
     let body = body.map_err(|error| error.to_string())?.to_bytes();
     serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
 }
 
 /// Sends a request without a body to another member. The response's body is ignored if the request succeeds.
 pub async fn request_member(stream: MemberStream, method: &str, path: &str) -> Result<(), String> {
-    request(stream, method, path).await.map(drop)
+    send(stream, empty_request(method, path)?).await.map(drop)
 }

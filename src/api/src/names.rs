@@ -140,10 +140,6 @@ impl<'a> MeshSnapshot<'a> {
         let unreachable = view.unreachable().collect();
         Some(Self { view, plan, nodes, observed_endpoints, unreachable, blocks })
     }
-
-    fn name(&self, id: NodeId) -> String {
-        self.view.name_of(id)
-    }
 }
 
 /// A node's data in the mesh, if it is part of it.
@@ -152,7 +148,7 @@ pub(super) fn node_mesh(
     id: NodeId,
     record: &NodeRecord,
 ) -> Option<NodeMesh> {
-    let (MeshSnapshot { plan, blocks, .. }, mesh) = (snapshot, record.mesh.as_ref()?);
+    let (MeshSnapshot { view, plan, blocks, .. }, mesh) = (snapshot, record.mesh.as_ref()?);
     let observed_endpoints = snapshot.observed_endpoints.get(&id).into_iter().flatten();
     let relays = relays(id, &snapshot.nodes, &snapshot.unreachable).into_iter();
     Some(NodeMesh {
@@ -161,7 +157,7 @@ pub(super) fn node_mesh(
         key: BASE64.encode(mesh.key.0),
         endpoints: mesh.endpoints.iter().map(ToString::to_string).collect(),
         heard_at: observed_endpoints.map(ToString::to_string).collect(),
-        relayed: relays.map(|(peer, relay)| (snapshot.name(peer), snapshot.name(relay))).collect(),
+        relayed: relays.map(|(peer, relay)| (view.name_of(peer), view.name_of(relay))).collect(),
         address: plan.node_address(id).to_string(),
         blocks: blocks.of_node(id).map(|block| block.to_string()).collect(),
     })

@@ -137,7 +137,7 @@ impl Route {
             Self { path, method, right, responder, audit, handler, operation, schemas: Vec::new() };
         let problem = ResponseBuilder::new()
             .description("The error, its cause, and how to fix it")
-            .content("application/problem+json", Content::new(Some(reference::<wire::Problem>())));
+            .content("application/problem+json", content_of::<wire::Problem>());
         route.add_schema::<wire::Problem>().add_response("default", problem.build())
     }
 
@@ -186,44 +186,31 @@ impl Route {
     /// Adds a JSON request body.
     pub(super) fn json_body<T: ToSchema>(mut self) -> Self {
         self.audit = AuditRule::RequestsWithNames;
-        let content = Content::new(Some(reference::<T>()));
-        let body = RequestBodyBuilder::new().content(extract::JSON, content);
-        self.operation =
-            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
-        self.add_schema::<T>()
+        self.add_schema::<T>().add_body(extract::JSON, content_of::<T>())
     }
 
     /// Adds a tar stream as the request body.
-    pub(super) fn tar_body(mut self) -> Self {
-        let body = RequestBodyBuilder::new().content(extract::TAR, binary_content());
-        self.operation =
-            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
-        self
+    pub(super) fn tar_body(self) -> Self {
+        self.add_body(extract::TAR, binary_content())
     }
 
     /// Adds arbitrary bytes as the request body.
-    pub(super) fn bytes_body(mut self) -> Self {
-        let body = RequestBodyBuilder::new().content(extract::OCTETS, binary_content());
-        self.operation =
-            self.operation.request_body(Some(body.required(Some(Required::True)).build()));
-        self
+    pub(super) fn bytes_body(self) -> Self {
+        self.add_body(extract::OCTETS, binary_content())
     }
 
     /// Adds a response with a JSON document.
     pub(super) fn response<T: ToSchema>(self, status: &str, description: &str) -> Self {
-        let content = Content::new(Some(reference::<T>()));
-        let response =
-            ResponseBuilder::new().description(description).content(extract::JSON, content);
-        self.add_schema::<T>().add_response(status, response.build())
+        let response = response_with(description, extract::JSON, content_of::<T>());
+        self.add_schema::<T>().add_response(status, response)
     }
 
     /// Adds a response with a JSON list.
     pub(super) fn list_response<T: ToSchema>(self, description: &str) -> Self {
         let list = ArrayBuilder::new().items(reference::<T>());
         let content = Content::new(Some(Schema::Array(list.build())));
-        let response =
-            ResponseBuilder::new().description(description).content(extract::JSON, content);
-        self.add_schema::<T>().add_response("200", response.build())
+        self.add_schema::<T>()
+            .add_response("200", response_with(description, extract::JSON, content))
     }
 
     /// Adds a response with a stream of JSON documents.
@@ -232,10 +219,8 @@ impl Route {
         content_type: &str,
         description: &str,
     ) -> Self {
-        let content = Content::new(Some(reference::<T>()));
-        let response =
-            ResponseBuilder::new().description(description).content(content_type, content);
-        self.add_schema::<T>().add_response("200", response.build())
+        let response = response_with(description, content_type, content_of::<T>());
+        self.add_schema::<T>().add_response("200", response)
     }
 
     /// Adds a response that is not described by a schema.
@@ -243,9 +228,7 @@ impl Route {
         // Without a schema, any JSON is valid.
         let content =
             if content_type == extract::JSON { Content::default() } else { binary_content() };
-        let response =
-            ResponseBuilder::new().description(description).content(content_type, content);
-        self.add_response("200", response.build())
+        self.add_response("200", response_with(description, content_type, content))
     }
 
     /// Adds a response without a body.
@@ -255,6 +238,13 @@ impl Route {
 
     fn add_response(mut self, status: &str, response: Response) -> Self {
         self.operation = self.operation.response(status, response);
+        self
+    }
+
+    fn add_body(mut self, content_type: &str, content: Content) -> Self {
+        let body =
+            RequestBodyBuilder::new().content(content_type, content).required(Some(Required::True));
+        self.operation = self.operation.request_body(Some(body.build()));
         self
     }
 
@@ -269,6 +259,14 @@ impl Route {
 
 fn reference<T: ToSchema>() -> RefOr<Schema> {
     RefOr::Ref(Ref::from_schema_name(T::name()))
+}
+
+fn content_of<T: ToSchema>() -> Content {
+    Content::new(Some(reference::<T>()))
+}
+
+fn response_with(description: &str, content_type: &str, content: Content) -> Response {
+    ResponseBuilder::new().description(description).content(content_type, content).build()
 }
 
 /// The content of a body without a schema.

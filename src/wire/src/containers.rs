@@ -309,7 +309,7 @@ pub struct Exec {
 }
 
 /// The resource usage of a container. A stream has one JSON document per line.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Stats {
     /// The container's id.
     pub container: String,

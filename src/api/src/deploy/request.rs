@@ -7,11 +7,11 @@ use fizz_cluster::state::{SealedSecret, SecretPath};
 use fizz_model::{ImageId, Millis, ProjectName, ServiceName, registry};
 use fizz_node::DeployRequest;
 use fizz_wire as wire;
-use rand_core::{OsRng, RngCore};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{
+    app::fill_random,
     backend::Sealer,
     problem::{ApiError, ApiResult},
 };
@@ -113,8 +113,7 @@ fn seal_bytes(
 /// A random number, which with 64 bits is practically unique.
 fn random_number() -> ApiResult<u64> {
     let mut bytes = [0; 8];
-    let filled = OsRng.try_fill_bytes(&mut bytes);
-    filled.map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
+    fill_random(&mut bytes)?;
     Ok(u64::from_be_bytes(bytes))
 }
 

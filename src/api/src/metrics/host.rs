@@ -8,6 +8,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
+use super::cluster::MemberLabel;
 use crate::host_status::HostStatus;
 
 type Bytes = Gauge<u64, AtomicU64>;
@@ -25,11 +26,6 @@ pub(super) struct HostMetrics {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct PathLabel {
     path: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct MemberLabel {
-    member: String,
 }
 
 impl HostMetrics {

@@ -36,7 +36,7 @@ use prometheus_client::{
 use crate::{host_status::HostStatus, render};
 use backups::BackupMetrics;
 pub use backups::BackupSample;
-use cluster::ClusterMetrics;
+use cluster::{ClusterMetrics, StateLabel};
 use federation::FederationMetrics;
 use host::HostMetrics;
 use http::HttpMetrics;
@@ -114,11 +114,6 @@ pub struct Metrics {
     backups: BackupMetrics,
     /// Held while a text is encoded, as samples are removed and created anew for each text.
     encoding: Mutex<()>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StateLabel {
-    state: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -27,8 +27,7 @@ pub(super) async fn get(
     QueryParams(query): QueryParams<ArchiveQuery>,
 ) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
-    let view = app.backend.view();
-    let id = lookup::runtime_id(&view, &*lookup::container(&view, &id)?)?;
+    let (_, id) = lookup::created_container(&app, &id)?;
     let mut chunks = app.backend.runtime.copy_out(&id, &query.path);
     // Waits for the first chunk, as an error can be sent only before the response begins.
     let first = chunks.next().await.transpose()?;
@@ -43,8 +42,7 @@ pub(super) async fn put(
     Tar(tar): Tar,
 ) -> ApiResult<StatusCode> {
     let _permit = app.stream_permit()?;
-    let view = app.backend.view();
-    let id = lookup::runtime_id(&view, &*lookup::container(&view, &id)?)?;
+    let (_, id) = lookup::created_container(&app, &id)?;
     tokio::select! {
         copied = app.backend.runtime.copy_in(&id, &query.path, tar) => copied?,
         () = app.shutdown.cancelled() => return Err(ApiError::DaemonStopping),

@@ -6,11 +6,10 @@ use fizz_cluster::state::{ChannelRecord, SecretPath};
 use fizz_model::ChannelName;
 use fizz_node::{ChannelAction, ChannelRequest, Refusal, Request};
 use fizz_wire as wire;
-use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
 use crate::{
-    app::App,
+    app::{App, fill_random},
     extract::{self, PathParams},
     problem::{ApiError, ApiResult},
     rights::ADMIN,
@@ -55,9 +54,7 @@ async fn add(
 ) -> ApiResult<(StatusCode, Json<wire::NewChannel>)> {
     let name = parse_name(&payload.name)?;
     let mut key = Zeroizing::new([0; 32]);
-    OsRng
-        .try_fill_bytes(&mut *key)
-        .map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
+    fill_random(&mut *key)?;
     let destination = Destination::new(payload.kind.clone(), &payload.url.0, &*key)
         .map_err(|why| ApiError::Invalid(vec![why]))?;
     let sealed =

@@ -92,9 +92,7 @@ pub(super) async fn inspect(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> ApiResult<Json<Value>> {
-    let view = app.backend.view();
-    let record = lookup::container(&view, &id)?;
-    let id = lookup::runtime_id(&view, &record)?;
+    let (_, id) = lookup::created_container(&app, &id)?;
     Ok(Json(app.backend.runtime.inspect(&id).await?))
 }
 
@@ -113,9 +111,7 @@ pub(super) async fn unpause(
 }
 
 async fn set_paused(app: &App, id: &str, is_paused: bool) -> ApiResult<StatusCode> {
-    let view = app.backend.view();
-    let record = lookup::container(&view, id)?;
-    let id = lookup::runtime_id(&view, &record)?;
+    let (record, id) = lookup::created_container(app, id)?;
     if !record.state.is_up() {
         return Err(ApiError::Conflict(format!("`{}` is not running", record.name)));
     }
@@ -143,9 +139,7 @@ pub(super) async fn top(
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<TopQuery>,
 ) -> ApiResult<Json<wire::Top>> {
-    let view = app.backend.view();
-    let record = lookup::container(&view, &id)?;
-    let id = lookup::runtime_id(&view, &record)?;
+    let (record, id) = lookup::created_container(&app, &id)?;
     let (runtime, default) = (&app.backend.runtime, default_ps_arguments());
     let list = match runtime.top(&id, &query.ps).await {
         // Runtimes report wrong arguments like any other failure.

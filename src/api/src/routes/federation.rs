@@ -17,10 +17,9 @@ use fizz_model::{
 };
 use fizz_node::{FederationRequest, FieldError, NodeView, Refusal, Request, check_new_neighbour};
 use fizz_wire as wire;
-use rand_core::{OsRng, RngCore};
 
 use crate::{
-    app::App,
+    app::{App, fill_random},
     extract::{self, PathParams},
     fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
@@ -231,9 +230,7 @@ fn parse_name(text: &str) -> ApiResult<NeighbourName> {
 
 fn random<const LENGTH: usize>() -> ApiResult<[u8; LENGTH]> {
     let mut bytes = [0; LENGTH];
-    OsRng
-        .try_fill_bytes(&mut bytes)
-        .map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
+    fill_random(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -16,11 +16,10 @@ use fizz_model::{
 };
 use fizz_node::{NodeView, RecordRequest, Request};
 use fizz_wire as wire;
-use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
 use crate::{
-    app::App,
+    app::{App, fill_random},
     extract::{self, PathParams},
     guard::Authenticated,
     problem::{ApiError, ApiResult},
@@ -72,8 +71,8 @@ pub(super) async fn create(
 ) -> ApiResult<(StatusCode, Json<wire::NewGrant>)> {
     let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
     let (mut id, mut secret) = ([0; 8], Zeroizing::new([0; 32]));
-    let filled = OsRng.try_fill_bytes(&mut id).and_then(|()| OsRng.try_fill_bytes(&mut *secret));
-    filled.map_err(|why| ApiError::Internal(format!("could not get random bytes: {why}")))?;
+    fill_random(&mut id)?;
+    fill_random(&mut *secret)?;
     let id = TokenId(u64::from_be_bytes(id));
     let token = AccessToken::new(id, app.backend.authority.id(), secret);
     let now = (app.backend.clock)().wall;

@@ -25,7 +25,7 @@ pub(super) async fn list(
     let after = awaited_writes::headers(&replica_writes(&view.state));
     let (local_ports, (remote_lists, warnings)) = tokio::join!(
         app.backend.ingress.status(),
-        fan_out::fetch_lists_with::<wire::NodeIngress>(
+        fan_out::fetch_documents::<Vec<wire::NodeIngress>>(
             &app,
             scope.members_to_ask(&view),
             "/v1/ingress",

@@ -57,20 +57,10 @@ pub(super) async fn run(
         }
         response => response?,
     };
-    match response {
-        NodeResponse::Recorded(id) => {
-            let created = wire::Created { container: id.to_string() };
-            Ok((StatusCode::CREATED, Json(created)).into_response())
-        }
-        NodeResponse::Done
-        | NodeResponse::Planned(_)
-        | NodeResponse::Explained(_)
-        | NodeResponse::Moves(_)
-        | NodeResponse::SecretRotated(_)
-        | NodeResponse::SecretsLocked(_) => {
-            Err(ApiError::Internal("the node did not return the container's id".into()))
-        }
-    }
+    let NodeResponse::Recorded(id) = response else {
+        return Err(ApiError::Internal("the node did not return the container's id".into()));
+    };
+    Ok((StatusCode::CREATED, Json(wire::Created { container: id.to_string() })).into_response())
 }
 
 /// Waits until this node has the record of a container that another node created, as the client will attach to it here.
@@ -92,13 +82,8 @@ fn run_request(
         problems.push("publish: conflicts with `service_ports`; omit one".to_owned());
     }
     let container_name = json!(run.name);
-    let name = match run.name.as_deref().map(str::parse).transpose() {
-        Ok(name) => name,
-        Err(why) => {
-            problems.push(format!("name: {why}"));
-            None
-        }
-    };
+    let name = run.name.as_deref().map(str::parse);
+    let name = name.and_then(|name| name.map_err(|why| problems.push(format!("name: {why}"))).ok());
     let (no_deps, remove, waits_for_attach) = (run.no_deps, run.remove, !run.detach);
     let patch = patch(definition, run, &mut problems);
     let mut definition = definition.clone();

@@ -99,9 +99,7 @@ pub(super) async fn exec(
         return Err(ApiError::Invalid(vec!["command: must not be empty".to_owned()]));
     }
     let permit = app.stream_permit()?;
-    let view = app.backend.view();
-    let record = lookup::container(&view, &id)?;
-    let id = lookup::runtime_id(&view, &record)?;
+    let (record, id) = lookup::created_container(&app, &id)?;
     if !record.state.is_up() {
         let why = format!("`{}` is {}, so it can't run a command", record.name, record.state);
         return Err(ApiError::Conflict(why));

@@ -57,9 +57,7 @@ pub(super) async fn get_one(
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<StatsQuery>,
 ) -> ApiResult<Response> {
-    let view = app.backend.view();
-    let record = lookup::container(&view, &id)?;
-    lookup::runtime_id(&view, &record)?;
+    let (record, _) = lookup::created_container(&app, &id)?;
     if !record.state.is_up() {
         let why = format!("`{}` is {}, so it has no resource usage", record.name, record.state);
         return Err(ApiError::Conflict(why));
@@ -150,20 +148,7 @@ impl MemberStreamSource for MemberUsage {
 }
 
 fn warning(node: &str, text: String) -> wire::Stats {
-    wire::Stats {
-        container: String::new(),
-        runtime_id: None,
-        name: node.to_owned(),
-        cpu_hundredths_percent: 0,
-        memory_bytes: 0,
-        memory_limit_bytes: 0,
-        network_rx_bytes: 0,
-        network_tx_bytes: 0,
-        block_read_bytes: 0,
-        block_write_bytes: 0,
-        pids: 0,
-        warning: Some(text),
-    }
+    wire::Stats { name: node.to_owned(), warning: Some(text), ..wire::Stats::default() }
 }
 
 /// Measures a container once. Returns `None` if the container ends meanwhile.

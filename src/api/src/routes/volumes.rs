@@ -54,7 +54,7 @@ pub(super) async fn list(
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::Volume>>)> {
     let project = query.project.as_deref().map(lookup::parse_project).transpose()?;
     let (mut volumes, warnings) = list_all(&app, scope, project.as_ref(), query.all).await?;
-    volumes.retain(|volume| query.all || has_project(volume));
+    volumes.retain(|volume| query.all || volume.project.is_some());
     Ok((fan_out::warning_headers(&warnings), Json(volumes)))
 }
 
@@ -70,10 +70,7 @@ pub(crate) async fn list_all(
     let is_selected = |volume: &wire::Volume| {
         project.is_none_or(|name| volume.project.as_deref() == Some(name.as_str()))
     };
-    let nodes = match scope {
-        Scope::Cluster => fan_out::live_members(&view),
-        Scope::Node => Vec::new(),
-    };
+    let nodes = scope.members_to_ask(&view);
     let project = project.map(|project| format!("project={project}"));
     // Nodes with earlier versions do not know `all`, so it is sent only if needed.
     let query: Vec<String> = project.into_iter().chain(all.then(|| "all=true".into())).collect();
@@ -133,11 +130,6 @@ pub(crate) async fn existing_names(app: &App, project: &ProjectName) -> Existing
     existing
 }
 
-/// Whether a deployment created the volume, or has taken it over.
-fn has_project(volume: &wire::Volume) -> bool {
-    volume.project.is_some()
-}
-
 pub(super) async fn get_one(
     State(app): State<App>,
     scope: Scope,
@@ -158,7 +150,7 @@ pub(super) async fn remove(
     if let Some(data) = volume.data.as_ref().filter(|_| volume.driver.is_empty()) {
         return forget(&app, data).await;
     }
-    if !has_project(&volume) {
+    if volume.project.is_none() {
         let why = format!("volume `{}` was not created by Fizz; remove it yourself", volume.name);
         return Err(ApiError::Conflict(why));
     }

@@ -151,8 +151,7 @@ impl Client {
 
     /// Sends a GET request.
     pub async fn get<T: DeserializeOwned>(&self, route: &Route) -> Result<T, Error> {
-        let response = self.send(Method::GET, route, "", full_body("")).await?;
-        self.read_json(response).await
+        self.read_json(self.download(route).await?).await
     }
 
     /// Sends a GET request whose response is collected from several nodes. Also returns a warning for each missing
@@ -172,8 +171,7 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<T, Error> {
-        let response = self.send(Method::POST, route, "application/json", json_body(body)?).await?;
-        self.read_json(response).await
+        self.read_json(self.post_for_bytes(route, body).await?).await
     }
 
     /// Sends a PUT request.
@@ -223,8 +221,7 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<Lines<T>, Error> {
-        let response = self.send(Method::POST, route, "application/json", json_body(body)?).await?;
-        Ok(Lines::new(response))
+        Ok(Lines::new(self.post_for_bytes(route, body).await?))
     }
 
     /// Sends a tar stream.

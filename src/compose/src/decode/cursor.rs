@@ -132,6 +132,15 @@ impl<'a> Cursor<'a> {
         value
     }
 
+    /// Parses each item of a list, as [`Self::parse`] does.
+    pub(crate) fn parse_items<T>(
+        &self,
+        expected: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Vec<T> {
+        self.iter_items().filter_map(|item| item.parse(expected, &parse)).collect()
+    }
+
     /// Converts a keyword to its value. Another text is an error.
     pub(crate) fn keyword<T: Copy>(&self, keywords: &[(&str, T)]) -> Option<T> {
         let text = self.text().filter(|text| !text.is_empty())?;

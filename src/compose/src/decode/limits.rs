@@ -193,11 +193,7 @@ fn device_rules(cursor: &Cursor<'_>) -> Vec<String> {
             && permissions.bytes().all(|byte| b"rwm".contains(&byte));
         is_valid.then(|| text.to_owned())
     };
-    let items = cursor.items();
-    items
-        .iter()
-        .filter_map(|cursor| cursor.parse("a device rule such as `c 1:3 mr`", parse_rule))
-        .collect()
+    cursor.parse_items("a device rule such as `c 1:3 mr`", parse_rule)
 }
 
 fn device_requests(gpus: &Cursor<'_>, reserved: &Cursor<'_>) -> Vec<DeviceRequest> {

@@ -46,16 +46,11 @@ fn attachments(
 fn attachment(cursor: &Cursor<'_>) -> NetworkAttachment {
     let ipv4 = |text: &str| text::address(text).filter(|address| address.is_ipv4());
     let ipv6 = |text: &str| text::address(text).filter(|address| address.is_ipv6());
-    let link_local = cursor.key("link_local_ips");
     NetworkAttachment {
         aliases: cursor.key("aliases").strings(),
         ipv4: cursor.key("ipv4_address").parse("an IPv4 address", ipv4),
         ipv6: cursor.key("ipv6_address").parse("an IPv6 address", ipv6),
-        link_local: link_local
-            .items()
-            .iter()
-            .filter_map(|item| item.parse("an IP address", text::address))
-            .collect(),
+        link_local: cursor.key("link_local_ips").parse_items("an IP address", text::address),
         mac_address: mac_address(&cursor.key("mac_address")),
         interface_name: cursor.key("interface_name").string(),
         driver_options: cursor.key("driver_opts").pairs(),
@@ -116,17 +111,13 @@ pub(super) fn expose(cursor: &Cursor<'_>) -> Vec<String> {
             && Protocol::from_name(protocol).is_some();
         is_valid.then(|| text.to_owned())
     };
-    let items = cursor.items();
-    items
-        .iter()
-        .filter_map(|cursor| cursor.parse("a port, `8080-8090` or `53/udp`", port))
-        .collect()
+    cursor.parse_items("a port, `8080-8090` or `53/udp`", port)
 }
 
 /// The name servers under `dns`.
 pub(super) fn dns_servers(cursor: &Cursor<'_>) -> Vec<String> {
     let server = |text: &str| text::address(text).map(|_| text.to_owned());
-    cursor.items().iter().filter_map(|cursor| cursor.parse("an IP address", server)).collect()
+    cursor.parse_items("an IP address", server)
 }
 
 /// `extra_hosts`: `name=address` in the canonical form; `name:address` is read too.
@@ -139,7 +130,7 @@ pub(super) fn extra_hosts(cursor: &Cursor<'_>) -> Vec<(String, String)> {
         (is_valid && !name.is_empty()).then(|| (name.to_owned(), address.to_owned()))
     };
     let expected = "a host and its address; use `name=ADDRESS` or `name=host-gateway`";
-    cursor.items().iter().filter_map(|cursor| cursor.parse(expected, host)).collect()
+    cursor.parse_items(expected, host)
 }
 
 /// `links`: `service` or `service:alias`.
