@@ -29,7 +29,8 @@ fn main() -> io::Result<()> {
 
 /// Returns the rows of the table. Nothing is written to the source tree, which may be read-only.
 fn bundle(out: &Path) -> io::Result<String> {
-    let (npm, files) = (if cfg!(windows) { "npm.cmd" } else { "npm" }, out.join("files"));
+    let npm = if cfg!(windows) { "npm.cmd" } else { "npm" };
+    let files = out.join("files");
     for name in MANIFESTS.into_iter().chain(["bundle.js"]) {
         fs::write(out.join(name), fs::read(Path::new("web").join(name))?)?;
     }

@@ -42,7 +42,8 @@ pub struct LocalFacts {
 impl Condition {
     /// A warning. `topic` distinguishes the problems that one subject can have at the same time.
     pub(crate) fn new(kind: AlertKind, subject: String, topic: &str, title: String) -> Self {
-        let (id, severity) = (format!("{subject} {topic}"), AlertSeverity::Warning);
+        let id = format!("{subject} {topic}");
+        let severity = AlertSeverity::Warning;
         let alert = Alert { id, kind, severity, subject, title, ..Alert::default() };
         Self { alert, observer: None, pending_time: PENDING_TIME, failing_version: None }
     }

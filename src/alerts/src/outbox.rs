@@ -385,7 +385,8 @@ impl Outbox {
     }
 
     fn message(&self, items: Vec<Item>) -> Message {
-        let (mut message, mut hash) = (Message::default(), Context::new(&SHA256));
+        let mut message = Message::default();
+        let mut hash = Context::new(&SHA256);
         for Item { mut alert, entry, previous, is_late, .. } in items {
             // Without a previous entry, the minute in which the problem began tells it from an earlier one.
             let time = previous.map_or(alert.since_ms / 60_000, |time| time.0);

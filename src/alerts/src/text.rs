@@ -43,7 +43,8 @@ pub(crate) fn fit(
     let rest = |count: usize| escape(&format!("{count} more: run `fizz status`"));
     let mut text = String::new();
     for (index, paragraph) in paragraphs.iter().enumerate() {
-        let (escaped, remaining) = (escape(paragraph), paragraphs.len() - index);
+        let escaped = escape(paragraph);
+        let remaining = paragraphs.len() - index;
         let reserved = if remaining == 1 { 0 } else { "\n\n".len() + rest(remaining).len() };
         if bytes_max < text.len() + escaped.len() + reserved {
             return text + &rest(remaining);

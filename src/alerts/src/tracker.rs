@@ -109,7 +109,8 @@ impl Tracker {
 
 impl Episode {
     fn new(condition: Condition, now: Now) -> Self {
-        let (last_seen, failures) = (now.monotonic, VecDeque::new());
+        let last_seen = now.monotonic;
+        let failures = VecDeque::new();
         Self {
             condition,
             began: now,

@@ -119,7 +119,8 @@ impl App {
         responders: Responders,
     ) -> Self {
         let streams = Arc::new(Semaphore::new(limits.streams_max));
-        let (shutdown, projects) = (CancellationToken::new(), ProjectSelector::all());
+        let shutdown = CancellationToken::new();
+        let projects = ProjectSelector::all();
         let (limits, rights, responders) =
             (Arc::new(limits), Arc::new(rights), Arc::new(responders));
         Self { backend, limits, shutdown, document, rights, responders, projects, streams }

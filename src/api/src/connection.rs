@@ -84,7 +84,8 @@ impl TokenInUse {
 
     /// Waits until the token expires or is revoked.
     pub(super) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
-        let (mut token_updates, mut views) = (self.0.subscribe(), backend.view.clone());
+        let mut token_updates = self.0.subscribe();
+        let mut views = backend.view.clone();
         loop {
             let token = token_updates.borrow_and_update().clone();
             let Some((name, id)) = token else {

@@ -87,7 +87,8 @@ async fn not_found() -> (StatusCode, &'static str) {
 async fn collect(backend: &DaemonHandle) -> ApiResult<String> {
     let (ingress, http, host) =
         tokio::join!(backend.ingress.status(), backend.http.status(), backend.host.measure());
-    let (view, now) = (backend.view(), (backend.clock)());
+    let view = backend.view();
+    let now = (backend.clock)();
     backend.metrics.record_image_transfers(&backend.images.registry().transferred());
     let gateway = Vec::from_iter(backend.federation.gateway());
     backend.metrics.record_federation(&crate::render::federation(&view, gateway, now.wall));

@@ -363,7 +363,8 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
                 let warned = *state == StreamState::Open { warned: true };
                 *state = StreamState::Failed;
                 let view = self.app.backend.view();
-                let (name, text) = (view.name_of(node), no_answer_warning(&view, node, &why));
+                let name = view.name_of(node);
+                let text = no_answer_warning(&view, node, &why);
                 (!warned).then(|| self.source.warning(&name, text))
             }
             None => {

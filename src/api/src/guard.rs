@@ -105,7 +105,8 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
 }
 
 fn authenticate(app: &App, view: &NodeView, headers: &HeaderMap) -> ApiResult<Authenticated> {
-    let (credential, now) = (bearer_token(headers)?, (app.backend.clock)().wall);
+    let credential = bearer_token(headers)?;
+    let now = (app.backend.clock)().wall;
     if let Some(code) = LoginCode::of_secret(credential) {
         let (name, grant) = find_login(&view.state, &code, now).map_err(refused)?;
         return Ok(Authenticated { name, grant: grant.clone(), is_login: true });

@@ -189,8 +189,8 @@ impl Filter {
         services: Option<&str>,
         container: Option<&str>,
     ) -> ApiResult<Self> {
-        let (visible_projects, project) =
-            (app.projects.clone(), project.map(parse_project).transpose()?);
+        let visible_projects = app.projects.clone();
+        let project = project.map(parse_project).transpose()?;
         let mut filter = Self { visible_projects, project, ..Self::default() };
         for service in services.into_iter().flat_map(|list| list.split(',')) {
             filter.services.insert(parse_service(service)?);

@@ -134,9 +134,10 @@ pub(super) struct MeshSnapshot<'a> {
 
 impl<'a> MeshSnapshot<'a> {
     pub(super) fn new(view: &'a NodeView) -> Option<Self> {
-        let (plan, nodes) = (view.address_plan?, mesh_nodes(&view.state));
-        let (blocks, observed_endpoints) =
-            (assign_blocks(&plan, &nodes), observed_endpoints(&nodes));
+        let plan = view.address_plan?;
+        let nodes = mesh_nodes(&view.state);
+        let blocks = assign_blocks(&plan, &nodes);
+        let observed_endpoints = observed_endpoints(&nodes);
         let unreachable = view.unreachable().collect();
         Some(Self { view, plan, nodes, observed_endpoints, unreachable, blocks })
     }
@@ -148,7 +149,8 @@ pub(super) fn node_mesh(
     id: NodeId,
     record: &NodeRecord,
 ) -> Option<NodeMesh> {
-    let (MeshSnapshot { view, plan, blocks, .. }, mesh) = (snapshot, record.mesh.as_ref()?);
+    let MeshSnapshot { view, plan, blocks, .. } = snapshot;
+    let mesh = record.mesh.as_ref()?;
     let observed_endpoints = snapshot.observed_endpoints.get(&id).into_iter().flatten();
     let relays = relays(id, &snapshot.nodes, &snapshot.unreachable).into_iter();
     Some(NodeMesh {

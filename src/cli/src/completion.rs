@@ -159,7 +159,8 @@ impl Cursor {
             _ => CURSOR_WORD.to_owned(),
         });
         let matches = clap_command.clone().ignore_errors(true).try_get_matches_from(words).ok()?;
-        let (mut command_matches, mut command) = (&matches, clap_command);
+        let mut command_matches = &matches;
+        let mut command = clap_command;
         let mut globals = globals_after_command(command_matches);
         while let Some((name, inner_matches)) = command_matches.subcommand() {
             (command_matches, command) = (inner_matches, command.find_subcommand(name)?);

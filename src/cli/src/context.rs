@@ -176,7 +176,8 @@ pub(super) async fn context(
         ContextCommand::Use(args) => use_context(invocation, &store, &args.name),
         ContextCommand::Ls(args) => ls(invocation, &store.read()?, &args),
         ContextCommand::Show => {
-            let (choice, contexts) = (invocation.globals.daemon_choice()?, store.read()?);
+            let choice = invocation.globals.daemon_choice()?;
+            let contexts = store.read()?;
             invocation.output.line(choice.context_name(contexts.current()))
         }
         ContextCommand::Inspect(args) => inspect(invocation, &store, args.names),

@@ -18,7 +18,8 @@ pub fn now() -> WallTime {
 #[must_use]
 pub fn human_duration(duration: Millis) -> String {
     let seconds = duration.0 / 1000;
-    let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);
+    let minutes = seconds / 60;
+    let hours = (seconds + 1800) / 3600;
     let days = seconds / 86_400;
     match seconds {
         0 => "Less than a second".into(),

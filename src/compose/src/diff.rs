@@ -82,10 +82,8 @@ fn compare_lists(path: &Path, old: &[Value], new: &[Value], changes: &mut Vec<Ch
         .zip(new[common_prefix..].iter().rev())
         .take_while(is_equal)
         .count();
-    let (old, new) = (
-        &old[common_prefix..old.len() - common_suffix],
-        &new[common_prefix..new.len() - common_suffix],
-    );
+    let old = &old[common_prefix..old.len() - common_suffix];
+    let new = &new[common_prefix..new.len() - common_suffix];
     for index in 0..old.len().max(new.len()) {
         let path = path.index(common_prefix + index);
         match (old.get(index), new.get(index)) {

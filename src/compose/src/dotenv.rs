@@ -144,8 +144,8 @@ impl<'a> Parser<'a> {
         }
         let rest = self.rest();
         let end = rest.find(['=', ':', '\n']).unwrap_or(rest.len());
-        let (key, has_value) =
-            (rest[..end].trim_end(), !rest[end..].is_empty() && !rest[end..].starts_with('\n'));
+        let key = rest[..end].trim_end();
+        let has_value = !rest[end..].is_empty() && !rest[end..].starts_with('\n');
         let allowed = |c: char| c.is_alphanumeric() || is_blank(c) || "_.-[]".contains(c);
         if let Some((offset, invalid_char)) = key.char_indices().find(|(_, c)| !allowed(*c)) {
             self.offset += offset;

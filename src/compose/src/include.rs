@@ -85,7 +85,8 @@ fn parse_item(reader: &mut Reader<'_>, item: &Node, tree_path: &tree::Path) -> O
     };
     let mut is_valid = true;
     for (key, entry) in map {
-        let (node, tree_path) = (&entry.node, tree_path.key(key.as_str()));
+        let node = &entry.node;
+        let tree_path = tree_path.key(key.as_str());
         let texts = text_list(node);
         match (key.as_str(), texts) {
             ("path", Some(paths)) => parsed.paths = paths,

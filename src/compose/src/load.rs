@@ -233,7 +233,8 @@ fn read_files_of_inactive_proxies(
     if proxies.is_empty() {
         return;
     }
-    let (mut with_files, empty) = (model.clone(), reader.problems.empty_for_same_files());
+    let mut with_files = model.clone();
+    let empty = reader.problems.empty_for_same_files();
     let problems = std::mem::replace(&mut reader.problems, empty);
     variables::read_service_files(reader, &mut with_files, environment, |name| {
         proxies.contains(name)

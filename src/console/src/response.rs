@@ -74,8 +74,9 @@ impl Refusal {
             }
         };
         let title = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
-        let (title, detail, hint) =
-            (title.unwrap_or_default().to_lowercase(), detail.to_owned(), hint.to_owned());
+        let title = title.unwrap_or_default().to_lowercase();
+        let detail = detail.to_owned();
+        let hint = hint.to_owned();
         Problem { kind, title, status, detail, hint, problems: vec![] }
     }
 

@@ -133,8 +133,8 @@ async fn relay_body(socket: &mut Socket, mut response: ApiResponse) -> Outcome {
 /// Both directions run concurrently, as a process may write before it reads.
 async fn relay_session(socket: &mut Socket, session: TokioIo<Upgraded>) -> Outcome {
     socket.send(Message::text("{}")).await?;
-    let ((mut to_browser, mut from_browser), (mut reader, mut writer)) =
-        (socket.split(), tokio::io::split(session));
+    let (mut to_browser, mut from_browser) = socket.split();
+    let (mut reader, mut writer) = tokio::io::split(session);
     let input = async {
         while let Some(message) = from_browser.next().await.transpose()? {
             if message.is_binary() {

@@ -237,7 +237,8 @@ fn create_node(
     mesh_controller: Option<&MeshController>,
     now: Now,
 ) -> Result<Node, DaemonError> {
-    let (me, name) = (data.identity.id(), config.node.name.clone());
+    let me = data.identity.id();
+    let name = config.node.name.clone();
     let mut startup_record = host_info::measure(name, config.node.labels.clone(), None, now.wall);
     startup_record.age_recipient = data.node_vault.recipient();
     startup_record.address = own_address::advertised(&config.cluster, &state, me);

@@ -156,7 +156,8 @@ fn async_runtime() -> Result<tokio::runtime::Runtime, std::io::Error> {
 /// Runs the node until the daemon must stop. Stops the node for an upgrade, and tests the new binary in a *trial*: a
 /// run as a child process. If the binary is ready, returns its path: it must replace this process.
 async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError> {
-    let (clock, binaries) = (Clock::start(), BinaryStore::at(&config.data_dir));
+    let clock = Clock::start();
+    let binaries = BinaryStore::at(&config.data_dir);
     persistence::disk::make_directory(&config.data_dir, 0o700)?;
     while let Some(Candidate { binary, started }) = run_node(config, clock).await? {
         // Recorded before the trial, in case this process dies during it.
@@ -193,7 +194,8 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
         let stop_reason = match hold {
             Some(hold) => run_hold(config, hold, &socket).await?,
             None => {
-                let (disk, outage) = ((data, state), outage.take());
+                let disk = (data, state);
+                let outage = outage.take();
                 run_incarnation(
                     config,
                     clock,

@@ -58,7 +58,8 @@ pub(super) fn check(facts: &BpfFacts) -> Check {
             .fix("run `mount -t bpf bpf /sys/fs/bpf`; systemd does this at boot");
         findings.push(add_impact(finding));
     }
-    let (release, hook) = (&facts.kernel_release, hook(&facts.kernel_release));
+    let release = &facts.kernel_release;
+    let hook = hook(&facts.kernel_release);
     Check::new(
         NAME,
         format!("Linux {release} supports BPF, BTF and pinning; hook: {hook}"),

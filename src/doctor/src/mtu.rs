@@ -64,7 +64,8 @@ fn small_link_finding(outbound_mtu: u32, configured_mtu: Option<u32>) -> Option<
 fn black_hole_finding(peer: &Peer) -> Option<Finding> {
     let path = peer.path.as_ref()?;
     let measured_mtu = path.measured_mtu.filter(|measured_mtu| *measured_mtu < path.device_mtu)?;
-    let (name, mtu) = (&peer.name, path.device_mtu);
+    let name = &peer.name;
+    let mtu = path.device_mtu;
     let finding = Finding::failed(format!("packets of more than {measured_mtu} bytes to {name} are dropped (MTU)"))
         .seen(format!("{name} answers no packets of {mtu} bytes, the mesh's MTU, but all of {measured_mtu} bytes; no error reports that they are too large"))
         .why("connections open, then hang on large transfers such as big responses, images or TLS certificates");

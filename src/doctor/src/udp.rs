@@ -117,7 +117,8 @@ fn datagram_finding(peer: &Peer) -> Option<Finding> {
     let Some(address) = peer.address else {
         return Some(Finding::unchecked(format!("the address of {} is unknown", peer.name)));
     };
-    let (name, port) = (&peer.name, address.port());
+    let name = &peer.name;
+    let port = address.port();
     let impact = "nodes detect failures over UDP: a node whose packets are lost is marked dead, and its containers are \
          started elsewhere";
     match (&peer.report, peer.answers_udp) {
@@ -186,7 +187,8 @@ fn mesh_finding(peer: &Peer) -> Option<Finding> {
     }
     // A member that is down has a finding already.
     peer.report.as_ref().ok()?;
-    let (name, port) = (&peer.name, path.port);
+    let name = &peer.name;
+    let port = path.port;
     let seen = match path.handshake_age {
         None => "no WireGuard handshake has ever completed".to_owned(),
         Some(ago) => format!("the last WireGuard handshake was {ago} ago"),

@@ -90,7 +90,8 @@ impl World {
         let link_to = |other: usize| {
             let exports =
                 ["all", &format!("for-{other}")].map(|name| (key(name), export.clone())).into();
-            let (name, role) = (format!("c{other}").parse().unwrap(), Role::Guest(BTreeSet::new()));
+            let name = format!("c{other}").parse().unwrap();
+            let role = Role::Guest(BTreeSet::new());
             (
                 link(me, other),
                 LinkConfig { name, endorsement, trusted: nodes(other), role, exports },
@@ -156,7 +157,8 @@ impl World {
 
     fn connect(&mut self, host: Place, guest: Place) -> SessionId {
         self.sessions_begun += 1;
-        let (id, link) = (SessionId(self.sessions_begun), link(host.0, guest.0));
+        let id = SessionId(self.sessions_begun);
+        let link = link(host.0, guest.0);
         self.connections.insert(id, [host, guest]);
         self.handle(host, Event::Opened(id, link, node(guest)));
         self.handle(guest, Event::Opened(id, link, node(host)));
@@ -341,7 +343,8 @@ fn connections_wait_while_a_relay_restarts_on_either_side() {
 #[test]
 fn a_node_that_is_no_longer_trusted_loses_its_sessions_and_its_access() {
     let mut world = World::new(2, 10 * MILLI);
-    let (mut config, open) = (world.config(0), Open { service: key("all"), port: PORT });
+    let mut config = world.config(0);
+    let open = Open { service: key("all"), port: PORT };
     assert!(config.exported(link(0, 1), node((1, 0)), &open).is_some());
     config.links.values_mut().for_each(|link| link.trusted.clear());
     assert!(config.exported(link(0, 1), node((1, 0)), &open).is_none());

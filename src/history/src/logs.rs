@@ -78,7 +78,8 @@ impl History {
             database.transaction(Durability::Eventual, |it| {
                 Ok(it.execute(earlier, [&log.container])?)
             })?;
-            let (mut rest, mut bytes) = (log.lines.as_slice(), 0);
+            let mut rest = log.lines.as_slice();
+            let mut bytes = 0;
             let mut chunks = Vec::new();
             while !rest.is_empty() {
                 let is_full = |line: &SavedLine| {
@@ -133,7 +134,9 @@ fn insert(
     now: WallTime,
 ) -> Result<(), Error> {
     let times = || lines.iter().map(|line| integer(line.at_ns / NS_PER_MS));
-    let (first, last, data) = (times().min(), times().max(), postcard::to_stdvec(lines)?);
+    let first = times().min();
+    let last = times().max();
+    let data = postcard::to_stdvec(lines)?;
     connection.execute(
         "INSERT INTO logs (removed_ms, project, service, container, name, first_ms, last_ms, lines_after, data)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
@@ -209,8 +212,10 @@ fn read_chunk(
         let field = |column| text(row, column).unwrap_or_default().to_owned();
         let lines = lines.into_iter().enumerate().skip(skipped).map(|(position, line)| {
             let stream = if line.is_stderr { LogStream::Stderr } else { LogStream::Stdout };
-            let (container, name, service, at_ns) =
-                (field(0), field(1), field(2), line.at_ns.to_string());
+            let container = field(0);
+            let name = field(1);
+            let service = field(2);
+            let at_ns = line.at_ns.to_string();
             (
                 (line.at_ns, id, position),
                 LogLine {

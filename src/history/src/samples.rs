@@ -89,7 +89,8 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
     while let Some(row) = rows.next()? {
         totals.entry(entries::origin(row, 0)).or_default().add(entries::blob(row, 1), |_| true);
     }
-    let (at_ms, has_rolled_up) = (integer(start), !totals.is_empty());
+    let at_ms = integer(start);
+    let has_rolled_up = !totals.is_empty();
     for (origin, mut total) in totals {
         // Copies of samples can arrive after others of the same time were rolled up.
         let earlier = "SELECT data FROM entries WHERE kind = ?1 AND origin = ?2 AND sequence = ?3";

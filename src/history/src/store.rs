@@ -187,8 +187,8 @@ impl History {
     ) -> Result<T, Error> {
         // What was written before a disk became full or slow is still readable.
         drop(tokio::time::timeout(FLUSH_WAIT, self.flush()).await);
-        let (permit, path) =
-            (Arc::clone(&self.0.readers).acquire_owned().await, self.0.path.clone());
+        let permit = Arc::clone(&self.0.readers).acquire_owned().await;
+        let path = self.0.path.clone();
         let read = move || {
             let _permit = permit;
             query(&database::open_reader(&path)?)

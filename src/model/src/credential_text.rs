@@ -177,7 +177,8 @@ pub fn decode<const LENGTH: usize>(
     text: &str,
 ) -> Result<Zeroizing<[u8; LENGTH]>, CredentialTextError> {
     let text = text.trim();
-    let (found, expected) = (text.chars().count(), text_length(kind, LENGTH));
+    let found = text.chars().count();
+    let expected = text_length(kind, LENGTH);
     if TEXT_BYTES_MAX < text.len() {
         return Err(CredentialTextError::TooLong { kind, found, expected });
     }

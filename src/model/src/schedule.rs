@@ -205,7 +205,9 @@ impl Schedule {
         let start = zone.0.to_datetime(origin.timestamp());
         let mut hour =
             start.date().at(start.hour(), 0, 0, 0).checked_add(start_offset.hours()).ok()?;
-        let (mut nearest, mut days, mut extra_hours_left) = (None, 0, CLOCK_CHANGE_HOURS);
+        let mut nearest = None;
+        let mut days = 0;
+        let mut extra_hours_left = CLOCK_CHANGE_HOURS;
         while days < SEARCH_DAYS_MAX {
             let has_ticks = self.has_ticks_on(hour.date());
             if has_ticks && contains(self.hours, to_u8(hour.hour())) {

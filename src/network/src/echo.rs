@@ -51,7 +51,8 @@ pub async fn path_mtu(
     if pinger.is_answered(bytes_max).await? {
         return Ok(Some(bytes_max));
     }
-    let (mut passing, mut failing) = (SMALL_PACKET_BYTES, bytes_max);
+    let mut passing = SMALL_PACKET_BYTES;
+    let mut failing = bytes_max;
     while PRECISION_BYTES < failing - passing {
         let middle = u32::midpoint(passing, failing);
         if pinger.is_answered(middle).await? {

@@ -72,7 +72,8 @@ async fn resolve(host: &str) -> Option<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Some(vec![SocketAddr::new(address, 0)]);
     }
-    let (host, permit) = (host.to_owned(), LOOKUP_PERMITS.acquire().await.ok()?);
+    let host = host.to_owned();
+    let permit = LOOKUP_PERMITS.acquire().await.ok()?;
     let lookup = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         Some((host, 0).to_socket_addrs().ok()?.take(ADDRESSES_MAX).collect())

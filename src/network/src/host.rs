@@ -206,7 +206,8 @@ pub fn netns_cookie() -> io::Result<Option<u64>> {
 /// Reads a socket option that is a cookie. `None` if the kernel does not know the option.
 fn socket_cookie(option: libc::c_int) -> io::Result<Option<u64>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let (mut cookie, mut bytes) = (0_u64, 8);
+    let mut cookie = 0_u64;
+    let mut bytes = 8;
     let level = libc::SOL_SOCKET;
     let pointer = std::ptr::from_mut(&mut cookie).cast();
     // SAFETY: the kernel writes at most `bytes` bytes to `pointer`, which is the size of `cookie`.

@@ -322,7 +322,8 @@ impl ApiEvent {
         reason: Option<Arc<str>>,
         exit_code: Option<i64>,
     ) -> Self {
-        let (kind, state) = ("container.state", Some(state.to_string()));
+        let kind = "container.state";
+        let state = Some(state.to_string());
         Self { kind, subject, state, reason, exit_code, activity: None }
     }
 

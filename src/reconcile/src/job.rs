@@ -164,7 +164,8 @@ fn steps_to_run(
     containers: &[ContainerView<'_>],
     context: ReplicaContext<'_>,
 ) -> Vec<Step> {
-    let (me, service) = (context.me, view.record);
+    let me = context.me;
+    let service = view.record;
     let has_finished =
         |container: &ContainerView<'_>| is_finished(container.record, service, view.spec);
     // A scheduled run keeps the template that it was created from.

@@ -87,7 +87,8 @@ impl NodeImages {
         let not_found = || RuntimeError::NotFound { kind: "image", name: image.to_owned() };
         let failed = |error: RegistryError| failure("store", image, &error);
         let id = self.runtime.image(image).await?.ok_or_else(not_found)?.id;
-        let (store, name_text) = (self.registry.store(), name.to_string());
+        let store = self.registry.store();
+        let name_text = name.to_string();
         let stored = store.images().await.map_err(failed)?;
         let digest =
             match stored.into_iter().find(|stored| stored.is_complete && has_id(stored, &id)) {

@@ -71,8 +71,10 @@ pub(crate) async fn connect_to_replica(
     port: u16,
     replicas: impl Fn(&GatewayConfig) -> Option<Replicas>,
 ) -> Result<LocalStream, Refusal> {
-    let (started, mut tried) = (Instant::now(), BTreeSet::new());
-    let (mut deadline, mut was_updating) = (started + RETRY_TIMEOUT, false);
+    let started = Instant::now();
+    let mut tried = BTreeSet::new();
+    let mut deadline = started + RETRY_TIMEOUT;
+    let mut was_updating = false;
     loop {
         let Replicas { health, weights } =
             replicas(&relay.settings().config).ok_or(Refusal::NotExported)?;

@@ -50,7 +50,8 @@ pub(crate) async fn dial_neighbours(relay: Arc<Relay>) {
         dialling.retain(|target, _| wanted.contains(target));
         for &(link, address) in &wanted {
             dialling.entry((link, address)).or_insert_with(|| {
-                let (shared, stop) = (Arc::clone(&relay), relay.retired.child_token());
+                let shared = Arc::clone(&relay);
+                let stop = relay.retired.child_token();
                 let guard = stop.clone().drop_guard();
                 relay.spawn(async move {
                     while !stop.is_cancelled() {
@@ -101,7 +102,8 @@ async fn keep_session(
     let Dialled { stream, peer, session } = dial(relay, link, address, Purpose::Session).await?;
     let remote_id = session.ok_or_else(link::invalid_message)?;
     let (session, outbox) = relay.open_session(link, peer);
-    let (dials, next_dial) = (Semaphore::new(DIALS_MAX), Mutex::new(Instant::now()));
+    let dials = Semaphore::new(DIALS_MAX);
+    let next_dial = Mutex::new(Instant::now());
     let spares = Spares { relay, session: &session, address, remote_id, dials, next_dial };
     let keep_spares = async { tokio::join!(spares.keep(Side::Host), spares.keep(Side::Guest)) };
     tokio::join!(
@@ -178,7 +180,8 @@ impl Spares<'_> {
             *next
         };
         sleep_until(turn).await;
-        let (link, purpose) = (self.session.link, Purpose::Spare(self.remote_id, opener));
+        let link = self.session.link;
+        let purpose = Purpose::Spare(self.remote_id, opener);
         let _permit = self.relay.admit(link, purpose)?;
         let Dialled { stream, peer, .. } =
             dial(self.relay, link, self.address, purpose).await.ok()?;

@@ -42,7 +42,8 @@ pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListen
             sleep(ACCEPT_BACKOFF).await;
             continue;
         };
-        let (peer, now) = (subscriber(peer.ip().to_canonical()), relay.now());
+        let peer = subscriber(peer.ip().to_canonical());
+        let now = relay.now();
         if HANDSHAKES_MAX < budgets.len() {
             budgets.retain(|_, budget| !budget.is_full(now));
         }

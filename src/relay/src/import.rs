@@ -58,8 +58,8 @@ pub(crate) async fn serve(
     let config = Arc::clone(&relay.settings().config);
     let (key, import) =
         config.imports.iter().find(|(_, it)| it.address == Some(*destination.ip()))?;
-    let (key, open) =
-        (key.clone(), Open { service: import.service.clone(), port: destination.port() });
+    let key = key.clone();
+    let open = Open { service: import.service.clone(), port: destination.port() };
     drop(config);
     let mut last_link = None;
     let Some(upstream) = connect(relay, &key, &open, &mut last_link).await else {
@@ -107,7 +107,8 @@ async fn connect(
     open: &Open,
     last_link: &mut Option<LinkId>,
 ) -> Option<Upstream> {
-    let (mut deadline, mut tried) = (Instant::now() + ATTEMPTS_TIMEOUT, vec![]);
+    let mut deadline = Instant::now() + ATTEMPTS_TIMEOUT;
+    let mut tried = vec![];
     let last_deadline = deadline + HOLD_TIMEOUT;
     while Instant::now() < deadline {
         let settings = relay.settings();
@@ -130,8 +131,8 @@ async fn connect(
                 tried.push(id);
                 if let Some(session) = session {
                     *last_link = Some(session.link);
-                    let (began, attempt) =
-                        (Instant::now(), timeout_at(last_deadline, request(relay, &session, open)));
+                    let began = Instant::now();
+                    let attempt = timeout_at(last_deadline, request(relay, &session, open));
                     if let Some(Ok(Some(spare))) = session.ended.run_until_cancelled(attempt).await
                     {
                         return Some(Upstream::Neighbour(session, Box::new(spare)));

@@ -33,7 +33,8 @@ pub enum LinkError {
 /// Makes a socket send without delay, and fail after a minute without an answer to its probes, which also keep the mapping
 /// of a NAT alive. Connections inherit this from a listening socket.
 pub(crate) fn configure(socket: &impl AsFd) -> io::Result<()> {
-    let (socket, seconds) = (SockRef::from(socket), Duration::from_secs);
+    let socket = SockRef::from(socket);
+    let seconds = Duration::from_secs;
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(
         &TcpKeepalive::new().with_time(seconds(20)).with_interval(seconds(10)).with_retries(4),

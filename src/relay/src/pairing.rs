@@ -24,9 +24,11 @@ pub async fn accept_invitation(
     addresses: &[SocketAddr],
     roster: &Roster,
 ) -> Result<Roster, Vec<(SocketAddr, LinkError)>> {
-    let (key, link) = (PrivateKey(rand::random()), invitation.link);
+    let key = PrivateKey(rand::random());
+    let link = invitation.link;
     let endorsement = invitation.guest_key.endorse(link, &key.public());
-    let (key, hello) = (&key, &Hello { link, endorsement, purpose: Purpose::Pair });
+    let key = &key;
+    let hello = &Hello { link, endorsement, purpose: Purpose::Pair };
     let dial = |address| async move {
         let dialled =
             async { link::dial(&Tls::new(key)?, address, hello, |it| it == invitation.host).await };

@@ -47,8 +47,8 @@ async fn copy_both_ways(
     local: &mut TcpStream,
     other: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
-    let ((mut local_reader, mut local_writer), (mut reader, mut writer)) =
-        (local.split(), tokio::io::split(other));
+    let (mut local_reader, mut local_writer) = local.split();
+    let (mut reader, mut writer) = tokio::io::split(other);
     let mut inbound = pin!(copy(&mut reader, &mut local_writer));
     let mut outbound =
         pin!(async { copy(&mut local_reader, &mut writer).await.map(|()| local_reader) });

@@ -66,8 +66,9 @@ impl Relay {
     pub(crate) fn new(descriptors: u64) -> io::Result<Arc<Self>> {
         let settings =
             Settings { config: Arc::default(), tls: Tls::new(&PrivateKey(rand::random()))? };
-        let (gateway, sessions, activity) =
-            (Gateway::new(MonotonicTime(0)), BTreeMap::new(), BTreeMap::new());
+        let gateway = Gateway::new(MonotonicTime(0));
+        let sessions = BTreeMap::new();
+        let activity = BTreeMap::new();
         Ok(Arc::new(Self {
             settings: watch::Sender::new(Arc::new(settings)),
             state: Mutex::new(State {
@@ -100,7 +101,8 @@ impl Relay {
     }
 
     pub(crate) fn configure(&self, key: &PrivateKey, config: GatewayConfig) -> io::Result<()> {
-        let (config, tls) = (Arc::new(config), Tls::new(key)?);
+        let config = Arc::new(config);
+        let tls = Tls::new(key)?;
         let mut state = self.state();
         let known = |link: &LinkId| (*link, state.activity.remove(link).unwrap_or_default());
         state.activity = config.links.keys().map(known).collect();

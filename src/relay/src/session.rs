@@ -49,7 +49,8 @@ impl Session {
     ) -> (Arc<Self>, Outbox) {
         let ((outbox, frames), (requests, receiver)) =
             (mpsc::channel(FRAMES_QUEUED_MAX), mpsc::channel(1));
-        let (end_reason, request_receiver) = (OnceLock::new(), Mutex::new(receiver));
+        let end_reason = OnceLock::new();
+        let request_receiver = Mutex::new(receiver);
         (
             Arc::new(Self {
                 id,

@@ -233,7 +233,8 @@ impl<'s, 'a> Colocation<'s, 'a> {
 
     /// The slots that fit on a node. Existing containers are placed first.
     pub(super) fn fitting_slots(&self, index: usize) -> FittingSlots {
-        let (mut fitting, mut capacity) = (FittingSlots::default(), self.context.capacity(index));
+        let mut fitting = FittingSlots::default();
+        let mut capacity = self.context.capacity(index);
         let id = self.context.node_table.entries()[index].node_info.id;
         for (request_index, request) in self.context.requests.iter().enumerate() {
             capacity.count = 0;

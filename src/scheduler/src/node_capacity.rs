@@ -293,7 +293,8 @@ impl<'a> PlacementContext<'a> {
         if let Some(max) = rules.per_node_max.filter(|max| *max <= capacity.count) {
             return Some(Rejection::PerNodeMax { max });
         }
-        let (resource_claim, node_info) = (rules.resource_claim(), &capacity.node.node_info);
+        let resource_claim = rules.resource_claim();
+        let node_info = &capacity.node.node_info;
         if !resource_claim.has_reservations() {
             return None;
         }

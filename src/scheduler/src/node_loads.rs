@@ -114,7 +114,8 @@ impl NodeLoads {
         let mut nodes = Vec::with_capacity(eligible.len());
         for &index in eligible {
             let NodeEntry { seed, weight, .. } = entries[index];
-            let (count, would_evict) = (counts[index], context.would_evict(request, index));
+            let count = counts[index];
+            let would_evict = context.would_evict(request, index);
             let pool = levels.last().map_or(0, |level| level.groups[nodes.len()]);
             pools[pool].count += count;
             pools[pool].weight += weight;

@@ -222,13 +222,15 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 let rejections =
                     self.first_rejections(|index| colocation.rejections(index, request_index));
                 for slot in request.slots() {
-                    let (service, rejections) = (name(request_index), Arc::clone(&rejections));
+                    let service = name(request_index);
+                    let rejections = Arc::clone(&rejections);
                     placement.unplaced.push(UnplacedSlot { service, slot, node: None, rejections });
                 }
             }
             return;
         };
-        let (fitting, node) = (colocation.fitting_slots(index), self.id(index));
+        let fitting = colocation.fitting_slots(index);
+        let node = self.id(index);
         for (request_index, slot) in fitting.assignments {
             // When the group stays on its node, a slot without a container there counts as newly chosen.
             let is_existing_container =

@@ -448,7 +448,8 @@ fn colocated_with(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<Service
         return affinities;
     }
     let reachable_from = |from: &ServiceName| {
-        let (mut visited, mut stack) = (BTreeSet::new(), vec![from.clone()]);
+        let mut visited = BTreeSet::new();
+        let mut stack = vec![from.clone()];
         while let Some(current) = stack.pop() {
             let next_services = affinities_of(&current, project);
             stack.extend(

@@ -17,7 +17,8 @@ impl Turn {
     /// cause may be on the node that tried.
     #[must_use]
     pub fn of(key: &str, node: NodeId, others: &[NodeId], failures: usize) -> Self {
-        let (own, others) = (priority(key, node), others.iter().filter(|other| **other != node));
+        let own = priority(key, node);
+        let others = others.iter().filter(|other| **other != node);
         let candidates = others.clone().count() + 1;
         let before = others.filter(|other| own < priority(key, **other)).count();
         Self((before + candidates - failures % candidates) % candidates)

@@ -53,7 +53,8 @@ impl<'a> Hasher<'a> {
 
     /// The digest of the file at `path`, which has this metadata. A directory's digest does not cover its entries.
     pub(super) fn digest(&mut self, path: &Path, metadata: &Metadata) -> io::Result<Digest> {
-        let (mut context, kind) = (blake3::Hasher::new(), metadata.file_type());
+        let mut context = blake3::Hasher::new();
+        let kind = metadata.file_type();
         for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
             context.update(&number.to_be_bytes());
         }

@@ -40,7 +40,8 @@ where
     Work: FnOnce(&Progress) -> io::Result<T> + Send + 'static,
 {
     let progress = Arc::new(Progress::default());
-    let (shared, cancel_on_drop) = (Arc::clone(&progress), progress.cancelled.clone().drop_guard());
+    let shared = Arc::clone(&progress);
+    let cancel_on_drop = progress.cancelled.clone().drop_guard();
     let mut job = tokio::task::spawn_blocking(move || work(&shared));
     async move {
         let _cancel_on_drop = cancel_on_drop;

@@ -138,7 +138,8 @@ impl Listing {
         progress: &Progress,
     ) -> io::Result<()> {
         let is_reusable = self.prepare_reuse(root, writers)?;
-        let (mut hasher, mut linked) = (Hasher::new(progress), BTreeMap::new());
+        let mut hasher = Hasher::new(progress);
+        let mut linked = BTreeMap::new();
         for entry in self.0.iter_mut().filter(|entry| entry.digest.is_none()) {
             progress.step()?;
             let path = resolve(root, &entry.path);
@@ -228,7 +229,8 @@ impl Listing {
 
     /// Compares this listing of a copy with that of its original.
     pub(super) fn differences_from(&self, original: &Self) -> Differences {
-        let (mut differences, mut own) = (Differences::default(), self.0.iter().peekable());
+        let mut differences = Differences::default();
+        let mut own = self.0.iter().peekable();
         for expected in &original.0 {
             while let Some(surplus) = own.next_if(|entry| entry.path < expected.path) {
                 differences.paths.push(surplus.path.clone());

@@ -243,7 +243,8 @@ pub async fn receive_with(
     let mut process = process.map_err(io::Error::other)?;
     let pipes = process.0.stdout.take().zip(process.0.stdin.take());
     let (output, input) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
-    let (ended, sent_bytes) = (async { Ok(process.wait().await) }, AtomicU64::new(0));
+    let ended = async { Ok(process.wait().await) };
+    let sent_bytes = AtomicU64::new(0);
     Ok(tokio::try_join!(relay(stream, output, input, &sent_bytes), ended)?.1)
 }
 

@@ -210,6 +210,7 @@ fn mark_stale(path: &Path) -> io::Result<()> {
     if metadata.is_dir() {
         return Ok(());
     }
-    let (time, flags) = (TimeSpec::new(STALE_TIME, 0), UtimensatFlags::NoFollowSymlink);
+    let time = TimeSpec::new(STALE_TIME, 0);
+    let flags = UtimensatFlags::NoFollowSymlink;
     Ok(utimensat(AT_FDCWD, path, &TimeSpec::UTIME_OMIT, &time, flags)?)
 }

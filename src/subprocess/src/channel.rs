@@ -84,7 +84,8 @@ impl Channel {
         let length = checked_length(payload.len())?.to_be_bytes();
         let rights = (!sockets.is_empty()).then_some(ControlMessage::ScmRights(sockets));
         let send = || {
-            let (stream, flags) = (self.0.as_raw_fd(), MsgFlags::MSG_NOSIGNAL);
+            let stream = self.0.as_raw_fd();
+            let flags = MsgFlags::MSG_NOSIGNAL;
             Ok(sendmsg::<()>(stream, &[IoSlice::new(&length)], rights.as_slice(), flags, None)?)
         };
         let sent = self.0.async_io(Interest::WRITABLE, send).await?;

@@ -55,7 +55,8 @@ pub(super) fn drop_all(empty: &Path, process_name: &CStr) -> io::Result<()> {
 }
 
 fn become_nobody() -> nix::Result<()> {
-    let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    let user = Uid::from_raw(NOBODY);
+    let group = Gid::from_raw(NOBODY);
     match setresgid(group, group, group) {
         // In a user namespace that does not map `nobody`, root is already an ordinary user of the host.
         Err(Errno::EINVAL) => return Ok(()),

@@ -31,7 +31,8 @@ fn losses(view: &NodeView) -> Vec<Condition> {
             && view.projects.contains_key(&record.project)
     });
     let losses = awaited.filter_map(|(key, record)| {
-        let (data, node) = (describe_data(&key.name, &record.kind), view.name_of(key.node));
+        let data = describe_data(&key.name, &record.kind);
+        let node = view.name_of(key.node);
         let (title, cause, hint) = match state.data_loss(key) {
             Some(loss) => {
                 let cause = describe_loss(state, key, record, loss);
@@ -106,7 +107,8 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
         });
         let obstacle = |node: &NodeId| Some((*node, view.state.standby_obstacle(record, *node)?));
         let unready: Vec<_> = record.standby.keys().filter_map(obstacle).collect();
-        let (count, wanted) = (copies.count(), usize::from(spec.copies));
+        let count = copies.count();
+        let wanted = usize::from(spec.copies);
         let deployed = view.state.deployments().get(&project.name)?.updated;
         let has_first_copy = record.standby.values().any(Option::is_some);
         let is_new = is_current(record.since) || (!has_first_copy && is_current(deployed));

@@ -149,7 +149,8 @@ async fn describe(app: &App, route: &str, parts: &mut Parts) -> AuditEntry {
 impl Pending {
     /// Completes the entry. `None` if the request is not recorded.
     fn finish(&mut self) -> Option<AuditEntry> {
-        let (app, mut entry) = (&self.auditor.app, std::mem::take(&mut self.entry));
+        let app = &self.auditor.app;
+        let mut entry = std::mem::take(&mut self.entry);
         if let Some(token) = self.token.0.get() {
             (entry.caller.kind, entry.caller.name) = (CallerKind::Token, token.to_string());
         }

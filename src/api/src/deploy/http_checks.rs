@@ -49,7 +49,8 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
     projects.insert(project.name.clone(), Arc::clone(project));
     let routed: Vec<&ServiceSpec> =
         project.route_targets().filter(|service| !service.x_fizz.http.is_empty()).collect();
-    let (mut warnings, addresses) = (vec![], app.backend.http.addresses());
+    let mut warnings = vec![];
+    let addresses = app.backend.http.addresses();
     let mut free_ports = addresses.len();
     for address in addresses {
         // The service that publishes the proxy's port, if any.

@@ -47,8 +47,8 @@ impl HostMetrics {
     /// Creates a sample of each metric, as the text omits metrics without samples.
     #[cfg(test)]
     pub(super) fn create_samples(&self) {
-        let (path, member) =
-            (PathLabel { path: String::new() }, MemberLabel { member: String::new() });
+        let path = PathLabel { path: String::new() };
+        let member = MemberLabel { member: String::new() };
         drop(self.free.get_or_create(&path));
         drop(self.size.get_or_create(&path));
         drop(self.handshake.get_or_create(&member));

@@ -53,7 +53,8 @@ fn certificate(
     let none = CertificateRecord::default();
     let record = view.state.certificates().get(key).map_or(&none, AsRef::as_ref);
     let is_ordered = matches!(used.source, Some(CertificateSource::Ordered(_)));
-    let (issued, is_locked) = (record.issued.as_ref(), view.lock_keys.is_locked());
+    let issued = record.issued.as_ref();
+    let is_locked = view.lock_keys.is_locked();
     let failure = record.failure.as_ref().filter(|_| is_ordered);
     let attempt =
         record.attempt.filter(|attempt| is_ordered && now < attempt.started + ORDER_TIME_MAX);

@@ -54,7 +54,8 @@ impl<'a> RenderContext<'a> {
 
 /// All nodes, sorted by name. With `all`, also those that have left.
 pub(crate) fn nodes(view: &NodeView, all: bool, now: WallTime) -> Vec<wire::Node> {
-    let (context, records) = (RenderContext::new(view), view.state.nodes());
+    let context = RenderContext::new(view);
+    let records = view.state.nodes();
     let listed = records.iter().filter(|(id, _)| all || !view.state.has_left(**id));
     let mut list: Vec<wire::Node> =
         listed.map(|(id, record)| render_node(view, *id, record, &context, now)).collect();

@@ -128,7 +128,8 @@ fn concerns_caller(app: &App, view: &NodeView, alert: &wire::Alert) -> bool {
 }
 
 async fn silences(State(app): State<App>) -> Json<Vec<wire::Silence>> {
-    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let view = app.backend.view();
+    let now = (app.backend.clock)().wall;
     let all =
         view.state.silences().iter().filter(|(subject, record)| {
             now < record.expires && require_right(&app, subject).is_ok()

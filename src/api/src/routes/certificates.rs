@@ -138,7 +138,8 @@ pub(super) async fn remove(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<KindQuery>,
 ) -> ApiResult<StatusCode> {
-    let (name, view) = (parse_name(&name)?, app.backend.view());
+    let name = parse_name(&name)?;
+    let view = app.backend.view();
     let keys = view.state.certificates().iter().map(|(key, _)| key);
     let is_requested = |key: &&CertificateId| {
         key.name == name && query.kind.as_ref().is_none_or(|kind| *kind == key.kind.into())

@@ -142,7 +142,8 @@ async fn load(
             store.set_name(name, digest, now).await.map_err(store_error)?;
         }
     }
-    let (view, mut images) = (app.backend.view(), vec![]);
+    let view = app.backend.view();
+    let mut images = vec![];
     for digest in &digests {
         let image = store.image(digest).await.map_err(store_error)?;
         images.extend(image.map(|image| render::stored_image(&view, image)));

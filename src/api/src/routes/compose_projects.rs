@@ -133,7 +133,8 @@ async fn remove(
     State(app): State<App>,
     PathParams(project): PathParams<String>,
 ) -> ApiResult<StatusCode> {
-    let (project, runtime) = (lookup::parse_project(&project)?, &app.backend.runtime);
+    let project = lookup::parse_project(&project)?;
+    let runtime = &app.backend.runtime;
     let mut replaced = runtime.compose_containers(&project).await?;
     replaced.retain(|container| container.is_set_aside);
     let mut mounted = BTreeSet::new();

@@ -124,7 +124,8 @@ async fn approve(
     if !(1..=LOGIN_MS_MAX).contains(&payload.ttl_ms) {
         return Err(invalid(format!("ttl_ms: must be between 1 and {LOGIN_MS_MAX} (30 days)")));
     }
-    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let view = app.backend.view();
+    let now = (app.backend.clock)().wall;
     let mut grant = GrantRecord {
         token: code.id(),
         verifier: code.verifier(),

@@ -140,7 +140,8 @@ pub(super) async fn top(
     QueryParams(query): QueryParams<TopQuery>,
 ) -> ApiResult<Json<wire::Top>> {
     let (record, id) = lookup::created_container(&app, &id)?;
-    let (runtime, default) = (&app.backend.runtime, default_ps_arguments());
+    let runtime = &app.backend.runtime;
+    let default = default_ps_arguments();
     let list = match runtime.top(&id, &query.ps).await {
         // Runtimes report wrong arguments like any other failure.
         Err(RuntimeError::Failed { why, .. })

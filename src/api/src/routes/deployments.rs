@@ -23,7 +23,8 @@ use crate::{
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Deployment>> {
     let view = app.backend.view();
     let all = view.state.deployments().iter().filter(|(name, _)| app.projects.includes(name));
-    let (containers, now) = (render::containers_by_service(&view), (app.backend.clock)().wall);
+    let containers = render::containers_by_service(&view);
+    let now = (app.backend.clock)().wall;
     Json(
         all.map(|(name, entry)| render::deployment(&view, &containers, name, entry, now)).collect(),
     )

@@ -75,13 +75,17 @@ async fn invite(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::CreateInvitation>,
 ) -> ApiResult<(StatusCode, Json<wire::NewInvitation>)> {
-    let (view, name, now) =
-        (app.backend.view(), parse_name(&payload.name)?, (app.backend.clock)().wall);
+    let view = app.backend.view();
+    let name = parse_name(&payload.name)?;
+    let now = (app.backend.clock)().wall;
     require_gateways(&view)?;
-    let (advertises, port) = (payload.addresses.is_empty(), app.backend.federation.port());
+    let advertises = payload.addresses.is_empty();
+    let port = app.backend.federation.port();
     let addresses = invited_addresses(&view.state, &payload.addresses, port)?;
-    let (host_key, expires) = (PrivateKey(random()?), now + INVITATION_LIFETIME);
-    let (link, guest_key) = (LinkId(u128::from_be_bytes(random()?)), PrivateKey(random()?));
+    let host_key = PrivateKey(random()?);
+    let expires = now + INVITATION_LIFETIME;
+    let link = LinkId(u128::from_be_bytes(random()?));
+    let guest_key = PrivateKey(random()?);
     let side = LinkSide::Host(InvitationRecord {
         host_key: host_key.0,
         guest: guest_key.id(),
@@ -140,7 +144,8 @@ async fn join(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::AcceptInvitation>,
 ) -> ApiResult<StatusCode> {
-    let (view, name) = (app.backend.view(), parse_name(&payload.name)?);
+    let view = app.backend.view();
+    let name = parse_name(&payload.name)?;
     let token = String::from_utf8_lossy(&payload.token.0);
     let invitation =
         token.parse::<Invitation>().map_err(|error| ApiError::Invalid(vec![error.to_string()]))?;

@@ -70,7 +70,8 @@ pub(super) async fn create(
     extract::Json(payload): extract::Json<wire::CreateGrant>,
 ) -> ApiResult<(StatusCode, Json<wire::NewGrant>)> {
     let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
-    let (mut id, mut secret) = ([0; 8], Zeroizing::new([0; 32]));
+    let mut id = [0; 8];
+    let mut secret = Zeroizing::new([0; 32]);
     fill_random(&mut id)?;
     fill_random(&mut *secret)?;
     let id = TokenId(u64::from_be_bytes(id));

@@ -240,7 +240,8 @@ async fn open_remote(app: &App, view: &NodeView, member_logs: MemberLogs) -> Vec
     let sources =
         nodes.into_iter().map(|node| {
             let name = view.name_of(node);
-            let (view, path) = (app.backend.view(), member_logs.path(node, false));
+            let view = app.backend.view();
+            let path = member_logs.path(node, false);
             let lines = fan_out::request_lines(app, node, path).map(move |line| {
                 Ok(line.unwrap_or_else(|why| {
                     warning_line(&name, fan_out::no_answer_warning(&view, node, &why))

@@ -84,7 +84,9 @@ fn run_request(
     let container_name = json!(run.name);
     let name = run.name.as_deref().map(str::parse);
     let name = name.and_then(|name| name.map_err(|why| problems.push(format!("name: {why}"))).ok());
-    let (no_deps, remove, waits_for_attach) = (run.no_deps, run.remove, !run.detach);
+    let no_deps = run.no_deps;
+    let remove = run.remove;
+    let waits_for_attach = !run.detach;
     let patch = patch(definition, run, &mut problems);
     let mut definition = definition.clone();
     let mut overrides = patch.clone();

@@ -43,7 +43,8 @@ pub(super) async fn list(
         app.projects.includes(&key.project)
             && project.as_ref().is_none_or(|project| *project == key.project)
     });
-    let (containers, now) = (render::containers_by_service(&view), (app.backend.clock)().wall);
+    let containers = render::containers_by_service(&view);
+    let now = (app.backend.clock)().wall;
     Ok(Json(all.map(|(key, entry)| render::service(&view, &containers, key, entry, now)).collect()))
 }
 
@@ -61,7 +62,8 @@ pub(super) async fn get_one(
 
 /// Parses the names of a project and a service.
 pub(super) fn parse_key(project: &str, service: &str) -> ApiResult<ServiceKey> {
-    let (project, service) = (lookup::parse_project(project)?, lookup::parse_service(service)?);
+    let project = lookup::parse_project(project)?;
+    let service = lookup::parse_service(service)?;
     Ok(ServiceKey { project, service })
 }
 
@@ -102,7 +104,9 @@ pub(super) async fn apply_action(
         );
         let path = format!("/v1/deployments/{project}/actions");
         let requests = nodes.into_iter().map(|node| {
-            let (app, path, payload) = (&app, &path, &payload);
+            let app = &app;
+            let path = &path;
+            let payload = &payload;
             async move { fan_out::post_to_member::<wire::Accepted>(app, node, path, payload).await }
         });
         join_all(requests).await.into_iter().collect::<ApiResult<Vec<_>>>()?;

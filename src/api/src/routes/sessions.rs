@@ -189,7 +189,8 @@ pub(super) async fn attach(
     if record.one_off.is_some() && record.state == ContainerState::Pending {
         app.send_request(Request::StartAttached(record.id)).await?;
     }
-    let (id, app_handle) = (record.id, app.clone());
+    let id = record.id;
+    let app_handle = app.clone();
     let exit_code = async move { wait_for_exit(&app_handle, id, events).await };
     let session = PendingSession { streams, stdin, exit_code: Box::pin(exit_code), permit };
     Ok(session.start(upgrade, &after_response, app.shutdown.clone()))

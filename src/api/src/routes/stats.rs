@@ -104,7 +104,8 @@ fn respond(app: &App, scope: Scope, filter: Filter, is_stream: bool) -> ApiResul
     };
     let path = format!("/v1/stats?stream=false{}", filter.to_query());
     let remote_stats = nodes.into_iter().map(|node| {
-        let (name, view) = (view.name_of(node), Arc::clone(&view));
+        let name = view.name_of(node);
+        let view = Arc::clone(&view);
         fan_out::request_lines(app, node, path.clone()).map(move |line| {
             Ok(line.unwrap_or_else(|why| {
                 warning(&name, fan_out::no_answer_warning(&view, node, &why))

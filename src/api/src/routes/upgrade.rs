@@ -86,7 +86,8 @@ async fn start(
         return Ok(Json(render::planned_upgrade(&view, &planned)));
     }
     let no_binary = || ApiError::Invalid(vec!["program: specify the new binary".to_owned()]);
-    let (binary, signature) = (binary.ok_or_else(no_binary)?, payload.signature);
+    let binary = binary.ok_or_else(no_binary)?;
+    let signature = payload.signature;
     let info = app.backend.cluster.check_binary(binary, signature.as_deref()).await;
     let info = info.map_err(ApiError::Cluster)?;
     let (bytes, version) = (info.bytes, info.version);

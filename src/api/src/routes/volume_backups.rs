@@ -201,7 +201,8 @@ async fn run<T: Serialize>(
     request: VolumeBackupRequest,
     action: impl FnOnce(BackupReply<T>) -> BackupAction,
 ) -> ApiResult<Response> {
-    let (source, repository) = (parse_source(&request.volume)?, parse_repository(&request)?);
+    let source = parse_source(&request.volume)?;
+    let repository = parse_repository(&request)?;
     let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
     if (options.verify || options.new_repository || request.name.is_some()) && path != CREATE {
         return Err(invalid(

@@ -63,7 +63,8 @@ async fn start(
     let view = app.backend.view();
     // Requests for other nodes were forwarded.
     lookup::node(&view, &id)?;
-    let (volume, (to, _)) = (normalize(&payload.volume), lookup::node(&view, &payload.to)?);
+    let volume = normalize(&payload.volume);
+    let (to, _) = lookup::node(&view, &payload.to)?;
     let request = VolumeRequest::Move { volume: volume.clone(), to };
     app.send_change(Request::Volume(Box::new(request))).await?;
     let mut locations = render::volume_locations(&app.backend.view(), Some(&volume));

@@ -65,7 +65,8 @@ pub(crate) async fn doctor<D: Args>(
     args: DoctorArgs<D>,
     examine: Examine<D>,
 ) -> Result<(), CliError> {
-    let (options, output) = (args.options, &invocation.output);
+    let options = args.options;
+    let output = &invocation.output;
     let (examinations, warnings) = match (&options.node, options.all) {
         (Some(node), _) => (vec![examine_node(invocation, node).await?], vec![]),
         (None, true) => examine_all(invocation).await?,

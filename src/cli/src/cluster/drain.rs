@@ -144,7 +144,8 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
         }
         Err(_) => {
             let remaining: Vec<&str> = drain.rows.values().map(|row| row.name.as_str()).collect();
-            let (remaining, hint) = (remaining.join(", "), interrupted_text(&node.name));
+            let remaining = remaining.join(", ");
+            let hint = interrupted_text(&node.name);
             Err(CliError::Failed(format!("timed out waiting for {remaining}\n  hint: {hint}")))
         }
     }
@@ -184,7 +185,8 @@ struct Drain<'a> {
 impl Drain<'_> {
     /// Waits until all containers that can move have moved. Fails if somebody ends the drain.
     async fn wait(&mut self) -> Result<(), CliError> {
-        let (mut shutdown, mut has_started) = (ShutdownSignals::new()?, false);
+        let mut shutdown = ShutdownSignals::new()?;
+        let mut has_started = false;
         let start_deadline = Instant::now() + START_TIMEOUT;
         loop {
             let client = &self.invocation.client;
@@ -293,7 +295,8 @@ impl Drain<'_> {
     fn unmovable_text(&self) -> String {
         let names = self.unmovable.iter().filter_map(|id| self.rows.get(id));
         let names: Vec<&str> = names.map(|row| row.name.as_str()).collect();
-        let (names, node) = (names.join(", "), &self.node.name);
+        let names = names.join(", ");
+        let node = &self.node.name;
         let stop_hint = match self.stop_unmovable || self.stoppable_services.is_empty() {
             true => String::new(),
             false => format!("run `fizz drain --stop {node}` to stop them for maintenance, or "),

@@ -86,7 +86,8 @@ async fn copy_streams(
 /// process may have ended already, and its status is about to arrive.
 async fn send_input(mut writer: SessionWriter, streams: AttachedStreams, mut resizes: Resizes) {
     let mut stdin = streams.stdin.then(tokio::io::stdin);
-    let (mut bytes, mut last_key) = (vec![0; STDIN_BUFFER_BYTES], 0);
+    let mut bytes = vec![0; STDIN_BUFFER_BYTES];
+    let mut last_key = 0;
     if streams.tty {
         drop(send_terminal_size(&mut writer).await);
     }

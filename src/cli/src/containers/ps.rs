@@ -137,7 +137,8 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
         }
         RowFormat::Json | RowFormat::Template(_) => false,
     };
-    let (now, no_trunc) = (now(), args.no_trunc);
+    let now = now();
+    let no_trunc = args.no_trunc;
     let rows: Vec<ContainerRow> =
         containers.into_iter().map(|container| ContainerRow { container, now, no_trunc }).collect();
     args.rows

@@ -111,7 +111,8 @@ pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<()
         .with_param("stream", !args.no_stream);
     let mut lines = invocation.client.get_lines::<Stats>(&route).await?;
     let mut signals = ShutdownSignals::new()?;
-    let (output, format) = (&invocation.output, &args.rows.format);
+    let output = &invocation.output;
+    let format = &args.rows.format;
     // A table is shown as a whole; anything else is a line for each measurement.
     let is_line_by_line = !args.no_stream && !format.is_table();
     let is_live = !args.no_stream && format.is_table() && std::io::stdout().is_terminal();

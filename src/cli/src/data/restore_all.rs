@@ -53,7 +53,8 @@ async fn restore_one(
     copy: &LostCopy,
     node: Option<&str>,
 ) -> Result<VolumeRestored, CliError> {
-    let (volume, former) = (&data.volume, &copy.node_name);
+    let volume = &data.volume;
+    let former = &copy.node_name;
     if data.repository.is_none() {
         return Err(CliError::Failed(format!(
             "`{volume}` has no `x-fizz.backup`\n  hint: restore it with `fizz volume restore {volume} --repo REPOSITORY`, \
@@ -61,7 +62,8 @@ async fn restore_one(
         )));
     }
     let node = node.or(copy.is_member.then_some(former.as_str()));
-    let (volume, node) = (volume.clone(), node.map(str::to_owned));
+    let volume = volume.clone();
+    let node = node.map(str::to_owned);
     let mut request = VolumeBackupRequest { volume, node, ..VolumeBackupRequest::default() };
     // If several nodes have data of this name, each has its own, and needs its own backup.
     if 1 < data.lost.len() + data.nodes.len() {

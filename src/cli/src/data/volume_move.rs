@@ -60,7 +60,8 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
     tokio::select! {
         result = watcher.watch() => result,
         _ = tokio::signal::ctrl_c() => {
-            let (volume, from) = (&after.volume, &started.from_name);
+            let volume = &after.volume;
+            let from = &started.from_name;
             output.note(&format!("The move continues. `fizz volume mv {volume} {from}` cancels it."));
             Err(CliError::Interrupted)
         }
@@ -176,10 +177,12 @@ struct MoveWatcher<'a> {
 
 impl MoveWatcher<'_> {
     async fn watch(&self) -> Result<(), CliError> {
-        let (output, mut last_text) = (&self.invocation.output, None);
+        let output = &self.invocation.output;
+        let mut last_text = None;
         // When the move was last seen in progress.
         let mut last_progress = Instant::now();
-        let (mut last_output, mut last_wait) = (Instant::now(), None);
+        let mut last_output = Instant::now();
+        let mut last_wait = None;
         loop {
             sleep(POLL_INTERVAL).await;
             let is_stalled = STALL_TIMEOUT <= last_progress.elapsed();
@@ -233,7 +236,8 @@ impl MoveWatcher<'_> {
         };
         let volume_move =
             location.last_move.filter(|last_move| last_move.started_ms == self.started_ms);
-        let (volume, owner) = (self.volume, location.node_name);
+        let volume = self.volume;
+        let owner = location.node_name;
         match volume_move {
             Some(VolumeMove { state: MoveState::Failed, reason, .. }) => {
                 Err(CliError::Failed(format!(

@@ -72,7 +72,8 @@ async fn untried(
 
 async fn check_one(invocation: &Invocation, volume: &str, node: &str) {
     let Invocation { client, output, .. } = invocation;
-    let (volume, node) = (volume.to_owned(), Some(node.to_owned()));
+    let volume = volume.to_owned();
+    let node = Some(node.to_owned());
     let request = VolumeBackupRequest { volume, node, ..VolumeBackupRequest::default() };
     let route = Route::new(&["volume-backups", "check"]);
     match client.post::<VolumeBackupChecked>(&route, &request).await {

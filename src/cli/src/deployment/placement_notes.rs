@@ -21,7 +21,9 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
     let conflicts = plan.tied.iter().filter(|service| !service.paths.is_empty()).filter_map(|bound_by_data| {
         let mut same_service = plan.tied.iter().filter(|service| service.service == bound_by_data.service);
         let bound_by_image = same_service.find(|service| service.paths.is_empty() && service.node != bound_by_data.node)?;
-        let (service, data_node, image_node) = (&bound_by_data.service, &bound_by_data.node, &bound_by_image.node);
+        let service = &bound_by_data.service;
+        let data_node = &bound_by_data.node;
+        let image_node = &bound_by_image.node;
         Some(format!(
             "  {service} can't be recreated: its data is on {data_node}, but its image is built on {image_node}; build \
              and deploy it on {data_node}"

@@ -190,7 +190,9 @@ fn kill(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError> {
 async fn start(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError> {
     let (paths, record, lock) = lock_lab(&invocation.output, args.lab)?;
     let nodes = check_nodes(record, args.nodes)?;
-    let (boot_paths, boot_lock, boot_nodes) = (paths.clone(), lock.share()?, nodes.clone());
+    let boot_paths = paths.clone();
+    let boot_lock = lock.share()?;
+    let boot_nodes = nodes.clone();
     let is_cancelled = AtomicBool::new(false);
     let result = spawn_blocking(move || {
         boot::boot_nodes(&boot_paths, &boot_lock, record, &boot_nodes, &is_cancelled)

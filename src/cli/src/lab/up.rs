@@ -71,7 +71,8 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
             created?
         }
     };
-    let (nodes, seconds) = (node_count(record.nodes), started_at.elapsed().as_secs_f64());
+    let nodes = node_count(record.nodes);
+    let seconds = started_at.elapsed().as_secs_f64();
     note(&output, &format!(" Lab {}  Up: {nodes} in {seconds:.1} s", paths.name));
     Ok(())
 }
@@ -113,8 +114,9 @@ async fn boot_missing(
     signals: &mut ShutdownSignals,
 ) -> Result<(), CliError> {
     let is_cancelled = Arc::new(AtomicBool::new(false));
-    let (boot_paths, lock, task_is_cancelled) =
-        (paths.clone(), lock.share()?, Arc::clone(&is_cancelled));
+    let boot_paths = paths.clone();
+    let lock = lock.share()?;
+    let task_is_cancelled = Arc::clone(&is_cancelled);
     let mut boot_task = spawn_blocking(move || {
         boot::boot_nodes(&boot_paths, &lock, record, &record.nodes(), &task_is_cancelled)
     });

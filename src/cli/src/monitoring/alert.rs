@@ -53,8 +53,9 @@ pub(crate) struct SilenceArgs {
 
 /// `fizz alert`.
 pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Result<(), CliError> {
-    let (client, output, route) =
-        (&invocation.client, &invocation.output, Route::new(&["silences"]));
+    let client = &invocation.client;
+    let output = &invocation.output;
+    let route = Route::new(&["silences"]);
     match command {
         AlertCommand::Ls(listing) => ls(invocation, listing.format).await,
         AlertCommand::Ack { subject } => {

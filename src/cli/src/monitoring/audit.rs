@@ -79,8 +79,8 @@ fn result(entry: &AuditEntry) -> String {
 
 /// The request, with names in place of ids: `POST /v1/containers/shop-db-1/exec`.
 fn request(entry: &AuditEntry) -> String {
-    let (mut details, mut segments) =
-        (entry.details.clone(), Vec::from_iter(entry.path.split('/').map(str::to_owned)));
+    let mut details = entry.details.clone();
+    let mut segments = Vec::from_iter(entry.path.split('/').map(str::to_owned));
     if let Some(id) = segments.get_mut(3)
         && let Some(name) = details.remove("container").or_else(|| details.remove("on_node"))
     {

@@ -127,7 +127,8 @@ async fn serve(invocation: &Invocation, port: u16) -> Result<(), CliError> {
     })?;
     let address = listener.local_addr().map_err(CliError::io("can't listen"))?;
     let links = Arc::new(Links::new().map_err(CliError::io("can't create a link"))?);
-    let (mut signals, mut requests) = (ShutdownSignals::new()?, link_requests());
+    let mut signals = ShutdownSignals::new()?;
+    let mut requests = link_requests();
     let print_links = async {
         loop {
             let code = links.new_code().map_err(CliError::io("can't create a link"))?;
@@ -143,7 +144,8 @@ async fn serve(invocation: &Invocation, port: u16) -> Result<(), CliError> {
             }
         }
     };
-    let (site, api) = (Site::Loopback(links.clone()), ContextApi(&invocation.client));
+    let site = Site::Loopback(links.clone());
+    let api = ContextApi(&invocation.client);
     tokio::select! {
         never = fizz_console::serve(&listener, &site, &api) => match never {},
         failure = print_links => failure,

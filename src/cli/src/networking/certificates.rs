@@ -166,7 +166,8 @@ fn problem_text(certificate: &Certificate, now: WallTime) -> Option<String> {
     if let Some(ms) =
         certificate.next_order_ms.filter(|_| certificate.state == CertificateState::Failed)
     {
-        let (time, relative) = (rfc3339(ms / 1000, ""), relative_time(now, ms));
+        let time = rfc3339(ms / 1000, "");
+        let relative = relative_time(now, ms);
         text = format!(
             "{text}\n  next attempt: {time}, {relative}; or run `fizz cert renew '{name}'`"
         );
@@ -242,7 +243,8 @@ async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError
 }
 
 async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliError> {
-    let (client, route) = (&invocation.client, Route::new(&["acme", "account"]));
+    let client = &invocation.client;
+    let route = Route::new(&["acme", "account"]);
     if args.remove {
         return client.delete::<Value>(&route).await.map(drop);
     }

@@ -95,7 +95,8 @@ async fn invite(
     invocation: &Invocation,
     InviteArgs { name, at }: InviteArgs,
 ) -> Result<(), CliError> {
-    let (output, request) = (&invocation.output, CreateInvitation { name, addresses: at });
+    let output = &invocation.output;
+    let request = CreateInvitation { name, addresses: at };
     let route = Route::new(&["federation", "invitations"]);
     let invitation: NewInvitation = invocation.client.post(&route, &request).await?;
     invitation.warnings.iter().for_each(|warning| output.warn(warning));
@@ -120,7 +121,8 @@ async fn join(
     }
     let value = read_value(invocation, "Token: ", token_file.as_deref()).await?;
     let token = SecretValue(read_token(&value.0[..], "the token")?.into_bytes().into());
-    let (client, request) = (&invocation.client, AcceptInvitation { name: name.clone(), token });
+    let client = &invocation.client;
+    let request = AcceptInvitation { name: name.clone(), token };
     client.post::<Value>(&Route::new(&["federation", "neighbours"]), &request).await?;
     let deadline = Instant::now() + LINK_TIMEOUT;
     loop {

@@ -130,7 +130,8 @@ impl Forwarder<'_> {
 
     /// Connects to a replica, and waits for one if necessary.
     async fn connect(&self, port: u16) -> Result<impl AsyncRead + AsyncWrite + Unpin, CliError> {
-        let (deadline, mut is_first) = (Instant::now() + REPLICA_TIMEOUT, true);
+        let deadline = Instant::now() + REPLICA_TIMEOUT;
+        let mut is_first = true;
         loop {
             let error = match self.try_replicas(port).await {
                 Ok(stream) => return Ok(stream),

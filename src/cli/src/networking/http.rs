@@ -176,7 +176,8 @@ fn may_serve(route: &HttpRoute, host: &HostName) -> bool {
 /// A request in one line. Host and path are untrusted, so control characters are replaced.
 fn log_line(node: &str, request: &HttpRequest) -> String {
     let HttpRequest { client, method, scheme, host, path, status, .. } = request;
-    let (time, millis) = (rfc3339_ms(request.at_ms), request.duration_us as f64 / 1e3);
+    let time = rfc3339_ms(request.at_ms);
+    let millis = request.duration_us as f64 / 1e3;
     let mut line =
         format!("{time} {node} {client} {method} {scheme}://{host}{path} {status} {millis:.1}ms");
     for part in [&request.service, &request.backend, &request.error].into_iter().flatten() {

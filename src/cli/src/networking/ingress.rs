@@ -60,7 +60,8 @@ pub(crate) async fn ingress(
             }
         };
     }
-    let (mut previous_rows, mut previous_time) = (rows(&first), Instant::now());
+    let mut previous_rows = rows(&first);
+    let mut previous_time = Instant::now();
     let mut signals = ShutdownSignals::new()?;
     let clear = if std::io::stdout().is_terminal() { CLEAR_SCREEN } else { "" };
     loop {
@@ -124,7 +125,9 @@ fn port_warnings(nodes: &[NodeIngress]) -> Vec<String> {
 fn port_conflicts(nodes: &[NodeIngress]) -> impl Iterator<Item = String> {
     let ports = nodes.iter().flat_map(|node| node.ports.iter().map(move |port| (node, port)));
     ports.filter_map(|(node, port)| {
-        let (program, port, node) = (port.taken_by.as_ref()?, port_name(port), &node.node_name);
+        let program = port.taken_by.as_ref()?;
+        let port = port_name(port);
+        let node = &node.node_name;
         Some(format!(
             "port {port} on node {node} is in use by {program}, so its traffic does not reach any replica; stop that \
              program, or publish another port"

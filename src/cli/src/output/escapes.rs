@@ -12,7 +12,8 @@ pub(crate) fn sanitize(text: &str, keeps_colours: bool) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
         return text.into();
     }
-    let (mut clean, mut rest) = (String::with_capacity(text.len()), text);
+    let mut clean = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(character) = rest.chars().next() {
         let sequence = control_sequence(rest);
         match sequence {

@@ -28,7 +28,8 @@ fn join<'a>(values: impl Iterator<Item = &'a Value>) -> String {
 #[must_use]
 pub(crate) fn printf(values: &[Value], are_headings: bool) -> Option<String> {
     let (format, values) = values.split_first()?;
-    let (mut rest, mut values) = (format.as_str()?, values.iter());
+    let mut rest = format.as_str()?;
+    let mut values = values.iter();
     let mut printed = String::new();
     while let Some((before, after)) = rest.split_once('%') {
         printed.push_str(before);

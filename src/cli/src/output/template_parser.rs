@@ -306,7 +306,8 @@ impl<'a> Parser<'a> {
 
     /// Parses variables like `$index, $item :=`, if there are any. Also returns whether they are declared.
     fn variables_to_set(&mut self, count_max: usize) -> Result<(Vec<String>, bool), String> {
-        let (mut names, mut rest) = (Vec::new(), self.rest);
+        let mut names = Vec::new();
+        let mut rest = self.rest;
         while let Some(after) = rest.trim_start_matches(SPACE).strip_prefix('$') {
             let (name, after) = split_name(after);
             names.push(name.to_owned());
@@ -441,7 +442,8 @@ impl<'a> Parser<'a> {
 
     /// Parses a text up to its closing quote.
     fn quoted(&mut self, position: usize) -> Result<String, String> {
-        let (mut text, mut characters) = (String::new(), self.rest.chars());
+        let mut text = String::new();
+        let mut characters = self.rest.chars();
         loop {
             match characters.next() {
                 None => return Err(self.error_at(position, "unterminated string")),

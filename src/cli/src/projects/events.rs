@@ -121,8 +121,8 @@ async fn print_past(
     project: Option<&str>,
     mut period: Period,
 ) -> Result<u64, CliError> {
-    let (route, mut warned) =
-        (Route::new(&["history", "events"]).with_optional("project", project), Vec::new());
+    let route = Route::new(&["history", "events"]).with_optional("project", project);
+    let mut warned = Vec::new();
     loop {
         let page: EventPage = period.get(invocation, route.clone(), &mut warned).await?;
         // The history has no gaps. One write for each page is much faster than one for each event.

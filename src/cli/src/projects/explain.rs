@@ -44,7 +44,8 @@ pub(crate) struct ExplainArgs {
 /// `fizz explain`.
 pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Result<(), CliError> {
     let project = invocation.project_name()?;
-    let (output, count) = (&invocation.output, usize::from(args.last));
+    let output = &invocation.output;
+    let count = usize::from(args.last);
     let period = Period::parse(args.since.as_deref(), args.until.as_deref())?;
     let explanation = get_explanation(invocation, &project, &args.service).await;
     if explanation.as_ref().is_err_and(|error| !error.is_not_found()) {
@@ -70,7 +71,8 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         document["exits"] = json!(exits[..exits.len().min(count)]);
         return output.json(&document);
     }
-    let (now, service) = (format::now(), format!("{project}/{}", args.service));
+    let now = format::now();
+    let service = format!("{project}/{}", args.service);
     output.line(&explanation.map_or_else(
         || format!("{service} is no longer deployed."),
         |it| explanation_text(&it, now),

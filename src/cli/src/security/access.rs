@@ -129,7 +129,8 @@ fn grants_table(grants: &[Grant], now: WallTime) -> String {
     let rows = grants.iter().map(|grant| {
         let expires = relative_time(now, grant.expires_ms);
         let (name, role) = (grant.name.clone(), grant.role.to_string());
-        let (projects, created) = (grant.projects.join(", "), ago(now, grant.created_ms));
+        let projects = grant.projects.join(", ");
+        let created = ago(now, grant.created_ms);
         let trusted = if grant.trusted { "yes" } else { "no" }.to_owned();
         [name, role, trusted, projects, created, expires, grant.by_name.clone()]
     });

@@ -107,7 +107,8 @@ impl ControlMaster {
         if std::env::var_os(MULTIPLEX_VARIABLE).is_some_and(|value| value == "0") {
             return Ok(None);
         }
-        let (name, files) = (name.to_owned(), connection_files(context)?);
+        let name = name.to_owned();
+        let files = connection_files(context)?;
         Ok(Some(Self { name, context: context.clone(), files, notifier }))
     }
 

@@ -258,7 +258,8 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
         return context;
     };
     for (key, entry) in keys {
-        let (path, node) = (path.key(key), &entry.node);
+        let path = path.key(key);
+        let node = &entry.node;
         let mut checked_text = |node: &Node, check: fn(&str) -> Result<(), String>| {
             let text = node.as_text().unwrap_or_default();
             if let Err(reason) = check(text) {

@@ -101,7 +101,8 @@ impl TlsEndpoint {
         let authorization = HeaderValue::from_str(&format!("Bearer {}", *token.text()));
         let mut authorization = authorization.map_err(|error| tls_error(&error))?;
         authorization.set_sensitive(true);
-        let (current, has_answered) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let current = AtomicUsize::new(0);
+        let has_answered = AtomicBool::new(false);
         Ok(Self {
             nodes,
             current,

@@ -65,7 +65,8 @@ pub fn relay_targets(
 #[must_use]
 pub fn fragment(payload: BroadcastPayload) -> Vec<BroadcastPayload> {
     let mut fragments = vec![];
-    let (mut fragment, mut free_bytes) = (BroadcastPayload::default(), LISTS_BYTES_MAX);
+    let mut fragment = BroadcastPayload::default();
+    let mut free_bytes = LISTS_BYTES_MAX;
     let mut reserve = |fragment: &mut BroadcastPayload, bytes: usize| {
         if free_bytes < bytes {
             fragments.push(std::mem::take(fragment));

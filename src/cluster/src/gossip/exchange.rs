@@ -316,7 +316,8 @@ fn packets_for_peer(
         return use_stream();
     }
     let versions_bytes = 16 + 18 * vector.iter().count();
-    let (mut batches, mut free_bytes) = (vec![vec![]], LISTS_BYTES_MAX - versions_bytes);
+    let mut batches = vec![vec![]];
+    let mut free_bytes = LISTS_BYTES_MAX - versions_bytes;
     let mut total_bytes = 0;
     let encoding_version = state.encoding_version_for(exchange_id.peer);
     for write in state.delta_since(peer_vector) {

@@ -142,8 +142,8 @@ impl From<PacketForm> for Packet {
         let without_updates = |kind| Self::Swim(Message { kind, updates: vec![] }, None);
         match form {
             PacketForm::Ping(probe_number, incarnation, suspected_incarnation, forms) => {
-                let (incarnation, suspected_incarnation) =
-                    (Incarnation(incarnation), suspected_incarnation.map(Incarnation));
+                let incarnation = Incarnation(incarnation);
+                let suspected_incarnation = suspected_incarnation.map(Incarnation);
                 let kind = MessageKind::Ping { probe_number, incarnation, suspected_incarnation };
                 Self::Swim(Message { kind, updates: updates(forms) }, None)
             }

@@ -87,7 +87,9 @@ impl FromStr for Share {
 
     fn from_str(text: &str) -> Result<Self, ShareError> {
         let content = credential_text::decode::<SHARE_BYTES>(CredentialKind::KeyShare, text)?;
-        let (mut cluster, mut lock, mut values) = ([0; 6], [0; 4], Key::default());
+        let mut cluster = [0; 6];
+        let mut lock = [0; 4];
+        let mut values = Key::default();
         cluster.copy_from_slice(&content[..6]);
         lock.copy_from_slice(&content[6..10]);
         values.copy_from_slice(&content[12..]);
@@ -95,7 +97,8 @@ impl FromStr for Share {
         if usize::from(threshold) != shamir::THRESHOLD || !(1..=shamir::SHARES).contains(&number) {
             return Err(ShareError::InvalidFields { number, threshold });
         }
-        let (cluster, lock) = (ClusterHash(cluster), SecretsLockId(u32::from_be_bytes(lock)));
+        let cluster = ClusterHash(cluster);
+        let lock = SecretsLockId(u32::from_be_bytes(lock));
         Ok(Self { cluster, lock, number, values })
     }
 }

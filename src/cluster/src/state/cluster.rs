@@ -149,13 +149,15 @@ impl ClusterState {
     /// Applies writes of peers as one update. Also returns whether all were applied, and none was
     /// [dropped](ApplyOutcome::Dropped).
     pub fn apply_all(&mut self, writes: Vec<Write>, now: WallTime) -> (StateUpdate, bool) {
-        let (mut update, mut all_applied) = (self.new_update(), true);
+        let mut update = self.new_update();
+        let mut all_applied = true;
         let mut writers = BTreeSet::new();
         for write in writes {
             if self.context.has_seen(write.dot) {
                 continue;
             }
-            let (outcome, writer) = (self.collections.merge_outcome(&write), write.dot.writer);
+            let outcome = self.collections.merge_outcome(&write);
+            let writer = write.dot.writer;
             if !self.context.cloud_has_space_for(write.dot, &outcome) {
                 // The *dot cloud* is a bounded set of superseded writes that the version vector does not cover.
                 // Advancing the vector may free capacity in it.

@@ -74,7 +74,8 @@ fn supersedes(dot: Dot, past: &VersionVector, other: Dot) -> bool {
 
 impl<K: Ord, V> Default for DottedMap<K, V> {
     fn default() -> Self {
-        let (siblings, tombstone_only_keys) = (RedBlackTreeMapSync::new_sync(), BTreeSet::new());
+        let siblings = RedBlackTreeMapSync::new_sync();
+        let tombstone_only_keys = BTreeSet::new();
         Self { siblings, tombstone_only_keys, collected: VersionVector::default() }
     }
 }

@@ -213,7 +213,8 @@ impl Swim {
             NodeState::Joining | NodeState::JoinFailed => None,
         };
         let update = |(id, member): (NodeId, &Member)| {
-            let (incarnation, claim) = (member.incarnation, claim(member)?);
+            let incarnation = member.incarnation;
+            let claim = claim(member)?;
             Some(MembershipUpdate { member: id, incarnation, claim })
         };
         self.members.iter().filter_map(update).collect()

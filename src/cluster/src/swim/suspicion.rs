@@ -32,7 +32,8 @@ impl HasDeadline for Suspicion {
 impl Suspicion {
     /// The suspicion of a member that becomes unreachable at this time, unless it refutes the suspicion before.
     pub(super) fn new(unreachable_at: MonotonicTime, next_probe: Option<MonotonicTime>) -> Self {
-        let (accusers, unreachable_at) = (BTreeSet::new(), Some(unreachable_at));
+        let accusers = BTreeSet::new();
+        let unreachable_at = Some(unreachable_at);
         Self {
             accusers,
             confirmations: 0,

@@ -173,7 +173,8 @@ impl<'a> HttpBackends<'a> {
             let template = self.templates.get(&(key.clone(), container.template_hash));
             let spec = template.map_or(current, AsRef::as_ref);
             let Some(address) = self.address(container, spec) else { continue };
-            let (node, port) = (container.node, port_of(spec));
+            let node = container.node;
+            let port = port_of(spec);
             let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));
             let replica = Replica { container, service, spec: Some(current), is_reachable };
             builder.add(

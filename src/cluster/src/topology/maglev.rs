@@ -64,8 +64,8 @@ impl BackendPermutation {
             let bound = u64::try_from(bound).unwrap_or(u64::MAX);
             usize::try_from(mix(backend.hash ^ salt) % bound).unwrap_or(0)
         };
-        let (next, step) =
-            (hash_below(MAGLEV_TABLE_SIZE, 1), 1 + hash_below(MAGLEV_TABLE_SIZE - 1, 2));
+        let next = hash_below(MAGLEV_TABLE_SIZE, 1);
+        let step = 1 + hash_below(MAGLEV_TABLE_SIZE - 1, 2);
         Self { index, backend, next, step, credit: 0 }
     }
 

@@ -71,7 +71,8 @@ impl Mesh {
         nodes: &[MeshNode],
         unreachable: &BTreeSet<NodeId>,
     ) -> Self {
-        let (blocks, observed_endpoints) = (assign_blocks(plan, nodes), observed_endpoints(nodes));
+        let blocks = assign_blocks(plan, nodes);
+        let observed_endpoints = observed_endpoints(nodes);
         let mut mesh = Self {
             addresses: [IpAddr::V6(plan.node_address(me))].into(),
             blocks: blocks.of_node(me).collect(),
@@ -109,8 +110,8 @@ impl Mesh {
                 mesh.unreachable.insert(node.id);
             }
             let node_observed_endpoints = observed_endpoints.get(&node.id);
-            let (behind_nat, announced_endpoints) =
-                (node_observed_endpoints.is_some(), node.endpoints.clone());
+            let behind_nat = node_observed_endpoints.is_some();
+            let announced_endpoints = node.endpoints.clone();
             let endpoints = endpoints(node_observed_endpoints, &announced_endpoints);
             let peer = Peer {
                 node: node.id,

@@ -106,8 +106,8 @@ impl<'a> TopologyView<'a> {
         let nodes = mesh_nodes(state);
         let blocks = assign_blocks(&plan, &nodes);
         let addresses = state.ip_allocations().filter_map(|ip_allocation| {
-            let (address, record) =
-                (ip_allocation.v4()?, state.container(ip_allocation.container)?);
+            let address = ip_allocation.v4()?;
+            let record = state.container(ip_allocation.container)?;
             // An address outside its node's blocks is about to be released.
             let mut node_blocks = blocks.of_node(record.node);
             node_blocks

@@ -68,7 +68,8 @@ fn timing_key<'a>(
     x_fizz_health: &'a Cursor<'a>,
     key: &'a str,
 ) -> Cursor<'a> {
-    let (cursor, x_fizz_health) = (cursor.key(key), x_fizz_health.key(key));
+    let cursor = cursor.key(key);
+    let x_fizz_health = x_fizz_health.key(key);
     if cursor.is_set() && x_fizz_health.is_set() {
         x_fizz_health.error(format!("is also set in `healthcheck.{key}`; remove one of the two"));
     }

@@ -85,7 +85,8 @@ impl Matcher {
 
     /// The hosts and paths that it names.
     pub(super) fn names(&self) -> Names {
-        let (mut names, mut pending) = (Names::default(), vec![self]);
+        let mut names = Names::default();
+        let mut pending = vec![self];
         while let Some(matcher) = pending.pop() {
             match matcher {
                 Self::Host(name) => drop(names.hosts.insert(name.clone())),

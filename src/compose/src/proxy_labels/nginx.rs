@@ -73,7 +73,9 @@ fn read_service<'a>(
         let hosts = words.filter(|word| word.contains('.')).filter_map(|word| word.parse().ok());
         let action = Action::Deny(label.unsupported("Fizz reads only `VIRTUAL_HOST`"));
         let matcher = Rc::new(Matcher::Any(hosts.map(Matcher::Host).collect()));
-        let (service, scheme, priority) = (service.name, Scheme::Https, i64::MAX);
+        let service = service.name;
+        let scheme = Scheme::Https;
+        let priority = i64::MAX;
         return findings.add(Claim { label, service, matcher, scheme, priority, action });
     }
     let label = variables["VIRTUAL_HOST"];
@@ -105,11 +107,14 @@ fn read_service<'a>(
         };
         let matcher = Rc::new(Matcher::of(Some(host), path.clone().unwrap_or_default()));
         if schemes == [Scheme::Https] && matches!(action, Action::Forward(_)) {
-            let (matcher, scheme, action) = (Rc::clone(&matcher), Scheme::Http, Action::Redirect);
+            let matcher = Rc::clone(&matcher);
+            let scheme = Scheme::Http;
+            let action = Action::Redirect;
             findings.add(Claim { label, service: service.name, matcher, scheme, priority, action });
         }
         for &scheme in schemes {
-            let (matcher, action) = (Rc::clone(&matcher), action.clone());
+            let matcher = Rc::clone(&matcher);
+            let action = action.clone();
             findings.add(Claim { label, service: service.name, matcher, scheme, priority, action });
         }
     }

@@ -205,7 +205,8 @@ impl<'a> Resolver<'a, '_> {
 fn names_by_label<'a>(claims: &[Claim<'a>]) -> BTreeMap<Label<'a>, Names> {
     let mut by_label: BTreeMap<Label<'a>, Names> = BTreeMap::new();
     for claim in claims {
-        let (names, own) = (by_label.entry(claim.label).or_default(), claim.matcher.names());
+        let names = by_label.entry(claim.label).or_default();
+        let own = claim.matcher.names();
         names.hosts.extend(own.hosts);
         names.paths.extend(own.paths);
     }

@@ -52,7 +52,8 @@ impl Duty for AlertManager {
     }
 
     async fn run(&self, channel: &Self::Item, _: &CancellationToken) -> Option<Duration> {
-        let (view, name) = (self.node.view(), &channel.0);
+        let view = self.node.view();
+        let name = &channel.0;
         let turn = Turn::of(name.as_str(), view.me, &view.alive_peers(), 0);
         let kind =
             view.state.channels().get(name).map(|record| ChannelKind::from(record.kind.as_str()));

@@ -285,7 +285,8 @@ fn revision_change(
         model: saved.model.0.clone(),
         services: services.collect::<Result<_, String>>()?,
     };
-    let (version, content) = (saved.version, parse("history", &saved.content)?);
+    let version = saved.version;
+    let content = parse("history", &saved.content)?;
     let key = RevisionKey { project: project.clone(), version, content };
     Ok(Change::Revision(key, Some(Arc::new(record))))
 }

@@ -11,7 +11,8 @@ use super::store::CertificateStore;
 
 /// Checks a host's certificate once, if that is this node's turn.
 pub(super) async fn run(store: &CertificateStore, host: &HostName) {
-    let (view, key) = (store.node.view(), CertificateId::managed(host));
+    let view = store.node.view();
+    let key = CertificateId::managed(host);
     let record = view.state.certificates().get(&key).filter(|_| view.maintains_certificate(host));
     let Some(record) = record.cloned() else { return };
     let source =

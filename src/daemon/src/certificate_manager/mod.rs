@@ -85,7 +85,8 @@ impl CertificateManager {
     /// The orders for which this node's turn has come.
     fn orders(&self, view: &NodeView) -> Vec<(HostName, Job)> {
         let mut due_since = self.due_since.lock().unwrap_or_else(PoisonError::into_inner);
-        let (due_before, now) = (std::mem::take(&mut *due_since), self.store.clock.now());
+        let due_before = std::mem::take(&mut *due_since);
+        let now = self.store.clock.now();
         let mut orders = vec![];
         for (host, need) in view.certificate_needs(now.wall) {
             let CertificateSource::Ordered(issuer) = need.source else { continue };

@@ -54,7 +54,8 @@ impl PullTimes {
 
 impl api::PullTimes for PullTimes {
     fn record_pull<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()> {
-        let (image, now) = (image.to_owned(), self.clock.now().wall);
+        let image = image.to_owned();
+        let now = self.clock.now().wall;
         Box::pin(async move {
             self.with_store(move |store| store.record_pull(&image, now)).await;
         })

@@ -68,7 +68,8 @@ pub(super) fn bpf_facts(ingress_degraded: Option<String>) -> BpfFacts {
 fn create_test_map() -> Result<(), String> {
     // map_type, key_size, value_size, max_entries: the first words of `union bpf_attr`.
     let attributes: [u32; 4] = [BPF_MAP_TYPE_ARRAY, 4, 4, 1];
-    let (pointer, size) = (attributes.as_ptr(), size_of_val(&attributes));
+    let pointer = attributes.as_ptr();
+    let size = size_of_val(&attributes);
     // SAFETY: the kernel reads `size` bytes at `pointer`, which live until it returns, and writes none.
     let result = unsafe { libc::syscall(libc::SYS_bpf, BPF_MAP_CREATE, pointer, size) };
     match i32::try_from(result) {

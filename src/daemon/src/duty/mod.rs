@@ -84,7 +84,8 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
     let mut listed: BTreeMap<D::Item, Listed> = BTreeMap::new();
     let (mut running, mut runs) = (Vec::new(), FuturesUnordered::new());
     loop {
-        let (view, now) = (Arc::clone(&views.borrow_and_update()), Instant::now());
+        let view = Arc::clone(&views.borrow_and_update());
+        let now = Instant::now();
         if let Some(items) = duty.list(&view) {
             let kept: BTreeSet<&D::Item> = items.iter().collect();
             let removed = listed.extract_if(.., |item, _| !kept.contains(item));

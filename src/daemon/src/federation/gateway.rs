@@ -179,8 +179,8 @@ impl GatewayLoop {
         report.gateway.is_settled = true;
         if self.last_chosen.is_some() && view.state.has_neighbours() {
             report = self.apply(view, resolved, is_retiring).await.unwrap_or(report);
-            let (node_name, links) =
-                (self.name.to_string(), status::links(view, &report, resolved));
+            let node_name = self.name.to_string();
+            let links = status::links(view, &report, resolved);
             self.has_connections =
                 links.iter().any(|link| link.imported.open + link.exported.open != 0);
             let status = wire::Gateway {
@@ -268,8 +268,8 @@ impl GatewayLoop {
 
     /// Asks the node for a write. One that fails is asked for again, as the state still differs.
     async fn request(&self, request: FederationRequest) {
-        let (request, (reply, response)) =
-            (Request::Federation(Box::new(request)), oneshot::channel());
+        let request = Request::Federation(Box::new(request));
+        let (reply, response) = oneshot::channel();
         if self.requests.send(PendingRequest { request, reply }).await.is_ok() {
             let _ = response.await;
         }

@@ -55,7 +55,8 @@ fn supervisor(config: &Config, key: PrivateKey) -> Supervisor {
 
 impl FederationController {
     pub(super) fn new(config: &Config) -> Self {
-        let (applied, status) = (watch::Sender::new(None), Mutex::default());
+        let applied = watch::Sender::new(None);
+        let status = Mutex::default();
         Self(Arc::new(Inner { listen: config.federation_listen, applied, status }))
     }
 

@@ -40,7 +40,8 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
     holders: impl Fn(&View) -> Vec<NodeId>,
     send: impl Fn(NodeId, &'static [Kind], Option<CopyCursor>) -> Sent,
 ) {
-    let (holders, send) = (&holders, &send);
+    let holders = &holders;
+    let send = &send;
     let rounds = KINDS.into_iter().enumerate().map(|(rank, kinds)| {
         let (mut written, mut view) = (written.clone(), view.clone());
         async move {

@@ -134,7 +134,8 @@ impl Recorder {
         if space.is_err() {
             lines.drain(..lines.len().saturating_sub(EXIT_LINES));
         }
-        let (history, (done, is_done)) = (self.history.clone(), oneshot::channel::<()>());
+        let history = self.history.clone();
+        let (done, is_done) = oneshot::channel::<()>();
         tasks.group(1).spawn_graceful("save log", async move {
             let _done = done;
             let Ok((exit, lines)) = tasks::blocking(move || redacted(exit, lines, &redactor)).await
@@ -181,7 +182,9 @@ impl Recorder {
         let mut stream = self
             .runtime
             .logs(id, LogsRequest { follow: false, tail: Some(tail), since: None, until: None });
-        let (mut lines, mut bytes, mut unfinished) = (VecDeque::new(), 0, [Vec::new(), Vec::new()]);
+        let mut lines = VecDeque::new();
+        let mut bytes = 0;
+        let mut unfinished = [Vec::new(), Vec::new()];
         let mut at_ns = 0;
         let mut push = |at_ns, is_stderr, text: &mut Vec<u8>| {
             let text = String::from_utf8_lossy(&std::mem::take(text)).into_owned();

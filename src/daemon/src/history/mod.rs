@@ -56,7 +56,8 @@ impl Recorder {
         let me = view.borrow().me;
         let history =
             History::new(&config.data_dir, me, config.history_bytes_max, move || clock.now().wall);
-        let (name, log_reads) = (config.node.name.clone(), Semaphore::new(LOG_READS_MAX));
+        let name = config.node.name.clone();
+        let log_reads = Semaphore::new(LOG_READS_MAX);
         let unsaved_bytes = Arc::new(Semaphore::new(UNSAVED_BYTES_MAX));
         Self { history, name, view, runtime, vault, clock, log_reads, unsaved_bytes }
     }
@@ -67,8 +68,9 @@ impl Recorder {
 
     /// Records the log's events until the daemon stops.
     pub(crate) async fn record_events(self: Arc<Self>, log: Arc<EventLog>, tasks: Tasks) {
-        let (mut events, stopping, failures) =
-            (log.subscribe(Some(0)), tasks.stopping(), tasks.group(FAILURES_MAX));
+        let mut events = log.subscribe(Some(0));
+        let stopping = tasks.stopping();
+        let failures = tasks.group(FAILURES_MAX);
         log.append(Event {
             at_ms: self.clock.now().wall.0,
             kind: EventKind::NodeStarted,

@@ -4,7 +4,8 @@ use fizz_cluster::state::{Availability, ContainerRecord, DesiredState, Stage};
 use fizz_node::NodeView;
 
 pub(super) fn removal_reason(view: &NodeView, container: &ContainerRecord) -> String {
-    let (state, key) = (&view.state, &container.service);
+    let state = &view.state;
+    let key = &container.service;
     let is_project_removed =
         state.deployments().get(&key.project).is_none_or(|it| it.removal.is_some());
     let service = state.services().get(key).filter(|_| !is_project_removed);

@@ -100,8 +100,8 @@ impl Hold {
         tasks: &Tasks,
     ) {
         let Self { copy, check } = self;
-        let (detail, hint) =
-            (format!("{}, so Fizz is inactive here", copy.cause), copy.ways_out().join("; "));
+        let detail = format!("{}, so Fizz is inactive here", copy.cause);
+        let hint = copy.ways_out().join("; ");
         error!("{detail}: {hint}");
         // A WireGuard device with the node's key would take traffic away from the node.
         mesh::remove_stale_mesh(config).await;

@@ -163,7 +163,8 @@ pub(super) async fn join(
         ));
     }
     let updates = receive_state(&mut stream, writer, admin.clock().now().wall).await?;
-    let (id, secrets_key_file) = (ClusterId(welcome.cluster), welcome.vault());
+    let id = ClusterId(welcome.cluster);
+    let secrets_key_file = welcome.vault();
     let credentials = Credentials { id, name: name.clone(), keys };
     let data_dir = admin.config().data_dir.clone();
     let create =

@@ -156,7 +156,8 @@ impl PresenceCheck {
         let epoch = self.keys.newest();
         let psk = self.keys.stream_key(epoch).ok_or("this node has no keys")?;
         let credential = Credential::Member { cluster: self.cluster, epoch };
-        let (address, preamble) = (address.to_string(), Preamble { purpose, credential });
+        let address = address.to_string();
+        let preamble = Preamble { purpose, credential };
         let connected = stream::connect(&address, preamble, &psk, &self.identity, Some(node)).await;
         connected.map(|(stream, _)| stream).map_err(|error| error.to_string())
     }
@@ -165,7 +166,8 @@ impl PresenceCheck {
 impl ClusterAdmin {
     /// A check with the current members and keys. `None` if this node is in no cluster.
     pub(crate) fn presence_check(&self) -> Option<PresenceCheck> {
-        let (identity, cluster) = (Arc::new(self.identity().clone()), self.credentials()?.id);
+        let identity = Arc::new(self.identity().clone());
+        let cluster = self.credentials()?.id;
         Some(PresenceCheck::new(identity, cluster, self.keys(), &self.state()))
     }
 }

@@ -132,7 +132,8 @@ fn import_rules(
             Some(ports) => ports.get(key).cloned(),
             None => endpoint.source.as_ref().map(|_| None),
         };
-        let (address, ports) = (endpoint.address, open.unwrap_or(Some(BTreeSet::new())));
+        let address = endpoint.address;
+        let ports = open.unwrap_or(Some(BTreeSet::new()));
         Some(ImportRule { address, clients: clients.remove(&address)?, ports })
     });
     rules.collect()

@@ -123,7 +123,8 @@ fn runtime_published_ports(view: &NodeView) -> Vec<wire::IngressPort> {
             let address = record.addresses.values().next();
             let address =
                 address.map_or_else(String::new, |text| format!("{text}:{}", port.target));
-            let (state, stats) = (IngressReplicaState::Open, BackendStats::default());
+            let state = IngressReplicaState::Open;
+            let stats = BackendStats::default();
             replicas.push(ingress_replica(view, record.id, view.me, address, state, stats));
         }
     }

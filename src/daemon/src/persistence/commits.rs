@@ -174,7 +174,8 @@ impl<T> Commits<T> {
             Err(error) => warn!(%error, "dropped a change that can't be encoded"),
         }
         outage.is_removal_attempt = std::mem::take(&mut outage.has_pending_removal);
-        let (rows, bytes) = (Arc::clone(&outage.rows), outage.failed.bytes);
+        let rows = Arc::clone(&outage.rows);
+        let bytes = outage.failed.bytes;
         let required_bytes = (!outage.is_removal_attempt).then_some(bytes);
         self.start_write(move |store| {
             let space_check = required_bytes.map_or(Ok(()), |bytes| store.check_free_space(bytes));
@@ -188,7 +189,8 @@ impl<T> Commits<T> {
         write: impl FnOnce(&Store) -> Result<(), FailedWrite> + Send + 'static,
     ) {
         let store = Arc::clone(&self.store);
-        let (metrics, start) = (Arc::clone(&self.metrics), Instant::now());
+        let metrics = Arc::clone(&self.metrics);
+        let start = Instant::now();
         let commit = async move {
             let result = tasks::blocking({
                 let store = Arc::clone(&store);
@@ -223,7 +225,8 @@ impl<T> Commits<T> {
             let Some((last_batch, commit)) = &mut self.running_commit else {
                 return std::future::pending().await;
             };
-            let (last_batch, result) = (*last_batch, commit.await);
+            let last_batch = *last_batch;
+            let result = commit.await;
             self.running_commit = None;
             match (result, &mut self.outage) {
                 (Ok(()), outage) => {

@@ -85,7 +85,8 @@ fn datagrams_of_the_first_release_open_and_are_read() {
     let peers: Vec<AuthorizedSender> = nodes
         .map(|(id, node)| AuthorizedSender { id: *id, epoch: Epoch(node.key_epoch) })
         .collect();
-    let (mut opener, mut kinds) = (PacketOpener::new(me), BTreeSet::new());
+    let mut opener = PacketOpener::new(me);
+    let mut kinds = BTreeSet::new();
     let bytes = inflated_file("datagrams.deflate");
     let mut rest = bytes.as_slice();
     while let Some((length, tail)) = rest.split_first_chunk::<2>() {

@@ -265,7 +265,8 @@ impl Preamble {
         } else {
             let (cluster, epoch) = body.split_first_chunk().ok_or(PreambleError::Length)?;
             let epoch = epoch.first_chunk().ok_or(PreambleError::Length)?;
-            let (cluster, epoch) = (ClusterHash(*cluster), Epoch(u32::from_be_bytes(*epoch)));
+            let cluster = ClusterHash(*cluster);
+            let epoch = Epoch(u32::from_be_bytes(*epoch));
             match kind {
                 1 => Credential::Secret { cluster, epoch },
                 _ => Credential::Member { cluster, epoch },

@@ -105,7 +105,8 @@ pub(crate) async fn run_trial(binary: &Path, config: &Config) -> io::Result<Tria
 }
 
 fn start(binary: &Path) -> io::Result<Child> {
-    let (sockets, mut command) = (systemd::inheritable_sockets(), daemon_command(binary));
+    let sockets = systemd::inheritable_sockets();
+    let mut command = daemon_command(binary);
     sockets.pass_to(&mut command);
     let mut command = Command::from(command);
     command

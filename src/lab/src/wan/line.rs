@@ -47,7 +47,8 @@ pub(super) fn create_device(name: &str) -> io::Result<File> {
 pub(super) fn start(devices: [File; 2], quality: &watch::Receiver<Quality>) -> io::Result<()> {
     let [one, other] = devices.map(Arc::new);
     for (from, to) in [(Arc::clone(&one), Arc::clone(&other)), (other, one)] {
-        let ((sender, receiver), quality) = (mpsc::sync_channel(PACKETS_MAX), quality.clone());
+        let (sender, receiver) = mpsc::sync_channel(PACKETS_MAX);
+        let quality = quality.clone();
         thread::Builder::new().spawn(move || depart(&from, &sender, &quality))?;
         thread::Builder::new().spawn(move || {
             for (arrival, packet) in receiver {
@@ -66,10 +67,12 @@ fn depart(
     line: &mpsc::SyncSender<(Instant, Vec<u8>)>,
     quality: &watch::Receiver<Quality>,
 ) -> io::Result<()> {
-    let (mut buffer, mut free_at) = (vec![0; PACKET_BYTES_MAX], Instant::now());
+    let mut buffer = vec![0; PACKET_BYTES_MAX];
+    let mut free_at = Instant::now();
     loop {
         let length = device.read(&mut buffer)?;
-        let (Quality { delay, loss, megabits }, now) = (*quality.borrow(), Instant::now());
+        let Quality { delay, loss, megabits } = *quality.borrow();
+        let now = Instant::now();
         if rand::random_bool(loss.probability()) || now + QUEUE_TIME_MAX < free_at {
             continue;
         }

@@ -73,7 +73,8 @@ impl<'a> End<'a> {
 
     /// Routes its nodes' packets to another lab. Behind NAT, they have the switch's address, and only they can connect.
     fn route_to(&self, other: &Self, is_behind_nat: bool) -> Result<(), Error> {
-        let (device, address) = (Self::device(other), resolver::address(self.number));
+        let device = Self::device(other);
+        let address = resolver::address(self.number);
         let mut rules = format!("table ip {device} {{}}\ndelete table ip {device}\n");
         if is_behind_nat {
             rules.push_str(&format!(
@@ -161,8 +162,9 @@ pub(crate) async fn carry(paths: &LabPaths, other_number: u8) -> Result<(), Erro
     };
     let Settings { other, quality } = read()?;
     let other = LabPaths::new(other.parse().map_err(Error::Failed)?);
-    let (first, second, quality) =
-        (End::new(paths)?, End::new(&other)?, watch::Sender::new(quality));
+    let first = End::new(paths)?;
+    let second = End::new(&other)?;
+    let quality = watch::Sender::new(quality);
     let open = |end: &End<'_>, to| {
         let failed = Error::io("can't create a TUN device; run `modprobe tun`");
         namespaces::in_network(end.switch, || line::create_device(&End::device(to)).map_err(failed))

@@ -27,7 +27,8 @@ impl FromStr for ImageName {
         if text.contains('@') {
             return Err(invalid("use a tag, not a digest"));
         }
-        let (repository, tag) = (familiar_name(text), split_tag(text).1);
+        let repository = familiar_name(text);
+        let tag = split_tag(text).1;
         if !is_tag(tag) {
             return Err(invalid("a tag has 1 to 128 letters, digits, `_`, `.` and `-`"));
         }

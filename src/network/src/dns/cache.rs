@@ -72,7 +72,8 @@ impl Cache {
         if seconds == 0 {
             return;
         }
-        let (key, expires_at) = (key(request, resolvers), now + Millis::from_secs(seconds.into()));
+        let key = key(request, resolvers);
+        let expires_at = now + Millis::from_secs(seconds.into());
         if let Some(old) = self.entries.remove(&key) {
             self.expiries.remove(&(old.expires_at, key.clone()));
         }

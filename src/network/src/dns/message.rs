@@ -100,8 +100,8 @@ pub(super) fn parse(bytes: &[u8], bytes_max: usize) -> Parsed {
     if flags & 0x80 != 0 {
         return Parsed::Ignored;
     }
-    let (id, op_code) =
-        (u16::from_be_bytes([*id_high, *id_low]), OpCode::from_u8(flags >> 3 & 0x0f));
+    let id = u16::from_be_bytes([*id_high, *id_low]);
+    let op_code = OpCode::from_u8(flags >> 3 & 0x0f);
     let error_reply = |code| {
         let reply = Message::error_msg(id, op_code, code).to_vec();
         reply.map_or(Parsed::Ignored, Parsed::Error)
@@ -192,7 +192,8 @@ impl Request {
         bytes.extend(self.id.to_be_bytes());
         bytes.push(0x84 | u8::from(self.recursion_desired));
         bytes.push(0x80 | u8::from(self.checking_disabled) << 4);
-        let (answers, additional) = (u16::try_from(records.len()).ok()?, u16::from(self.edns));
+        let answers = u16::try_from(records.len()).ok()?;
+        let additional = u16::from(self.edns);
         bytes.extend([1, answers, 0, additional].map(u16::to_be_bytes).as_flattened());
         for label in self.query.name() {
             bytes.push(u8::try_from(label.len()).ok()?);
@@ -263,7 +264,8 @@ impl Request {
         message.authorities.clear();
         message.metadata.truncation = true;
         let mut bytes = message.to_vec().unwrap_or_default();
-        let (mut fitting_count, mut too_many) = (0, answers.len());
+        let mut fitting_count = 0;
+        let mut too_many = answers.len();
         while fitting_count + 1 < too_many {
             let count = usize::midpoint(fitting_count, too_many);
             message.answers = answers[..count].to_vec();

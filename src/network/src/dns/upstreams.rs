@@ -271,7 +271,8 @@ impl Upstreams {
         OsRng.fill_bytes(&mut nonce);
         let nonce = format!("{:032x}", u128::from_be_bytes(nonce));
         let text = format!("{nonce}.{PROBE_DOMAIN}");
-        let (name, arrived) = (DnsName::from_text(&text), Arc::new(Notify::new()));
+        let name = DnsName::from_text(&text);
+        let arrived = Arc::new(Notify::new());
         lock(&self.probes).insert(name.clone(), Arc::clone(&arrived));
         let probe = async {
             let labels = text.split('.').map(str::as_bytes);

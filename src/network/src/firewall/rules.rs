@@ -191,7 +191,8 @@ impl Rules {
     /// listens. Queries are rewritten after all input filters, and answers before connection tracking, so that other
     /// firewalls see port 53.
     fn dns_redirect(&self) -> String {
-        let (port, listen_port) = (dns::PORT, dns::LISTEN_PORT);
+        let port = dns::PORT;
+        let listen_port = dns::LISTEN_PORT;
         let v4 = format!("{{ {}, {} }}", self.plan.overlay(), topology::RESOLVER);
         let local_addresses = [("ip", v4), ("ip6", self.plan.cluster_ipv6_prefix().to_string())];
         let (mut dns_queries, mut dns_answers) = (String::new(), String::new());
@@ -425,7 +426,9 @@ impl Rules {
         let [any_address4, any_address6, ports4, ports6] =
             [any_address4, any_address6, ports4, ports6]
                 .map(|entries: Vec<String>| elements(entries.into_iter()));
-        let (v4, v6, dns_port) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix(), dns::PORT);
+        let v4 = self.plan.overlay();
+        let v6 = self.plan.cluster_ipv6_prefix();
+        let dns_port = dns::PORT;
         let resolver = topology::RESOLVER;
         format!(
             r#"{chains}  map any_address4 {{ type inet_proto . inet_service : verdict; {any_address4} }}
@@ -446,7 +449,8 @@ impl Rules {
 
     /// The chain of one published port: its source ranges and its backends, for each address family.
     fn port_chain(&self, port: &PublishedPort, pool: &Pool) -> String {
-        let (mut text, protocol) = (String::new(), port.protocol.name());
+        let mut text = String::new();
+        let protocol = port.protocol.name();
         let source_ranges = |ipv6: bool| {
             let ranges =
                 pool.source_ranges.iter().filter(move |network| network.addr().is_ipv6() == ipv6);

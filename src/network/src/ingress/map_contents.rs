@@ -183,7 +183,8 @@ fn differing_keys<'a, K: Ord, V: PartialEq>(
             (None, Some(_)) => Ordering::Greater,
             (None, None) => return keys,
         };
-        let (left, right) = (left.next_if(|_| order.is_le()), right.next_if(|_| order.is_ge()));
+        let left = left.next_if(|_| order.is_le());
+        let right = right.next_if(|_| order.is_ge());
         if left.map(|entry| entry.1) != right.map(|entry| entry.1) {
             keys.extend(left.or(right).map(|entry| entry.0));
         }

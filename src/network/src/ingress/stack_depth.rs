@@ -35,7 +35,9 @@ fn read_functions() -> BTreeMap<Address, Function> {
     let read = |symbol: object::read::elf::ElfSymbol64<'_, '_>| {
         let section = file.section_by_index(symbol.section_index().unwrap()).unwrap();
         let code = section.data_range(symbol.address(), symbol.size()).unwrap().unwrap();
-        let (mut depth, mut calls, mut copies) = (1, vec![], [false; 16]);
+        let mut depth = 1;
+        let mut calls = vec![];
+        let mut copies = [false; 16];
         for (address, bytes) in (symbol.address()..).step_by(8).zip(code.chunks(8)) {
             let (opcode, to, from) = (bytes[0], bytes[1] & 15, bytes[1] >> 4);
             let offset = i64::from(i16::from_le_bytes([bytes[2], bytes[3]]));
@@ -59,8 +61,8 @@ fn read_functions() -> BTreeMap<Address, Function> {
                 _ => {}
             }
         }
-        let (name, frame_bytes) =
-            (symbol.name().unwrap().to_owned(), depth.unsigned_abs().next_multiple_of(32));
+        let name = symbol.name().unwrap().to_owned();
+        let frame_bytes = depth.unsigned_abs().next_multiple_of(32);
         ((section.index().0, symbol.address()), Function { name, frame_bytes, calls })
     };
     symbols.map(read).collect()

@@ -97,7 +97,8 @@ impl Userspace {
         // The process does not respond, or its link was removed.
         self.stop(name).await.map_err(refused)?;
         if !wait_until_removed(host, name, &operation).await? {
-            let (name, expected) = (name.to_owned(), "Fizz TUN device");
+            let name = name.to_owned();
+            let expected = "Fizz TUN device";
             return Err(NetworkError::NameTaken { operation, name, expected });
         }
         let child = self.start(host, name).map_err(refused)?;

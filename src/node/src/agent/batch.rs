@@ -198,7 +198,8 @@ pub(super) fn next_batch(
         size += 1 + store.containers.count(project, service);
         services.insert(service.clone());
     }
-    let (size, is_first) = (size.max(1), after.is_none());
+    let size = size.max(1);
+    let is_first = after.is_none();
     let parsed = store.projects.get(project).filter(|_| !is_first || !is_last);
     let services_needed_to_plan =
         parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();

@@ -172,8 +172,8 @@ impl ContainerAgent {
     /// Handles a container that could not be created or started, or whose `post_start` hook failed.
     fn start_failed(&mut self, store: &mut Store, id: ContainerId, failure: &Failure, now: Now) {
         let Some(record) = store.state.container(id) else { return };
-        let (attempts, first_delay) =
-            (record.consecutive_restarts, restart_delay_of(store, record));
+        let attempts = record.consecutive_restarts;
+        let first_delay = restart_delay_of(store, record);
         let spec = store.projects.spec_of_template(&record.service, record.template_hash);
         let restart_condition =
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);

@@ -97,7 +97,8 @@ impl ContainerAgent {
 /// Starts the services that a service depends on, directly or indirectly.
 fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(), Refusal> {
     let service_key = |service| ServiceKey { project: key.project.clone(), service };
-    let (mut pending, mut dependencies) = (vec![key.service.clone()], BTreeSet::new());
+    let mut pending = vec![key.service.clone()];
+    let mut dependencies = BTreeSet::new();
     while let Some(service) = pending.pop() {
         let Some(spec) = store.projects.spec_of(&service_key(service)) else { continue };
         let names = spec.depends_on.keys().cloned();

@@ -68,7 +68,9 @@ impl ContainerAgent {
             NextStep::Wait => {}
             NextStep::DeleteDeployment => self.delete_deployment_if_torn_down(store, name, now),
             NextStep::TearDown => {
-                let (project, volumes, images) = (name.clone(), removal.volumes, removal.images);
+                let project = name.clone();
+                let volumes = removal.volumes;
+                let images = removal.images;
                 store.pending_output.push(Effect::TearDown { project, volumes, images });
             }
         }

@@ -162,7 +162,8 @@ impl ContainerAgent {
     ) -> (Plan, bool, bool) {
         let mut plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
         let is_settling = store.cluster.partition_recovery_until(now.monotonic).is_some();
-        let (mut held_back, mut budget) = (false, STEPS_MAX);
+        let mut held_back = false;
+        let mut budget = STEPS_MAX;
         for _ in 0..ROUNDS_MAX {
             let steps = std::mem::take(&mut plan.steps);
             self.clear_waiting_activities(store, project, batch, &steps);

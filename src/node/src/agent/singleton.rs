@@ -211,7 +211,9 @@ impl ContainerAgent {
             record.withdraw();
             record.stopped_on_request = true;
         });
-        let (hooks, grace, drain) = (vec![], Some(grace), None);
+        let hooks = vec![];
+        let grace = Some(grace);
+        let drain = None;
         let effect = Effect::Stop { container, runtime_id, hooks, grace, drain };
         self.start_operation(store, container, Operation::Stop, effect);
     }

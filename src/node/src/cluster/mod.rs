@@ -342,7 +342,8 @@ impl Cluster {
         now: Now,
     ) -> (Vec<NodeId>, Vec<Output>) {
         let Some(member) = &mut self.0 else { return (vec![], vec![]) };
-        let (me, mut departed) = (member.me, vec![]);
+        let me = member.me;
+        let mut departed = vec![];
         for &id in nodes.iter().filter(|node| **node != me) {
             let record = state.nodes().get(&id);
             let admitted = state.joined_node(id);

@@ -149,7 +149,8 @@ impl<'a> DataNeeds<'a> {
             return self.wait_for_lost(first);
         };
         if node.is_none() && !self.store.is_alive(key.node) {
-            let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
+            let data = describe_data(name, &record.kind);
+            let owner = state.node_name(key.node);
             return self.wait_for_failover(name, &format!("{data} is on {owner}, which is dead"));
         }
         // The scheduler avoids such a node, and moves have their own gate.

@@ -22,7 +22,8 @@ pub fn describe_loss(
     record: &DataRecord,
     loss: DataLoss,
 ) -> String {
-    let (data, node) = (describe_data(&key.name, &record.kind), state.node_name(key.node));
+    let data = describe_data(&key.name, &record.kind);
+    let node = state.node_name(key.node);
     let file_system = match &record.identity {
         Some(DataIdentity::MountPoint(path)) if path != "/" => {
             Some(format!("the file system at {path}"))

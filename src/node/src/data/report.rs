@@ -119,7 +119,8 @@ fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
         .collect();
     let own = store.state.all_data().filter(|(key, _)| key.node == store.me);
     let updates = own.map(|(key, record)| {
-        let (name, users) = (&key.name, users.of(&key.name));
+        let name = &key.name;
+        let users = users.of(&key.name);
         let is_gone = missing.contains(name) && !record.is_needed() && !mounted.contains(name);
         let is_disposable = users.iter().any(|(_, data)| data.is_disposable)
             && !users.iter().any(|(_, data)| data.is_recorded());

@@ -30,7 +30,8 @@ pub(crate) fn reset_data(
     let not_found = || Refusal::NotFound { what: "volume", name: name.to_owned() };
     let (key, record) = *records.first().ok_or_else(not_found)?;
     if !records.iter().any(|(key, _)| state.data_loss(key).is_some()) {
-        let (data, owner) = (describe_data(name, &record.kind), state.node_name(key.node));
+        let data = describe_data(name, &record.kind);
+        let owner = state.node_name(key.node);
         return Err(Refusal::Conflict(match is_reachable(store, key.node) {
             true => format!("{data} is not lost: it is on {owner}"),
             false => format!(

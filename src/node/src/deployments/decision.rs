@@ -239,7 +239,8 @@ pub(super) fn record_revision(
             .map(|(key, service)| (key.service.clone(), service.template.clone()))
             .collect(),
     };
-    let (version, content) = (deployment.version, content_hash(&record));
+    let version = deployment.version;
+    let content = content_hash(&record);
     let key = RevisionKey { project: name.clone(), version, content };
     // If the content has not changed, the new entry replaces the last one.
     let last = store.state.revisions_of(name).map(|(key, _)| key).last();

@@ -39,10 +39,8 @@ pub(super) fn import_changes(
     project: Option<&ProjectSpec>,
 ) -> Vec<(PlannedAction, ImportSpec)> {
     let Some(project) = project else { return vec![] };
-    let (before, after) = (
-        store.projects.get(&project.name).map(|it| &it.spec.x_fizz.imports),
-        &project.x_fizz.imports,
-    );
+    let before = store.projects.get(&project.name).map(|it| &it.spec.x_fizz.imports);
+    let after = &project.x_fizz.imports;
     let changed = after.iter().filter_map(|(name, import)| {
         match before.and_then(|before| before.get(name)) {
             None => Some((PlannedAction::Create, import.clone())),

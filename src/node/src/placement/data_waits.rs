@@ -55,7 +55,8 @@ pub(super) fn take_waiting(
             let wait =
                 needs.wait(Some(slot), node).filter(|_| !must_keep_node(store, key, slot, node));
             let Some(wait) = wait else { return true };
-            let (node, reason) = (node.filter(|_| is_global), wait.reason);
+            let node = node.filter(|_| is_global);
+            let reason = wait.reason;
             let unplaced = Unplaced { slot, node, reason, is_temporary: wait.is_temporary };
             waiting.push((key.service.clone(), unplaced));
             false

@@ -60,7 +60,8 @@ impl PlacementInput {
         record: Arc<ServiceRecord>,
         containers: Vec<ExistingContainer>,
     ) -> Self {
-        let (target_nodes, nodes_with_init_done) = (record.target_nodes.clone(), BTreeSet::new());
+        let target_nodes = record.target_nodes.clone();
+        let nodes_with_init_done = BTreeSet::new();
         Self {
             key,
             record,

@@ -62,7 +62,8 @@ fn taken_over(store: &Store, at_risk: &BTreeSet<&ServiceKey>, now: Now) -> BTree
             | Schedulability::Dead => node.clone(),
         }));
     let projects: BTreeSet<&ProjectName> = at_risk.iter().map(|key| &key.project).collect();
-    let (mut services, mut budget) = (BTreeSet::new(), GROUPS_MAX);
+    let mut services = BTreeSet::new();
+    let mut budget = GROUPS_MAX;
     for project in projects {
         let Some(parsed) = store.projects.get(project) else { continue };
         let key_of = |service| ServiceKey { project: project.clone(), service };

@@ -29,7 +29,8 @@ impl ReportedData {
             None => self.0.remove(key),
         }?;
         let condition = after.map_or(DataCondition::Released, |after| after.condition);
-        let (data, node) = (describe_data(&key.name, &before.kind), state.node_name(key.node));
+        let data = describe_data(&key.name, &before.kind);
+        let node = state.node_name(key.node);
         let (new_state, reason) = match (before.condition, condition) {
             (DataCondition::Lost(_), DataCondition::Lost(_)) => return None,
             (_, DataCondition::Lost(_)) => ("lost", explain_loss(state, key)?),

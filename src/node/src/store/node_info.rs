@@ -40,7 +40,8 @@ impl Store {
 
     /// The scheduler's data about a node. `None` if no container may be placed on it.
     fn node_info(&self, id: NodeId) -> Option<NodeInfo> {
-        let (record, is_me) = (self.state.nodes().get(&id), id == self.me);
+        let record = self.state.nodes().get(&id);
+        let is_me = id == self.me;
         let membership_state =
             if is_me { Some(NodeState::Alive) } else { self.cluster.node_state(id) };
         if self.cluster.is_joined() {

@@ -191,7 +191,8 @@ impl<'a> ConfiguredBackup<'a> {
 
     fn of_project(project: &'a ProjectSpec) -> impl Iterator<Item = Self> {
         let volumes = project.volumes.iter().filter_map(move |(key, volume)| {
-            let (source, place) = (BackupSource::Volume(volume.name.clone()), vec!["volumes", key]);
+            let source = BackupSource::Volume(volume.name.clone());
+            let place = vec!["volumes", key];
             Some(Self { source, project, spec: volume.x_fizz.backup.as_ref()?, place })
         });
         let paths = project.services.values().flat_map(move |service| {

@@ -136,7 +136,8 @@ pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeG
             candidates.extend((!data.is_empty()).then(|| (project, services.clone(), data)));
         }
     }
-    let (mut volumes, mut colocation_groups) = (BTreeSet::from([volume]), BTreeSet::new());
+    let mut volumes = BTreeSet::from([volume]);
+    let mut colocation_groups = BTreeSet::new();
     let overlaps = |data: &[&String], volumes: &BTreeSet<&str>| {
         data.iter().any(|a| volumes.iter().any(|b| is_within(a, b) || is_within(b, a)))
     };
@@ -296,7 +297,8 @@ pub(super) fn check_destination(
         if let Some(slot) = placement.unplaced.iter().find(|unplaced| is_moved(unplaced.slot)) {
             let rejection = slot.rejections.iter().find(|(node, _)| *node == to);
             let reason = rejection.map(|(_, rejection)| format!(": {rejection}"));
-            let (service, reason) = (&slot.service, reason.unwrap_or_default());
+            let service = &slot.service;
+            let reason = reason.unwrap_or_default();
             return Err(format!("{project}/{service} can't run on {name}{reason}"));
         }
     }

@@ -110,7 +110,8 @@ impl VolumeController {
     pub(super) fn fail_impossible_moves(&self, store: &mut Store, now: Now) {
         let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
         let failures = own.filter_map(|(name, record)| {
-            let (to, me) = (record.outgoing_move()?.to, store.state.node_name(store.me));
+            let to = record.outgoing_move()?.to;
+            let me = store.state.node_name(store.me);
             let reason = if !self.tasks.was_move_started(name) {
                 format!("the daemon on {me} has restarted")
             } else if !store.cluster.is_alive(to) {

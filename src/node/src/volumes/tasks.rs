@@ -258,8 +258,8 @@ fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<Volu
     };
     // A path below another one is renamed with that. A volume without files must still be removed.
     let volumes_with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
-    let (group, volumes_with_files) =
-        (vec![name.to_owned()], volumes_with_files.into_iter().collect());
+    let group = vec![name.to_owned()];
+    let volumes_with_files = volumes_with_files.into_iter().collect();
     Some(VolumeTask { group, volumes_with_files, action })
 }
 

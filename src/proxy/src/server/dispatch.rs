@@ -158,7 +158,8 @@ impl Dispatch<'_> {
         attempt: Attempt,
         now: Instant,
     ) -> Result<Response<Content>, Failure> {
-        let (worker, is_retry) = (self.downstream.worker(), attempt != Attempt::First);
+        let worker = self.downstream.worker();
+        let is_retry = attempt != Attempt::First;
         // The last attempt does not risk a connection that the backend is just closing.
         let pooled = if is_retry { None } else { upstream.check_out(worker, usage, now) };
         let mut connection = match pooled {

@@ -156,8 +156,8 @@ impl Origin {
         let authority =
             self.is_relayed.then(|| elements(headers, &X_FORWARDED_HOST).next()).flatten();
         let authority = authority.filter(is_authority);
-        let (authority, scheme) =
-            (authority.unwrap_or(host.authority.as_bytes()), self.scheme.as_str().as_bytes());
+        let authority = authority.unwrap_or(host.authority.as_bytes());
+        let scheme = self.scheme.as_str().as_bytes();
         let forwarded =
             [b"for=", open, client.as_bytes(), close, b";host=\"", authority, b"\";proto=", scheme]
                 .concat();

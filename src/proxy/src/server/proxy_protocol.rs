@@ -22,8 +22,8 @@ pub(super) fn header(source: SocketAddr, destination: SocketAddr) -> io::Result<
         }
         IpAddr::V4(_) | IpAddr::V6(_) => address,
     };
-    let (command, addresses) =
-        (v2::Version::Two | v2::Command::Proxy, (convert(source), convert(destination)));
+    let command = v2::Version::Two | v2::Command::Proxy;
+    let addresses = (convert(source), convert(destination));
     v2::Builder::with_addresses(command, v2::Protocol::Stream, addresses).build()
 }
 

@@ -51,7 +51,8 @@ impl Redirects {
         uri: &Uri,
         path: &str,
     ) -> Result<Option<Response<Content>>, Error> {
-        let (scheme, authority) = (scheme.as_str(), host.authority.to_str().unwrap_or_default());
+        let scheme = scheme.as_str();
+        let authority = host.authority.to_str().unwrap_or_default();
         let written = format!("{scheme}://{authority}{}", with_path(uri, uri.path())?);
         // A redirect may keep clients away from a path, so no other spelling of the URL may get past it.
         let normal = format!("{scheme}://{}{}", host.name, with_path(uri, path)?);

@@ -73,7 +73,8 @@ impl AsyncWrite for Transport {
             return self.poll_write(context, slice);
         }
         if slices.iter().map(|slice| slice.len()).sum::<usize>() <= JOINED_BYTES_MAX {
-            let (mut joined, mut length) = ([0; JOINED_BYTES_MAX], 0);
+            let mut joined = [0; JOINED_BYTES_MAX];
+            let mut length = 0;
             for slice in slices {
                 joined[length..][..slice.len()].copy_from_slice(slice);
                 length += slice.len();

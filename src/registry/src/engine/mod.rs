@@ -44,7 +44,8 @@ pub(super) async fn serve(
     password: &str,
 ) {
     let handler = Arc::new(Handler::new(store, pushed, password));
-    let (mut connections, mut expiry) = (JoinSet::new(), interval(EXPIRY_INTERVAL));
+    let mut connections = JoinSet::new();
+    let mut expiry = interval(EXPIRY_INTERVAL);
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}

@@ -68,7 +68,8 @@ impl Archive {
             if count == ENTRIES_MAX {
                 return Err(invalid(format!("it has more than {ENTRIES_MAX} files")));
             }
-            let (path, kind) = (normalise("", &entry.path_bytes())?, entry.header().entry_type());
+            let path = normalise("", &entry.path_bytes())?;
+            let kind = entry.header().entry_type();
             if kind.is_file() {
                 let size = entry.size();
                 budget.set(size);
@@ -133,7 +134,8 @@ fn stage(blobs: &Blobs, content: &mut impl Read, path: &str) -> Result<Staged, R
 
 /// Reads this many bytes, or fewer at the end.
 pub(super) fn read_up_to(input: &mut impl Read, bytes: usize) -> io::Result<Vec<u8>> {
-    let (mut chunk, mut filled) = (vec![0; bytes], 0);
+    let mut chunk = vec![0; bytes];
+    let mut filled = 0;
     while filled < bytes {
         match input.read(&mut chunk[filled..])? {
             0 => break,

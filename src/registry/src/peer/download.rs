@@ -79,7 +79,8 @@ impl Size {
 
 impl Downloads {
     pub(crate) fn new(store: Store, peers: Arc<dyn Peers>) -> Self {
-        let (active, permits) = (WeakMap::new(), Semaphore::new(DOWNLOADS_MAX));
+        let active = WeakMap::new();
+        let permits = Semaphore::new(DOWNLOADS_MAX);
         Self { store, peers, active, permits, received_bytes: AtomicU64::new(0) }
     }
 
@@ -97,9 +98,11 @@ impl Downloads {
     }
 
     pub(crate) async fn fetch_image(&self, root: &Digest) -> Result<(), RegistryError> {
-        let (holders, all_pins) = (Holders::default(), &self.store.blobs.pins);
+        let holders = Holders::default();
+        let all_pins = &self.store.blobs.pins;
         let mut pins = vec![all_pins.pin(root)];
-        let (mut queue, mut children) = (vec![root.clone()], BTreeSet::new());
+        let mut queue = vec![root.clone()];
+        let mut children = BTreeSet::new();
         let mut blobs = BTreeMap::new();
         while let Some(digest) = queue.pop() {
             let manifest = self.fetch_manifest(&digest, &holders).await?;

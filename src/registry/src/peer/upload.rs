@@ -58,7 +58,8 @@ pub(crate) struct Uploads {
 
 impl Uploads {
     pub(crate) fn new(store: Store, downloads: Arc<Downloads>) -> Self {
-        let (receivers, requests) = (Mutex::default(), Semaphore::new(REQUESTS_MAX));
+        let receivers = Mutex::default();
+        let requests = Semaphore::new(REQUESTS_MAX);
         Self { store, downloads, receivers, requests, sent_bytes: AtomicU64::new(0) }
     }
 

@@ -51,7 +51,8 @@ impl Blobs {
         if let Err(why) = prepare(directory) {
             warn!(%why, "the node may be unable to store images until its disk is repaired");
         }
-        let (pins, next_partial) = (Pins::default(), AtomicU64::new(0));
+        let pins = Pins::default();
+        let next_partial = AtomicU64::new(0);
         Self { directory: directory.to_owned(), pins, next_partial }
     }
 

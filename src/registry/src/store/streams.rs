@@ -34,7 +34,8 @@ impl Partial {
     pub(crate) async fn create(blobs: &Arc<Blobs>) -> Result<Self, RegistryError> {
         let blobs = blobs.clone();
         blocking(move || {
-            let (writer, (sender, written)) = (blobs.create()?, watch::channel(0));
+            let writer = blobs.create()?;
+            let (sender, written) = watch::channel(0);
             let file = writer.file.clone();
             Ok(Self { blobs, writer: Arc::new(Mutex::new(Some((writer, sender)))), file, written })
         })
@@ -166,7 +167,9 @@ impl BlobReader {
         }
         let start = self.range.start;
         let end = self.readable().await?.min(self.range.end).min(start + CHUNK_BYTES as u64);
-        let (file, mut check, is_last) = (self.file.clone(), self.check.take(), end == self.size);
+        let file = self.file.clone();
+        let mut check = self.check.take();
+        let is_last = end == self.size;
         let (chunk, check) = blocking(move || {
             let mut chunk = vec![0; (end - start) as usize];
             let read = file.read_exact_at(&mut chunk, start);

@@ -89,7 +89,8 @@ pub(super) async fn write(
         offset: 0,
         source_error: Arc::clone(&source_error),
     };
-    let (expected, total) = (digest.to_owned(), size);
+    let expected = digest.to_owned();
+    let total = size;
     let steps = stream::unfold(Some(writer), async |writer| {
         let mut writer = writer?;
         let (step, has_next) = writer.next().await?;
@@ -153,6 +154,7 @@ impl BlobWriter {
 
 /// One step of writing a blob.
 fn step(action: WriteAction, name: &str, offset: i64, data: Vec<u8>) -> WriteContentRequest {
-    let (action, r#ref) = (action.into(), name.to_owned());
+    let action = action.into();
+    let r#ref = name.to_owned();
     WriteContentRequest { action, r#ref, offset, data, ..Default::default() }
 }

@@ -101,7 +101,8 @@ async fn remove_interrupted_attempts(connection: &Connection) {
     });
     for directory in directories {
         let id = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let (snapshotter, key) = (SNAPSHOTTER.to_owned(), id);
+        let snapshotter = SNAPSHOTTER.to_owned();
+        let key = id;
         let _ = connection.call_with_long_timeout(RemoveSnapshotRequest { snapshotter, key }).await;
         if let Err(error) = mounts::remove(&directory).await {
             tracing::debug!(%error, "can't remove the files left by an interrupted container creation");

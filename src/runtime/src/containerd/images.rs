@@ -202,7 +202,8 @@ async fn read_image(
         if let Some(requested) =
             requested.filter(|platform| !image_config.platform.matches(platform))
         {
-            let (name, actual) = (&image.name, &image_config.platform);
+            let name = &image.name;
+            let actual = &image_config.platform;
             return Err(CallError::Other(format!("{name} is for {actual}, not for {requested}")));
         }
         return Ok(ResolvedImage {

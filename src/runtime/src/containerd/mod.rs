@@ -149,7 +149,8 @@ impl Runtime for Containerd {
         credentials: Option<Credentials>,
         progress: mpsc::Sender<Progress>,
     ) -> Reply<'_, ImageId> {
-        let (image, platform) = (image.to_owned(), platform.map(str::to_owned));
+        let image = image.to_owned();
+        let platform = platform.map(str::to_owned);
         Box::pin(async move {
             let platform = platform.as_deref();
             pull::pull(&self.connection, &image, platform, credentials, progress).await

@@ -50,7 +50,8 @@ fn mount_points_below(path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Decodes a path in which spaces and some other characters are written as `\040`.
 fn unescape(point: &[u8]) -> PathBuf {
-    let (mut text, mut rest) = (Vec::with_capacity(point.len()), point);
+    let mut text = Vec::with_capacity(point.len());
+    let mut rest = point;
     while let [first, following @ ..] = rest {
         let digits = following.get(..3).filter(|_| *first == b'\\');
         let byte =

@@ -223,7 +223,8 @@ impl Pull<'_> {
         let chunks = self.registry.blob(&blob.digest, total_bytes).await;
         let chunks = chunks.map_err(|error| self.registry_error(error))?;
         let (mut received_bytes, mut next_report_bytes) = (0, 0);
-        let (reporter, digest) = (Arc::clone(&self.reporter), layer.map(str::to_owned));
+        let reporter = Arc::clone(&self.reporter);
+        let digest = layer.map(str::to_owned);
         let chunks = chunks.inspect_ok(move |bytes| {
             received_bytes += bytes.len() as u64;
             if digest.is_some()
@@ -238,7 +239,8 @@ impl Pull<'_> {
                 );
             }
         });
-        let (digest, labels) = (&blob.digest, BTreeMap::new());
+        let digest = &blob.digest;
+        let labels = BTreeMap::new();
         let lease = &self.lease;
         content::write(self.connection, digest, blob.size, labels, lease, chunks.boxed())
             .await
@@ -256,7 +258,8 @@ impl Pull<'_> {
         let bytes: Bytes = manifest.bytes.clone();
         let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
         let chunks = stream::iter([Ok(bytes)]).boxed();
-        let (digest, lease) = (&manifest.digest, &self.lease);
+        let digest = &manifest.digest;
+        let lease = &self.lease;
         let result =
             content::write(self.connection, digest, size, labels.clone(), lease, chunks).await;
         result.map_err(|error| self.call_error(error))?;

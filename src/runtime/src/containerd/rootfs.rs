@@ -103,7 +103,9 @@ fn mount_one(point: &Mount, target: &Path) -> io::Result<()> {
     }
     let data = data.join(",");
     let (working_directory, data) = shorten_options(&data);
-    let (kind, source, target) = (point.r#type.clone(), point.source.clone(), target.to_owned());
+    let kind = point.r#type.clone();
+    let source = point.source.clone();
+    let target = target.to_owned();
     // Threads share their working directory by default. So a new thread is used, which gets its own.
     let thread = std::thread::spawn(move || -> nix::Result<()> {
         if let Some(working_directory) = &working_directory {

@@ -126,7 +126,8 @@ async fn unpack_layer(
     (key, parent, name): (&str, &str, &str),
     lease: &Lease,
 ) -> Result<(), CallError> {
-    let (snapshotter, id) = (SNAPSHOTTER.to_owned(), Some(&*lease.id));
+    let snapshotter = SNAPSHOTTER.to_owned();
+    let id = Some(&*lease.id);
     let prepare = PrepareSnapshotRequest {
         snapshotter: snapshotter.clone(),
         key: key.to_owned(),

@@ -86,7 +86,8 @@ async fn podman_link(engine: &Engine, id: &RuntimeId, path: &str) -> Option<Byte
         resolve_podman_path(engine, id, if parent.is_empty() { "/" } else { parent }),
         resolve_podman_path(engine, id, path),
     );
-    let (parent, target) = (parent?, target?);
+    let parent = parent?;
+    let target = target?;
     // For the root directory it reports `/.`.
     let parent = parent.strip_suffix("/.").unwrap_or(&parent).trim_end_matches('/');
     if target == format!("{parent}/{name}") {

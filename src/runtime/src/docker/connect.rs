@@ -121,7 +121,8 @@ async fn find(selector: &EngineSelector) -> Result<Engine, RuntimeError> {
         match connect(socket, selector).await {
             Ok(engine) => {
                 let Engine { flavour, version, .. } = &engine;
-                let (socket, why) = (socket.display(), selector.reason(&unavailable));
+                let socket = socket.display();
+                let why = selector.reason(&unavailable);
                 info!(runtime = flavour.name(), version, %socket, why, "found the container runtime");
                 return Ok(engine);
             }
@@ -283,7 +284,8 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
         .map_err(|error| identity.unreachable(error.to_string()))?
         .with_request_modifier(move |request| fix_request(request, api, ""));
     let (flavour, version) = (engine_version.flavour, engine_version.version);
-    let (stale, default_log_config) = (AtomicBool::new(false), OnceCell::new());
+    let stale = AtomicBool::new(false);
+    let default_log_config = OnceCell::new();
     Ok(Engine {
         client,
         flavour,

@@ -156,7 +156,8 @@ impl Runtime for Docker {
         credentials: Option<Credentials>,
         progress: mpsc::Sender<Progress>,
     ) -> Reply<'_, ImageId> {
-        let (image, platform) = (image.to_owned(), platform.map(str::to_owned));
+        let image = image.to_owned();
+        let platform = platform.map(str::to_owned);
         Box::pin(async move {
             let engine = self.connection.engine().await?;
             images::pull(&engine, &image, platform.as_deref(), credentials, progress).await

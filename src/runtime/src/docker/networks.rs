@@ -198,7 +198,8 @@ async fn create(
         .map_err(|error| engine.error(error, error_context("create", "network", &spec.name)))?;
     if !created.warning.is_empty() {
         // Podman reports options that it ignores in this way.
-        let (network, warning) = (&spec.name, &created.warning);
+        let network = &spec.name;
+        let warning = &created.warning;
         warn!(network, warning, "created the network, but some settings were not applied");
     }
     Ok(())
@@ -278,7 +279,8 @@ fn differences(flavour: Flavour, spec: &NetworkSpec, existing: &NetworkInspect) 
             let names = spec.driver_options.keys().map(String::as_str);
             for name in names.chain(label.split(',').filter(|name| !name.is_empty())) {
                 let value = |all: Option<&String>| all.map_or("not set".to_owned(), String::clone);
-                let (desired, actual) = (spec.driver_options.get(name), actual.get(name));
+                let desired = spec.driver_options.get(name);
+                let actual = actual.get(name);
                 compare(&format!("driver_opts.{name}"), &value(desired), &value(actual));
             }
         }

@@ -120,7 +120,8 @@ fn warn_about_ignored_options(request: &CreateContainer) {
         .filter(|option| !matches!(*option, "max-size" | "tag" | "path"))
         .collect();
     if !ignored.is_empty() {
-        let (container, options) = (&request.name, ignored.join(", "));
+        let container = &request.name;
+        let options = ignored.join(", ");
         warn!(%container, options, "Podman does not support these `logging.options`; creating the container without them");
     }
 }

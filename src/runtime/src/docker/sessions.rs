@@ -60,7 +60,8 @@ pub(super) async fn exec(
     request: ExecRequest,
 ) -> Result<ExecSession, RuntimeError> {
     let error_context = || error_context("run a command in", "container", &*id.0);
-    let (tty, is_attached) = (request.tty.is_some(), !request.detach);
+    let tty = request.tty.is_some();
+    let is_attached = !request.detach;
     let console_size = request.tty.map(|(columns, rows)| [rows, columns]);
     let supports_console_size = engine.supports(ApiVersion(1, 42));
     let config = ExecConfig {

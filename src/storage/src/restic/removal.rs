@@ -33,7 +33,8 @@ impl Restic {
         let text =
             format!("The snapshot {id} of {volume} is not a valid backup. Do not restore it.");
         self.0.write_file(MARKER_FILE, text.as_bytes())?;
-        let (host, marker) = (format!("--host={host}"), tag_option(REJECTED_TAG, volume));
+        let host = format!("--host={host}");
+        let marker = tag_option(REJECTED_TAG, volume);
         let rejects = tag_option(REJECTS_TAG, id);
         self.run_locking(&["backup", "--quiet", &host, &marker, &rejects, MARKER_FILE]).await?;
         Ok(())

@@ -177,7 +177,8 @@ impl LockedVolume<'_> {
 
     /// The size of all files at a path, in bytes.
     pub async fn measure(&self, path: &Path) -> Result<u64, String> {
-        let (path, mut bytes) = (path.to_owned(), 0_u64);
+        let path = path.to_owned();
+        let mut bytes = 0_u64;
         self.blocking("read", move || {
             copies::for_each_file(&path, |_, metadata| {
                 bytes = bytes.saturating_add(metadata.len());
@@ -306,7 +307,8 @@ impl LockedVolume<'_> {
         }
         let numbered = (2..=KEPT_NAMES_MAX).map(|number| format!("{new_name}-{number}"));
         for name in [new_name.to_owned()].into_iter().chain(numbered) {
-            let (source, kept) = (path.clone(), self.store.ensure(&name, labels.clone()).await?);
+            let source = path.clone();
+            let kept = self.store.ensure(&name, labels.clone()).await?;
             let rename = move || match copies::rename_durably(&source, &kept) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
                 result => result.map(|()| true),

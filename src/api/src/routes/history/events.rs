@@ -71,8 +71,8 @@ fn without_repetitions(mut events: Vec<Event>) -> Vec<Event> {
     let mut changes: BTreeMap<_, Vec<(u64, Vec<_>)>> = BTreeMap::new();
     let is_new = events.iter().map(|event| {
         let subject = [&event.project, &event.service, &event.container, &event.name, &event.state];
-        let (reports, node) =
-            (changes.entry((event.kind.as_str(), subject)).or_default(), &event.recorded_by);
+        let reports = changes.entry((event.kind.as_str(), subject)).or_default();
+        let node = &event.recorded_by;
         reports.retain(|(at_ms, _)| event.at_ms - at_ms <= SAME_CHANGE_MS);
         let earlier = reports.iter_mut().find(|(_, nodes)| !nodes.contains(&node));
         let is_new = earlier.map(|(_, nodes)| nodes.push(node)).is_none();

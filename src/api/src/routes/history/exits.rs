@@ -42,7 +42,8 @@ fn on_dead_nodes(view: &NodeView, selection: &Selection) -> Vec<ContainerExit> {
         .filter(|it| view.is_dead(it.node) && it.state.is_up() && it.one_off.is_none());
     let exits = lost.filter_map(|container| {
         let died = view.cluster.as_ref()?.members.get(&container.node)?.state_since;
-        let (key, node) = (&container.service, view.name_of(container.node));
+        let key = &container.service;
+        let node = view.name_of(container.node);
         let is_selected = (selection.since..=selection.until).contains(&died)
             && selection.includes(Some(key.project.as_str()), Some(key.service.as_str()));
         let is_replaced = || {

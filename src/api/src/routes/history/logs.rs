@@ -44,7 +44,8 @@ pub(super) async fn get(
     State(app): State<App>,
     QueryParams(query): QueryParams<SavedLogsQuery>,
 ) -> ApiResult<Response> {
-    let (permit, (selection, tail)) = (app.stream_permit()?, query.parse(&app)?);
+    let permit = app.stream_permit()?;
+    let (selection, tail) = query.parse(&app)?;
     Ok(app.stream_lines(permit, open_own(&app, selection, tail).map(Ok::<_, Infallible>)))
 }
 
@@ -53,7 +54,8 @@ pub(in crate::routes) fn open_all(
     app: &App,
     query: SavedLogsQuery,
 ) -> ApiResult<Vec<BoxStream<'static, LogLine>>> {
-    let (view, (selection, tail)) = (app.backend.view(), query.parse(app)?);
+    let view = app.backend.view();
+    let (selection, tail) = query.parse(app)?;
     let path = member_path(PATH, &selection)
         + &tail.map(|tail| format!("&tail={tail}")).unwrap_or_default();
     let mut sources = vec![open_own(app, selection, tail)];

@@ -71,7 +71,8 @@ pub(super) async fn gather<T: DeserializeOwned>(
     if scope == Scope::Node {
         return Ok((vec![own.await?], HeaderMap::new()));
     }
-    let (view, headers) = (app.backend.view(), HeaderMap::new());
+    let view = app.backend.view();
+    let headers = HeaderMap::new();
     let others = fan_out::fetch_documents(app, fan_out::live_members(&view), path, &headers);
     let (own, (others, mut warnings)) = tokio::join!(own, others);
     let own = own.map_err(|why| warnings.push(unreadable(&view, &why))).ok();

@@ -126,8 +126,8 @@ async fn selected_cluster(
     invocation: &Invocation,
     is_new: bool,
 ) -> Result<(Option<Cluster>, Option<Context>), CliError> {
-    let (choice, contexts) =
-        (invocation.globals.daemon_choice()?, ContextStore::for_user().read()?);
+    let choice = invocation.globals.daemon_choice()?;
+    let contexts = ContextStore::for_user().read()?;
     let name = choice.context_name(contexts.current());
     let has_local_daemon =
         [DEFAULT_SOCKET, DATA_DIR].into_iter().any(|path| Path::new(path).exists());
@@ -256,7 +256,8 @@ impl Adder<'_> {
         if let Some(obstacle) = facts.obstacle().filter(|_| !facts.is_complete()) {
             return Err(CliError::Failed(obstacle.to_owned()));
         }
-        let (invocation, architecture) = (self.invocation, facts.architecture());
+        let invocation = self.invocation;
+        let architecture = facts.architecture();
         let files = match (facts.version(), package, &self.cluster) {
             (Some(version), ..) => {
                 invocation

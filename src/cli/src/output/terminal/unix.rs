@@ -51,7 +51,8 @@ pub(super) fn discard_pending_input(pause: Duration) -> bool {
 /// Reads until the input pauses or ends. Returns whether it had more than white space and control characters.
 fn discard_input(input: BorrowedFd<'_>, pause: Duration) -> bool {
     let pause = PollTimeout::try_from(pause).unwrap_or(PollTimeout::ZERO);
-    let (mut buffer, mut has_text) = (Zeroizing::new([0; 1024]), false);
+    let mut buffer = Zeroizing::new([0; 1024]);
+    let mut has_text = false;
     while poll(&mut [PollFd::new(input, PollFlags::POLLIN)], pause) == Ok(1)
         && let Ok(bytes @ 1..) = nix::unistd::read(input, buffer.as_mut_slice())
     {

@@ -121,8 +121,8 @@ async fn find_in_config(
     if let Some(helper) = helper
         && let Some(login) = credential_helper::get(helper, key).await?
     {
-        let (registry, [username, password, identity_token]) =
-            (registry.to_owned(), login.into_parts());
+        let registry = registry.to_owned();
+        let [username, password, identity_token] = login.into_parts();
         return Ok(Some(RegistryCredentials { registry, username, password, identity_token }));
     }
     let auth_by_url = || config.auths.iter().find(|(name, _)| canonical_domain(name) == registry);

@@ -64,7 +64,8 @@ pub(super) fn sources(variable: impl Fn(&str) -> Option<OsString>, user_id: u32)
     let path = |name| variable(name).map(PathBuf::from);
     let in_home = |name: &str| path("HOME").map(|home| home.join(name));
     let (docker, podman) = (path("DOCKER_CONFIG"), path("REGISTRY_AUTH_FILE"));
-    let (reads_defaults, mut files) = (docker.is_none() && podman.is_none(), Vec::new());
+    let reads_defaults = docker.is_none() && podman.is_none();
+    let mut files = Vec::new();
     files.extend(podman);
     let docker = docker.or_else(|| in_home(".docker"));
     files.extend(docker.map(|directory| directory.join("config.json")));

@@ -121,7 +121,8 @@ impl NeighbourEncoding {
     pub(in crate::state) fn into_record(self) -> Result<NeighbourRecord, CodecError> {
         let side = match self.side {
             SideEncoding::Host { host_key, guest, expires, advertises } => {
-                let (guest, expires) = (NodeId(guest), WallTime(expires));
+                let guest = NodeId(guest);
+                let expires = WallTime(expires);
                 LinkSide::Host(InvitationRecord { host_key, guest, expires, advertises })
             }
             SideEncoding::Guest(addresses) => LinkSide::Guest(addresses.0),

@@ -49,7 +49,8 @@ pub(super) fn answer(zone: &Zone, client: IpAddr, question: &Question, rotation:
     match client {
         Client::Host => Answer::Forward(Resolvers::Host),
         Client::Container(replica) => {
-            let (name, container) = (question.name.as_str(), &zone.replicas[replica]);
+            let name = question.name.as_str();
+            let container = &zone.replicas[replica];
             // In Docker Swarm `web` has one virtual address, and `tasks.web` those of the replicas, as `web` has here.
             let answer = client_view.answer_short_name(name, container);
             let answer = answer

@@ -88,8 +88,10 @@ fn read_site<'a>(
         (host, scheme, claims.first())
     {
         // Caddy redirects the host, unless it has its own site for HTTP.
-        let (matcher, service) = (Rc::new(Matcher::Host(host.clone())), label.service);
-        let (scheme, action) = (Scheme::Http, Action::Redirect);
+        let matcher = Rc::new(Matcher::Host(host.clone()));
+        let service = label.service;
+        let scheme = Scheme::Http;
+        let action = Action::Redirect;
         findings.add(Claim { label: *label, service, matcher, scheme, priority: rank, action });
     }
     for (label, path, action) in claims {

@@ -268,7 +268,8 @@ fn parse_upstreams(text: &str, service: &str) -> Option<(BackendProtocol, u16)> 
             (host == service).then(|| [scheme].into_iter().chain(port).collect())?
         }
     };
-    let (mut protocol, mut port) = (BackendProtocol::Http, None);
+    let mut protocol = BackendProtocol::Http;
+    let mut port = None;
     for word in words.iter().map(|word| word.trim_matches('"')) {
         match PROTOCOLS.iter().find(|(name, _)| *name == word) {
             Some((_, named)) => protocol = *named,

@@ -109,7 +109,8 @@ impl<'a> Documents<'a> {
                 texts.join(",")
             }
             Value::Map(map) => {
-                let (first, mut keys) = (settings.len(), BTreeSet::new());
+                let first = settings.len();
+                let mut keys = BTreeSet::new();
                 for (key, entry) in map {
                     if key.contains('.') || !keys.insert(key.to_ascii_lowercase()) {
                         return Err(format!("the key `{key}` in `{name}` is ambiguous"));

@@ -95,7 +95,9 @@ impl FileProvider {
         mounts: &Mounts<'_>,
         files: &dyn Files,
     ) -> Vec<PathBuf> {
-        let (mut found, mut pending, mut count) = (Vec::new(), vec![root.clone()], 0);
+        let mut found = Vec::new();
+        let mut pending = vec![root.clone()];
+        let mut count = 0;
         while let Some(path) = pending.pop() {
             match children(&path, mounts, files) {
                 Ok(Some(children)) => {
@@ -147,7 +149,8 @@ impl FileProvider {
                     _ => continue,
                 };
                 for (name, entry) in entries(&entry.node)? {
-                    let (prefix, mut settings) = (format!("{section}.{name}"), Vec::new());
+                    let prefix = format!("{section}.{name}");
+                    let mut settings = Vec::new();
                     documents.flatten(&prefix, entry.key_position, &entry.node, &mut settings)?;
                     objects.push(Object {
                         kind,

@@ -138,8 +138,8 @@ fn cors(cursor: &Cursor<'_>) -> Option<Cors> {
     cursor.node()?;
     let keys = ["credentials", "expose_headers", "headers", "max_age", "methods", "origins"];
     let cursor = mapping_with_keys(cursor, &keys);
-    let (origins, expected) =
-        (cursor.key("origins"), "`*`, or an origin such as `https://example.com` without a path");
+    let origins = cursor.key("origins");
+    let expected = "`*`, or an origin such as `https://example.com` without a path";
     let origin = |item: &Cursor<'_>| item.parse(expected, values::origin);
     let cors = Cors {
         origins: one_or_many(&origins).iter().filter_map(origin).collect(),

@@ -161,7 +161,8 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
     } else {
         Some(ports.first().copied().unwrap_or(DEFAULT_PORT))
     };
-    let (host, path) = (host(&cursor.key("host")), path(cursor));
+    let host = host(&cursor.key("host"));
+    let path = path(cursor);
     let has_host = cursor.key("host").is_set();
     // A route for any host has no certificate of its own, so by default it does not send clients to HTTPS.
     let default_tls = if has_host { RouteTls::Redirect } else { RouteTls::Optional };
@@ -289,7 +290,8 @@ fn users(cursor: &Cursor<'_>) -> BTreeMap<String, String> {
 fn header_edits(cursor: &Cursor<'_>) -> HeaderEdits {
     let mut edits = HeaderEdits::new();
     for (name, header) in cursor.entries() {
-        let (name, value) = (name.to_ascii_lowercase(), header.text().map(str::trim));
+        let name = name.to_ascii_lowercase();
+        let value = header.text().map(str::trim);
         if let Err(rule) = values::check_header(&name, value) {
             header.error(format!("is not a header that a route can change; {rule}"));
         } else if edits.insert(name, value.map(str::to_owned)).is_some() {
@@ -336,7 +338,8 @@ pub(crate) fn check_project(root: &Cursor<'_>, project: &ProjectSpec) {
         let second = first.key(keys[1]);
         let third = second.key(keys[2]);
         let list = third.key(keys[3]);
-        let (routes, items) = (&spec.x_fizz.http, one_or_many(&list));
+        let routes = &spec.x_fizz.http;
+        let items = one_or_many(&list);
         for (index, route) in routes.iter().enumerate() {
             let earlier = by_requests.entry((&route.host, &route.path)).or_default();
             let Some((owner, other)) =

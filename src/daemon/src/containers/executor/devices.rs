@@ -21,7 +21,8 @@ impl ExecutorState {
         launch: &Launch,
         request: &mut CreateContainer,
     ) -> Result<Option<OwnedMutexGuard<()>>, Failure> {
-        let (runtime, resources) = (&self.runtime, &mut request.spec.resources);
+        let runtime = &self.runtime;
+        let resources = &mut request.spec.resources;
         if resources.device_requests.is_empty() && resources.cdi_names().next().is_none() {
             return Ok(None);
         }

@@ -185,7 +185,8 @@ impl ExecutorState {
     ) -> Result<ImageId, Failure> {
         self.report_activity(launch, Activity::Pulling).await;
         let (image, platform) = (image.to_owned(), launch.spec.platform.clone());
-        let (key, inner) = ((image.clone(), platform.clone()), Arc::clone(self));
+        let key = (image.clone(), platform.clone());
+        let inner = Arc::clone(self);
         let project = launch.service.project.clone();
         self.pulls.join(key, move || inner.run_pull(project, image, platform, source).boxed()).await
     }

@@ -133,7 +133,8 @@ impl ExecutorState {
                 "it has a mesh address, but this node is not in a mesh (network.driver: bridge)",
             ));
         };
-        let (spec, resolver) = (&launch.spec, RESOLVER.to_string());
+        let spec = &launch.spec;
+        let resolver = RESOLVER.to_string();
         let mut options = spec.dns_options.clone();
         if !options.iter().any(|option| option.starts_with("ndots:")) {
             options.push(NDOTS_OPTION.to_owned());

@@ -68,7 +68,8 @@ impl ExecutorState {
         launch: &Launch,
         data: &[String],
     ) -> Result<(), Failure> {
-        let (runtime, no_labels) = (&self.runtime, BTreeMap::new());
+        let runtime = &self.runtime;
+        let no_labels = BTreeMap::new();
         let devices = launch.spec.resources.devices.iter().filter(|device| !device.is_cdi());
         let mut paths: Vec<&String> = devices.map(|device| &device.source).collect();
         for mount in &launch.spec.mounts {

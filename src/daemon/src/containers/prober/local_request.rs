@@ -98,7 +98,8 @@ impl LocalRequest {
             "nc" => {
                 let (options, operands) = parse_arguments(arguments, NC_OPTIONS)?;
                 let [host, port] = operands[..] else { return None };
-                let (addresses, port) = (loopback_addresses(host)?, port.parse().ok()?);
+                let addresses = loopback_addresses(host)?;
+                let port = port.parse().ok()?;
                 options.contains(&"zero").then_some(Self { addresses, port, http: None })
             }
             _ => None,
@@ -118,7 +119,8 @@ impl LocalRequest {
         if !is_literal || url.authority()?.as_str() != authority {
             return None;
         }
-        let (addresses, port) = (loopback_addresses(host)?, port.unwrap_or(80));
+        let addresses = loopback_addresses(host)?;
+        let port = port.unwrap_or(80);
         let host = if port == 80 { host.to_owned() } else { authority };
         let http = HttpRequest { host, path, accepts_redirect, reads_body };
         Some(Self { addresses, port, http: Some(http) })

@@ -64,7 +64,8 @@ pub(super) async fn create(
     order: Order,
 ) -> Result<VolumeBackedUp, BackupError> {
     let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
-    let (path, restic) = (data.path.to_str().ok_or_else(not_text)?, &target.restic);
+    let path = data.path.to_str().ok_or_else(not_text)?;
+    let restic = &target.restic;
     let snapshots = restic.snapshots(source.as_str()).await?;
     let (volume, host) = (source.as_str(), context.node_name.as_str());
     if let Some(name) = &order.description.name
@@ -174,7 +175,8 @@ impl Backup<'_> {
     }
 
     async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
-        let (runtime, service) = (&self.context.runtime, &hook.service);
+        let runtime = &self.context.runtime;
+        let service = &hook.service;
         let containers = runtime.list_containers(self.context.me).await?;
         let replica =
             BackupSource::Volume(self.pass.volume.to_owned()).replica(&self.context.node.view());

@@ -152,7 +152,8 @@ impl Entry {
 
     /// Takes the results from the replicated record, unless this entry has newer ones.
     fn adopt(&mut self, status: &BackupStatus) {
-        let (own, none) = (self.status(), BackupStatus::default());
+        let own = self.status();
+        let none = BackupStatus::default();
         if own == *status || *status == none || (!self.is_replicated && own != none) {
             return;
         }
@@ -238,7 +239,8 @@ impl History {
             return;
         }
         self.saved.clone_from(&self.entries);
-        let (file, bytes) = (self.file.clone(), serde_json::to_vec(&self.entries));
+        let file = self.file.clone();
+        let bytes = serde_json::to_vec(&self.entries);
         let write = move || disk::write_durably(&file, &bytes.unwrap_or_default(), 0o600);
         if let Ok(Err(error)) = tasks::blocking(write).await {
             warn!(%error, "can't save the backup history; a scheduled backup may be repeated or missed after a restart");

@@ -224,7 +224,8 @@ impl VolumeBackups {
             Origin::Schedule => (true, None),
             Origin::Person { name } => (false, name),
         };
-        let (context, mut unrecorded) = (&self.context, Entry::default());
+        let context = &self.context;
+        let mut unrecorded = Entry::default();
         let entry = self.entry(history, source, requested.is_some()).unwrap_or(&mut unrecorded);
         let attempt = Attempt { context, source, requested, options, name, is_scheduled, entry };
         let result = self.describe("back up", source, attempt.back_up().await);
@@ -267,8 +268,9 @@ impl VolumeBackups {
             let busy = BackupError::Other("the node is busy with another backup".to_owned());
             return self.describe("check the repository of", source, Err(busy));
         };
-        let (context, options, mut unrecorded) =
-            (&self.context, BackupOptions::default(), Entry::default());
+        let context = &self.context;
+        let options = BackupOptions::default();
+        let mut unrecorded = Entry::default();
         let entry =
             self.entry(&mut history, source, requested.is_some()).unwrap_or(&mut unrecorded);
         let attempt =

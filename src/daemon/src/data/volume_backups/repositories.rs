@@ -122,7 +122,8 @@ impl KnownRepositories {
 
     async fn write(&self, ids: BTreeMap<String, String>) -> Result<(), BackupError> {
         let bytes = serde_json::to_vec(&Contents { version: FORMAT_VERSION, ids });
-        let (file, bytes) = (self.0.clone(), bytes.unwrap_or_default());
+        let file = self.0.clone();
+        let bytes = bytes.unwrap_or_default();
         Ok(tasks::blocking(move || disk::write_durably(&file, &bytes, 0o600)).await??)
     }
 }

@@ -65,7 +65,8 @@ impl VolumeManager {
         let mut previous = Millis(u64::MAX);
         loop {
             progress.pass += 1;
-            let (start, sent_bytes) = (self.clock.now(), AtomicU64::new(0));
+            let start = self.clock.now();
+            let sent_bytes = AtomicU64::new(0);
             let pass = OutgoingPass {
                 to,
                 began: start.wall,
@@ -107,7 +108,8 @@ impl VolumeManager {
         progress: &AtomicU64,
     ) -> Result<WallTime, String> {
         let sources = self.open_sources(task).await?;
-        let (began, sent_bytes) = (self.clock.now().wall, AtomicU64::new(0));
+        let began = self.clock.now().wall;
+        let sent_bytes = AtomicU64::new(0);
         let pass = OutgoingPass {
             to,
             began,

@@ -104,7 +104,8 @@ fn issue(
     names: Vec<ServerName>,
     now: WallTime,
 ) -> Result<Arc<ServerConfig>, String> {
-    let (mut key, mut serial) = (Zeroizing::new([0; 32]), [0; 16]);
+    let mut key = Zeroizing::new([0; 32]);
+    let mut serial = [0; 16];
     let result = OsRng.try_fill_bytes(&mut *key).and_then(|()| OsRng.try_fill_bytes(&mut serial));
     result.map_err(|error| format!("can't generate random numbers: {error}"))?;
     let not_before = WallTime(now.0.saturating_sub(CLOCK_ERROR_MS_MAX));

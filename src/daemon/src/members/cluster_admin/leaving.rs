@@ -20,7 +20,8 @@ impl ClusterAdmin {
         force: bool,
         drain_timeout: Millis,
     ) -> Result<(), Refusal> {
-        let (admin, (result_sender, result)) = (self.clone(), oneshot::channel());
+        let admin = self.clone();
+        let (result_sender, result) = oneshot::channel();
         self.tasks.spawn("leave", async move {
             let result = admin.leave_cluster(force, drain_timeout).await;
             if let Err(Err(why)) = result_sender.send(result) {

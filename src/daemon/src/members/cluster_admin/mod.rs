@@ -201,7 +201,8 @@ impl ClusterAdmin {
 
     /// Adds a key to the stored ones. Removes stored keys that this node no longer uses.
     async fn store_key(&self, epoch: Epoch, key: &Key) -> Result<(), String> {
-        let (key, oldest) = (key.clone(), self.keys().iter().next().map(|(epoch, _)| epoch));
+        let key = key.clone();
+        let oldest = self.keys().iter().next().map(|(epoch, _)| epoch);
         let change = move |keys: &mut Keyring| {
             keys.forget_before(oldest.unwrap_or_default().min(epoch));
             keys.add(epoch, key);

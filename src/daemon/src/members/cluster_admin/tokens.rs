@@ -33,7 +33,8 @@ impl ClusterAdmin {
         let state = self.state();
         let use_count = state.token_uses().get(&fields.id).copied().unwrap_or_default();
         if fields.uses != 0 && usize::from(fields.uses) <= use_count {
-            let (uses, nodes) = (fields.uses, if fields.uses == 1 { "node" } else { "nodes" });
+            let uses = fields.uses;
+            let nodes = if fields.uses == 1 { "node" } else { "nodes" };
             return Err(format!(
                 "the token has already been used by {uses} {nodes}, which is its limit; get a new one with `fizz token \
                  create`"
@@ -83,7 +84,8 @@ impl ClusterAdmin {
 
     pub(super) fn list_tokens(&self) -> Vec<TokenStatus> {
         let state = self.state();
-        let (newest, uses) = (self.keys().newest(), state.token_uses());
+        let newest = self.keys().newest();
+        let uses = state.token_uses();
         let now = self.clock.now().wall;
         let token_status = |(path, sealed): (&SecretPath, &Arc<SealedSecret>)| {
             let SecretPath::JoinToken(id) = path else { return None };

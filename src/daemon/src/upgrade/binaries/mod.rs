@@ -133,8 +133,8 @@ impl BinaryStore {
 
     /// Verifies a finished download and stores it as a binary. Removes the download if its digest is wrong.
     pub(crate) fn complete(&self, binary: BlobDigest) -> io::Result<()> {
-        let (path, partial_file) =
-            (self.path(binary), atomic_file::temporary_path(&self.path(binary)));
+        let path = self.path(binary);
+        let partial_file = atomic_file::temporary_path(&self.path(binary));
         if digest_of(&partial_file)? != binary {
             atomic_file::remove(&partial_file)?;
             return Err(io::Error::other("the received binary is not the requested one"));
@@ -313,7 +313,9 @@ fn install(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn digest_of(path: &Path) -> io::Result<BlobDigest> {
-    let (mut file, mut hash, mut chunk) = (File::open(path)?, Sha256::new(), vec![0; CHUNK_BYTES]);
+    let mut file = File::open(path)?;
+    let mut hash = Sha256::new();
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         match file.read(&mut chunk)? {
             0 => return Ok(BlobDigest(hash.finalize().into())),

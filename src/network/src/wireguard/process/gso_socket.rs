@@ -126,7 +126,8 @@ impl Sender {
         let [(first, to), _, ..] = datagrams else { return false };
         let buffers: Vec<IoSlice<'_>> =
             datagrams.iter().map(|(packet, _)| IoSlice::new(packet)).collect();
-        let (length, to) = (first.len() as u16, SockaddrStorage::from(*to));
+        let length = first.len() as u16;
+        let to = SockaddrStorage::from(*to);
         let socket = self.socket.socket();
         let sent = socket.async_io(Interest::WRITABLE, || {
             let control_message = [ControlMessage::UdpGsoSegments(&length)];

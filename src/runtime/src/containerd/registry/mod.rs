@@ -82,7 +82,8 @@ impl RegistryClient {
     /// against Docker Hub's rate limit.
     pub(super) async fn digest(&self, version: &str) -> Result<Option<String>, RegistryError> {
         let mut retries = self.retries();
-        let (path, accept) = (format!("manifests/{version}"), manifest_types());
+        let path = format!("manifests/{version}");
+        let accept = manifest_types();
         loop {
             match self.send(Method::HEAD, &path, &[(ACCEPT, accept.as_str())]).await {
                 // This response has no error document. The request for the manifest will return one.
@@ -112,7 +113,8 @@ impl RegistryClient {
     }
 
     async fn request_manifest(&self, version: &str) -> Result<Manifest, RegistryError> {
-        let (path, accept) = (format!("manifests/{version}"), manifest_types());
+        let path = format!("manifests/{version}");
+        let accept = manifest_types();
         let response =
             check_status(self.send(Method::GET, &path, &[(ACCEPT, accept.as_str())]).await?)
                 .await?;

@@ -127,7 +127,8 @@ impl DeviceNode {
                 return Err(failed("not a device; use one in /dev".to_owned()));
             }
         };
-        let (major, minor) = (major(metadata.rdev()), minor(metadata.rdev()));
+        let major = major(metadata.rdev());
+        let minor = minor(metadata.rdev());
         let mode = metadata.mode() & 0o777;
         Ok(Self { kind, major, minor, mode, uid: metadata.uid(), gid: metadata.gid() })
     }

@@ -90,7 +90,8 @@ impl BuildFiles {
             archive.write_all(&chunk?).await.map_err(cannot_store)?;
         }
         archive.flush().await.map_err(cannot_store)?;
-        let (archive, dockerfile) = (archive.into_std().await, dockerfile.to_owned());
+        let archive = archive.into_std().await;
+        let dockerfile = dockerfile.to_owned();
         spawn_blocking(move || Self::list(archive, &dockerfile)).await?
     }
 

@@ -307,7 +307,8 @@ impl Segment {
         [4..8, 13..14, 16..18]
             .into_iter()
             .for_each(|range| common_headers[transport_offset..][range].fill(0));
-        let (sequence, is_pushed) = (sequence(tcp), tcp[13] & PSH != 0);
+        let sequence = sequence(tcp);
+        let is_pushed = tcp[13] & PSH != 0;
         Some(Self {
             common_headers,
             transport_offset,
