@@ -10,6 +10,7 @@ pub(crate) const FORM: &str = "smtp://USER:PASSWORD@HOST?from=ADDRESS&to=ADDRESS
 
 /// How the connection to a mail server is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum MailSecurity {
     /// With TLS from its start (RFC 8314).
     Tls,

@@ -50,6 +50,7 @@ pub type Run = (ContainerId, u32);
 
 /// What a connection to a container's port meets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum PortState {
     /// It is accepted.
     Open,
@@ -67,6 +68,7 @@ pub(crate) struct PortEvidence {
 
 /// A published port on which another program of the node listens.
 #[derive(Clone, Debug)]
+#[doc(hidden)]
 pub struct TakenPort {
     /// The service that publishes it.
     pub service: ServiceKey,
@@ -78,6 +80,7 @@ pub struct TakenPort {
 
 /// The requests of a route since its proxy started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct RequestCounts {
     /// All of them.
     pub total: u64,
@@ -153,6 +156,7 @@ pub(crate) fn served_ports(spec: &ServiceSpec) -> BTreeMap<u16, PortUse> {
 }
 
 /// A replica on this node that should accept connections now.
+#[non_exhaustive]
 pub struct Server<'a> {
     /// Its record.
     pub container: &'a ContainerRecord,

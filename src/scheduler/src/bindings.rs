@@ -6,6 +6,7 @@ use fizz_model::{NodeId, Slot};
 
 /// Which replicas of a service belong to which node's directory, where several nodes may have one of the same name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ReplicaBindings {
     /// The data of each replica that has any.
     pub bound: BTreeMap<Slot, Vec<BoundData>>,
@@ -20,6 +21,7 @@ pub struct ReplicaBindings {
 
 /// A volume or path of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct BoundData {
     /// The volume's name, or the path.
     pub name: String,

@@ -65,6 +65,7 @@ impl LargeFile {
 
 /// The blocks of a segment that differ.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Blocks {
     /// Their numbers within the segment.
     pub numbers: Vec<u16>,

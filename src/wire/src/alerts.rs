@@ -112,6 +112,7 @@ pub struct Alert {
 text_enum! {
     /// The state of a subject.
     pub enum SubjectState {
+        #![non_exhaustive]
         /// There is evidence that it works.
         Ok = "ok",
         /// It is being started, updated, moved, drained or stopped.
@@ -126,6 +127,7 @@ text_enum! {
 text_enum! {
     /// The kind of a subject.
     pub enum SubjectKind {
+        #![non_exhaustive]
         /// A node.
         Node = "node",
         /// A service, with its routes and ports.
@@ -147,6 +149,7 @@ text_enum! {
 
 /// Something that should exist, with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
 pub struct Subject {
     /// Its name, as in the `subject` of alerts.
     pub name: String,
@@ -241,6 +244,7 @@ pub struct CreateSilence {
 /// A request to acknowledge notices.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[doc(hidden)]
 pub struct Acknowledge {
     /// The id or the subject of notices, a project, or `*` for all.
     pub subject: String,

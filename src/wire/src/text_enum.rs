@@ -4,16 +4,18 @@
 ///
 /// A newer daemon may have more values. An unknown value is read as `Other` and written unchanged, so that older
 /// clients continue to work, and older nodes can forward it. Handlers refuse requests with unknown values, and name the
-/// known ones. The default is the empty text.
+/// known ones. The default is the empty text. An attribute of the enum, such as `#![non_exhaustive]`, goes before its values.
 macro_rules! text_enum {
     (
         $(#[doc = $description:literal])+
         $vis:vis enum $name:ident {
+            $(#![$attribute:meta])?
             $($(#[doc = $value_description:literal])+ $value:ident = $text:literal,)+
         }
     ) => {
         $(#[doc = $description])+
         #[derive(Clone, Debug, PartialEq, Eq)]
+        $(#[$attribute])?
         $vis enum $name {
             $($(#[doc = $value_description])+ $value,)+
             /// The text of a value that this version does not know. Only `from` creates it.

@@ -108,6 +108,7 @@ pub struct VolumeSnapshot {
 text_enum! {
     /// Why a snapshot is not a backup of the data. Such a snapshot is restored only if a request names it.
     pub enum SnapshotMark {
+        #![non_exhaustive]
         /// The data was empty.
         Empty = "empty",
         /// The data was lost, and other files were in its place.
@@ -148,6 +149,7 @@ pub struct VolumeBackedUp {
 
 /// A backup that was removed by request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
 pub struct VolumeBackupRemoved {
     /// The backup.
     pub snapshot: VolumeSnapshot,

@@ -12,6 +12,7 @@ use crate::error::Error;
 /// What a project's Compose files declare. Unlike a [`Project`](super::Project), it does not need the files of configs
 /// and secrets.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Outline {
     /// The project's name.
     pub name: String,

@@ -41,6 +41,7 @@ pub struct Snapshot {
 
 /// Why a snapshot was made, and what it has. Releases before 0.4 recorded none of this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Description {
     /// What started it.
     pub trigger: Option<Trigger>,
@@ -54,6 +55,7 @@ pub struct Description {
 
 /// What started a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Trigger {
     /// Its schedule.
     Schedule,
@@ -63,6 +65,7 @@ pub enum Trigger {
 
 /// Why a snapshot is not a backup of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Mark {
     /// The data was empty.
     Empty,

@@ -27,8 +27,13 @@ pub fn flush(path: &Path) -> io::Result<()> {
 }
 
 /// Gives a new change time to each file at or below `path` that was written after `flushed`, and makes its pages clean.
-/// Contents and modification times stay as they are. Returns the [`size`], which saves a second walk. Blocks.
-pub fn mark(path: &Path, flushed: WallTime) -> io::Result<u64> {
+/// Contents and modification times stay as they are. Blocks.
+pub fn mark(path: &Path, flushed: WallTime) -> io::Result<()> {
+    mark_and_measure(path, flushed).map(drop)
+}
+
+/// Does the same as [`mark`], and returns the [`size`], which saves a second walk. Blocks.
+pub fn mark_and_measure(path: &Path, flushed: WallTime) -> io::Result<u64> {
     let since = (flushed.0 / 1000).saturating_sub(TIME_GRANULARITY_SECONDS);
     let time = |tv_nsec| Timespec { tv_sec: 0, tv_nsec };
     let times = Timestamps { last_access: time(UTIME_NOW), last_modification: time(UTIME_OMIT) };

@@ -7,6 +7,7 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// A notice. Its key is the id of its alert.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct NoticeRecord {
     /// The project that it concerns.
     pub project: ProjectName,
@@ -24,6 +25,7 @@ pub struct NoticeRecord {
 
 /// What a notice reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum NoticeKind {
     /// Services continue with a standby copy, without the writes from the time of the copy to that of the notice.
     WritesLost {

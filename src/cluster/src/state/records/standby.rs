@@ -10,6 +10,7 @@ use crate::state::{codec_error::CodecError, lists::List};
 /// What an owner knows about the standby copies of a volume or path. Only that node writes it. While it is dead, a holder
 /// that could not start the services lists itself in a record of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct StandbyRecord {
     /// When the data was last replaced, or one of its services was stopped on request. Earlier copies are outdated.
     pub cutoff: WallTime,

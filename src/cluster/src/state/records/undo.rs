@@ -8,6 +8,7 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// Identifies a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
 pub struct SnapshotKey {
     /// The data, on the node that had it when the update was requested.
     pub data: DataKey,
@@ -17,6 +18,7 @@ pub struct SnapshotKey {
 
 /// A copy of a volume or path from the moment before an update (`x-fizz.update.snapshot`).
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct SnapshotRecord {
     /// The version that the update replaces, and that the data belongs to.
     pub revision: RevisionKey,
@@ -28,6 +30,7 @@ pub struct SnapshotRecord {
 
 /// The progress of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum SnapshotStage {
     /// The copy is yet to be made.
     Pending {
@@ -47,6 +50,7 @@ pub enum SnapshotStage {
 
 /// The last request to replace a volume or path with an earlier copy. Its key is the name or path.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct RevertRecord {
     /// The node that has the copy.
     pub node: NodeId,
@@ -66,6 +70,7 @@ pub struct RevertRecord {
 
 /// The progress of a revert.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum RevertStage {
     /// The services stop, and then the copy is put in place.
     Pending,

@@ -300,7 +300,8 @@ impl Backup<'_> {
     ) -> Result<Summary, BackupError> {
         let path = self.data.path.clone();
         let prepare = async {
-            let size = tasks::blocking(move || written_files::mark(&path, flushed)).await?;
+            let size =
+                tasks::blocking(move || written_files::mark_and_measure(&path, flushed)).await?;
             size.map(|bytes| self.description(bytes))
                 .map_err(BackupError::io("read", &self.data.path))
         };
