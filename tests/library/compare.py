@@ -1,0 +1,56 @@
+#!/usr/bin/env python3
+"""Compares two folders of rustdoc's JSON, and fails for each break that breaks.txt does not list. tests/library.sh runs it.
+
+    tests/library/compare.py RELEASED NOW
+"""
+
+import gc
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from cases import check_cases
+from rules import compare
+
+BREAKS = Path(__file__).with_name("breaks.txt")
+
+
+def read_breaks() -> dict[str, set[str]]:
+    breaks = defaultdict(set)
+    for line in BREAKS.read_text().splitlines():
+        if line.strip() and not line.startswith("#"):
+            path, *changes = line.split()
+            breaks[path].update(changes)
+    return breaks
+
+
+def check_library(released: Path, now: Path) -> Iterator[tuple[str, list[str]]]:
+    """Yields each path, and its complaints."""
+    found = compare(released, now)
+    accepted = read_breaks()
+    for path in sorted(found.keys() | accepted.keys()):
+        changes = found.get(path, {})
+        new = [f"{change} {why}" for change, why in changes.items() if change not in accepted[path]]
+        stale = [f"{it} is not a break; remove it from {BREAKS.name}" for it in sorted(accepted[path] - changes.keys())]
+        yield path, new + stale
+
+
+def main() -> int:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    # Looking for cycles among the millions of objects from the JSON would take most of the time.
+    gc.disable()
+    results = [*check_cases(), *check_library(Path(sys.argv[1]), Path(sys.argv[2]))]
+    failed = [(name, complaints) for name, complaints in results if complaints]
+    for name, complaints in failed:
+        print(name, *complaints, sep="\n    ")
+    if failed:
+        print(f"Keep released code working. If that is impossible, add the change to {BREAKS} and to the upgrade notes.")
+    print(f"{len(results) - len(failed)} passed, {len(failed)} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
