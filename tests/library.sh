@@ -11,7 +11,8 @@ WORK=target/library
 
 # describe MANIFEST FOLDER: writes rustdoc's JSON of each crate of a workspace to FOLDER.
 describe() {
-    rm -rf target/doc/*.json "$2" "$2.new"
+    # If cargo finds a crate's pages, it does not run rustdoc.
+    rm -rf target/doc/fizz* "$2" "$2.new"
     # With the examples, dependencies have the same features as in the tests, so cargo can reuse their builds.
     RUSTDOC=$PWD/tests/library/rustdoc cargo doc --locked --no-deps --lib --examples --manifest-path "$1" --target-dir target
     mkdir -p "$2.new"
