@@ -206,6 +206,7 @@ short_run() {
 full_run() {
     begin_beside other_tests
     other_builds
+    tests "library" as_user tests/library.sh
     check "optimised build" simulator --no-run
     end_beside
 
@@ -523,6 +524,7 @@ tests() {
     # A test runner that crashed has not counted the failure.
     ((status == 0 || failed > 0)) || failed=1
     count "$passed" "$failed"
+    sed -n 's/^not tested: //p' "$work/${1// /-}.log" >>"$work/untested"
 }
 
 # Runs ShellCheck on the files that end in .sh or begin with a shell's shebang.
