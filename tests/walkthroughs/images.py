@@ -1,0 +1,69 @@
+"""Stand-ins for the images that the pages name, made of busybox, PostgreSQL and the scripts in programs/."""
+
+import io
+import os
+import re
+import shlex
+import tarfile
+from pathlib import Path
+
+from image import FILES, entry, find_program
+from lab import execute
+from machines import Machines
+
+PROGRAMS = Path(__file__).parent / "programs"
+POSTGRES_PROGRAMS = "bin/initdb bin/pg_dump bin/pg_dumpall bin/pg_isready bin/postgres bin/psql".split()
+POSTGRES_MODULES = "lib/plpgsql.so lib/dict_snowball.so".split()
+POSTGRES_DATA = "*.sql *.txt *.bki *.sample extension timezonesets tsearch_data zoneinfo/UTC".split()
+# PGDATA and VOLUME of the official images.
+POSTGRES_PATHS = {
+    "17": ("/var/lib/postgresql/data", "/var/lib/postgresql/data"),
+    "18": ("/var/lib/postgresql/18/docker", "/var/lib/postgresql"),
+}
+
+
+def create_image(machines: Machines, node: str, image: str) -> None:
+    files, instructions = recipe(machines, image)
+    archive = machines.disk(node) / "root.tar"
+    write_archive(archive, files)
+    changes = " ".join(f"--change {shlex.quote(instruction)}" for instruction in instructions)
+    machines.shell(node, f"docker import {changes} {archive} {image}")
+
+
+def recipe(machines: Machines, image: str) -> tuple[list[Path], list[str]]:
+    """The files that an image has besides busybox and programs/, and its Dockerfile instructions."""
+    match image.split(":"):
+        case ["nginx", "alpine"]:
+            return [], ["ENV PATH=/programs:/bin", "EXPOSE 80", 'CMD ["web"]']
+        case ["postgres", version]:
+            prefix = machines.tools.prefix(f"postgresql-{version}")
+            files = with_libraries([prefix / name for name in POSTGRES_PROGRAMS + POSTGRES_MODULES])
+            files += [path for pattern in POSTGRES_DATA for path in (prefix / "share").glob(pattern)]
+            data, volume = POSTGRES_PATHS[version]
+            environment = f"ENV PATH=/programs:/bin:{prefix}/bin PGDATA={data} TZ=UTC"
+            return files, [environment, f"VOLUME {volume}", "EXPOSE 5432", 'CMD ["database"]']
+        case ["shop/app", version]:
+            prefix = machines.tools.prefix("postgresql-17")
+            login = "ENV PGHOST=db PGUSER=postgres PGPASSWORD=example"
+            environment = f"ENV PATH=/programs:/bin:{prefix}/bin VERSION={version}"
+            return with_libraries([prefix / "bin/psql"]), [environment, login, 'CMD ["web"]']
+    raise AssertionError(f"there is no stand-in for the image {image}")
+
+
+def with_libraries(programs: list[Path]) -> list[Path]:
+    libraries = re.findall(r"(/\S+) \(0x", execute("ldd", *programs).stdout)
+    return programs + sorted({Path(os.path.normpath(path)) for path in libraries})
+
+
+def write_archive(path: Path, files: list[Path]) -> None:
+    busybox = find_program("busybox")
+    with tarfile.open(path, "w", dereference=True) as archive:
+        archive.addfile(entry("tmp", type=tarfile.DIRTYPE, mode=0o1777))
+        archive.add(PROGRAMS, "programs")
+        archive.add(busybox, "bin/busybox")
+        for name in sorted(set(execute(busybox, "--list").stdout.split()) - {"busybox"}):
+            archive.addfile(entry(f"bin/{name}", type=tarfile.SYMTYPE, linkname="busybox"))
+        for file in files:
+            archive.add(file)
+        for name, text in FILES.items():
+            archive.addfile(entry(name, size=len(text)), io.BytesIO(text.encode()))

@@ -1,0 +1,74 @@
+"""Stand-ins for Docker Hub, S3 and Let's Encrypt, under the names that the pages use. They end with the lab."""
+
+import json
+
+from images import create_image
+from machines import HOSTS, Machines, wait_until
+from page import CHECKOUT
+
+S3_ACCESS_KEY = "access"
+S3_SECRET_KEY = "a-secret-key"
+
+
+def serve_images(machines: Machines, *images: str) -> None:
+    """Starts a registry with these images. All pages share its storage, so that each image is made once."""
+    storage = machines.work / "registry"
+    address = add_host(machines, "registry-1.docker.io")
+    tls = {"certificate": f"{machines.dir}/tls.pem", "key": f"{machines.dir}/tls.key"}
+    settings = {
+        "version": "0.1",
+        "storage": {"filesystem": {"rootdirectory": str(storage)}},
+        "http": {"addr": f"{address}:443", "tls": tls},
+    }
+    machines.write(machines.internet, "registry.json", json.dumps(settings))
+    start_server(machines, "registry-1.docker.io", "docker-registry serve registry.json")
+    # Docker keeps /etc/hosts in memory for a few seconds.
+    for node in machines.machines:
+        pull = lambda: machines.shell(node, "docker pull absent 2>&1", check=False)
+        wait_until(f"Docker on {node} reaches the registry", lambda: "manifest unknown" in pull())
+    for image in images:
+        repository, tag = (image if "/" in image else f"library/{image}").split(":")
+        if not (storage / "docker/registry/v2/repositories" / repository / "_manifests/tags" / tag).exists():
+            create_image(machines, machines.internet, image)
+            machines.shell(machines.internet, f"docker push --quiet {image}")
+
+
+def serve_bucket(machines: Machines) -> None:
+    """Starts S3 with the bucket `backups`."""
+    rclone = machines.tools.prefix("rclone") / "bin/rclone"
+    buckets = machines.disk(machines.internet) / "s3"
+    (buckets / "backups").mkdir(parents=True)
+    host = "s3.example.com"
+    listener = f"--addr {add_host(machines, host)}:443 --cert {machines.dir}/tls.pem --key {machines.dir}/tls.key"
+    start_server(machines, host, f"{rclone} serve s3 {listener} --auth-key {S3_ACCESS_KEY},{S3_SECRET_KEY} {buckets}")
+
+
+def serve_certificates(machines: Machines, site: str, node: str) -> None:
+    """Starts Pebble, with its directory at the URL of Let's Encrypt's, and points the site's name at a node."""
+    host = "acme-v02.api.letsencrypt.org"
+    pebble = machines.dir / "pebble"
+    address = add_host(machines, host)
+    machines.resolve(site, machines.address(node))
+    machines.shell(machines.internet, f"{CHECKOUT}/examples/site/pebble.sh {pebble} {address} {machines.address(node)}")
+    machines.trust(pebble / "server.pem")
+    machines.trust(pebble / "root.pem")
+    machines.shell(machines.internet, f"curl -fsS -o directory https://{address}:14000/dir")
+    keys = f"-cert {machines.dir}/tls.pem -key {machines.dir}/tls.key"
+    start_server(machines, host, f"openssl s_server -WWW -accept {address}:443 {keys}")
+
+
+def add_host(machines: Machines, host: str) -> str:
+    """Gives a name an address of its own, as each server needs port 443."""
+    own = machines.address(machines.internet)
+    address = f"{own.rpartition('.')[0]}.{200 + HOSTS.index(host)}"
+    interface = json.loads(machines.shell(machines.internet, f"ip -json -oneline address show to {own}"))
+    device = next(it["dev"] for link in interface for it in link["addr_info"] if it)
+    machines.shell(machines.internet, f"ip address add {address}/32 dev {device}")
+    machines.resolve(host, address)
+    return address
+
+
+def start_server(machines: Machines, host: str, command: str) -> None:
+    machines.shell(machines.internet, f"setsid -f {command} >{machines.dir}/{host}.log 2>&1")
+    probe = f"curl -s -o /dev/null -w '%{{http_code}}' https://{host}/"
+    wait_until(f"{host} responds", lambda: machines.shell("a", probe, check=False) != "000")
