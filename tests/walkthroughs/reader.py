@@ -28,7 +28,6 @@ class Reader:
         self.machines = machines
         self.remaining = list(page.items)
         self.done: list[Item] = []
-        self.unused_mentions = {text for text in page.mentions if text.startswith("fizz ")}
         self.notes: set[str] = set()
 
     def run(self, node: str, start: str, *swaps: Swap, varying: tuple[str, ...] = (), **options) -> str:
@@ -48,7 +47,7 @@ class Reader:
         found = [text for text in self.page.mentions if text.startswith(start)]
         assert found, f"{self.page.name} does not mention `{start}`"
         text = min(found, key=len)
-        self.unused_mentions.discard(text)
+        self.done.append(Item(text))
         return self.machines.type(node, f"{self.swap(text, swaps)} {arguments}".strip(), **options)
 
     def file(self, start: str, *swaps: Swap) -> str:
@@ -77,13 +76,16 @@ class Reader:
         self.remaining = list(self.page.items)
 
     def finish(self) -> None:
+        """Fails if a code block is left, or if a command in the text that was not run is invalid."""
         self.expect_end()
-        for text in sorted(self.unused_mentions):
+        mentions = {text for text in self.page.mentions if re.match("fizz [a-z]", text)}
+        unused = sorted(text for text in mentions if not any(it.text.startswith(text) for it in self.done))
+        for text in unused:
             # The parser reports unknown commands and options before it gets to `--help`.
             nowhere = f"unix://{self.machines.dir}/no-daemon"
             execute(self.machines.fizz, "--host", nowhere, *shlex.split(text)[1:], "--help")
-        if self.unused_mentions:
-            self.note(f"only the syntax of {', '.join(f'`{text}`' for text in sorted(self.unused_mentions))} is checked")
+        if unused:
+            self.note(f"only the syntax of {', '.join(f'`{text}`' for text in unused)} is checked")
 
     def expect_end(self) -> None:
         assert not self.remaining, f"the script neither runs nor skips: {[item.text for item in self.remaining]}"

@@ -36,5 +36,5 @@ def follow(reader: Reader, machines: Machines) -> None:
     reader.run("a", "sudo fizz lab connect")
     reader.run("a", "sudo fizz lab exec")
     neighbours = lambda: machines.shell("a", "fizz lab exec --name rome a -- fizz federation ls")
-    wait_until("the clusters are paired", lambda: {"paris", "connected"} <= set(neighbours().split()))
+    wait_until("the clusters are paired", lambda: {"paris", "up"} <= set(neighbours().split()))
     machines.shell("a", "fizz lab down --name rome; fizz lab down --name paris")

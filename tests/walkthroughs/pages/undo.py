@@ -71,8 +71,8 @@ def upgrade(reader: Reader, machines: Machines, database: Database) -> None:
     expect_web(machines)
 
     database.add("table")
-    reader.run("a", "fizz rollback")
     machines.shell("a", "rm compose.override.yaml")
+    reader.run("a", "fizz rollback")
     database.wait()
     assert database.query("SHOW server_version").startswith("17.")
     database.expect("lamp", "chair")
