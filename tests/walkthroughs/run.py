@@ -30,7 +30,8 @@ INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 def walkthroughs() -> list[str]:
     """The pages that the index lists for beginners, that call themselves a walk-through, or that have a script."""
-    sections = re.findall(r"^## (?:Get started|Walk-throughs)\n(.*?)^#", (GUIDE / "README.md").read_text(), re.M | re.S)
+    index = (GUIDE / "README.md").read_text()
+    sections = re.findall(r"^## (?:Get started|Walk-throughs)\n(.*?)(?=^#)", index, re.M | re.S)
     if len(sections) != 2:
         sys.exit("docs/guide/README.md lacks the section `Get started` or `Walk-throughs`")
     names = set(re.findall(r"^\| \[.*?\]\(([\w-]+)\.md\)", "".join(sections), re.M))
