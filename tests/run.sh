@@ -259,6 +259,7 @@ deep_checks() {
     check "packages" tests/packages.sh
     check "systems" tests/systems.sh
     check "release" tests/release.sh
+    tests "walk-throughs" tests/walkthroughs/run.py target/debug/fizz
     check "dashboard and alerts" tests/prometheus.sh
     observer
     if [[ -n ${FIZZ_TEST_CORPUS:-} ]]; then
