@@ -195,18 +195,28 @@ fn find_process(inode: u64) -> Option<(String, bool)> {
     other_process
 }
 
-/// Whether a process runs the installed binary of Fizz, or that of an upgrade, which is named after its digest.
+/// Whether a process runs a binary of Fizz.
 fn is_fizz(process: &Path) -> bool {
     let Ok(program) = fs::read_link(process.join("exe")) else { return false };
-    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    is_name_of_fizz(&program.file_name().unwrap_or_default().to_string_lossy())
+}
+
+/// Whether a file is the installed binary, that of a release, or that of an upgrade, which is named after its digest.
+fn is_name_of_fizz(name: &str) -> bool {
     // The kernel appends this if the file was replaced or removed.
-    let name = name.strip_suffix(" (deleted)").unwrap_or(&name);
-    name == "fizz" || name.parse::<BlobDigest>().is_ok()
+    let name = name.strip_suffix(" (deleted)").unwrap_or(name);
+    name == "fizz" || name.starts_with("fizz-") || name.parse::<BlobDigest>().is_ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_downloaded_or_replaced_binary_is_recognised() {
+        let names = ["fizz", "fizz (deleted)", "fizz-0.4.0-linux-amd64", "fizzbuzz", "nginx"];
+        assert_eq!(names.map(is_name_of_fizz), [true, true, true, false, false]);
+    }
 
     #[test]
     fn a_socket_conflicts_with_the_addresses_it_listens_on() {
