@@ -215,12 +215,8 @@ async fn an_image_that_lost_its_name_stays_until_it_is_removed() {
 }
 
 #[tokio::test]
-async fn an_image_stays_when_a_build_takes_its_name() {
+async fn a_build_keeps_the_image_whose_name_it_takes() {
     let fixture = Fixture::new();
-    if fixture.is_containerd() {
-        let (result, _) = build(&fixture, BuildRequest::default(), &[]).await;
-        return assert!(matches!(result, Err(RuntimeError::Unsupported(_))), "{result:?}");
-    }
     for buildkit in [true, false] {
         let name = format!("{}/rebuilt:{buildkit}", fixture.project);
         let mut ids = vec![];
