@@ -12,7 +12,7 @@ use fizz_model::{
 };
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
 use fizz_runtime::{ExecRequest, RuntimeError, RuntimeState, labels};
-use tokio::time::timeout;
+use tokio::{sync::SemaphorePermit, time::timeout};
 use tracing::{debug, warn};
 
 use super::{
@@ -39,7 +39,7 @@ impl ExecutorState {
         if let Some(existing) = id.clone() {
             let observed = self.runtime.observe(&existing).await.map_err(runtime_failure)?;
             if observed.is_some() {
-                return self.start_if_requested(launch, &existing).await;
+                return self.start_if_requested(launch, &existing, None).await;
             }
         }
         let image = tokio::select! {
@@ -48,23 +48,30 @@ impl ExecutorState {
         };
         // A runtime mounts the volumes when it creates a container, as it copies the image's files into them.
         self.probe_nfs_and_cifs_servers(launch).await?;
-        let created = {
-            let _permit = self.worker_permits.acquire().await;
-            if !should_exist(&self.node.views.borrow(), launch) {
-                return Ok(());
-            }
-            self.report_activity(launch, Activity::Creating).await;
-            self.create(launch, image).await?
-        };
+        let permit = self.worker_permits.acquire().await.ok();
+        if !should_exist(&self.node.views.borrow(), launch) {
+            return Ok(());
+        }
+        self.report_activity(launch, Activity::Creating).await;
+        let created = self.create(launch, image).await?;
         *id = Some(created.clone());
-        self.start_if_requested(launch, &created).await
+        // Without the permit, the start would wait until all other pending containers are created.
+        self.start_if_requested(launch, &created, permit).await
     }
 
-    /// Starts an existing container: files, name, start, hooks.
-    pub(super) async fn start(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
+    /// Starts an existing container: files, name, start, hooks. `permit` is that of a worker, if the caller has one.
+    pub(super) async fn start(
+        &self,
+        launch: &Launch,
+        id: &RuntimeId,
+        permit: Option<SemaphorePermit<'_>>,
+    ) -> Result<(), Failure> {
         let servers_reachable = self.probe_nfs_and_cifs_servers(launch).await;
         let was_running = {
-            let _permit = self.worker_permits.acquire().await;
+            let _permit = match permit {
+                Some(permit) => Ok(permit),
+                None => self.worker_permits.acquire().await,
+            };
             if !should_run(&self.node.views.borrow(), launch) {
                 return Ok(());
             }
@@ -131,8 +138,13 @@ impl ExecutorState {
         }
     }
 
-    async fn start_if_requested(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
-        if launch.no_start { Ok(()) } else { self.start(launch, id).await }
+    async fn start_if_requested(
+        &self,
+        launch: &Launch,
+        id: &RuntimeId,
+        permit: Option<SemaphorePermit<'_>>,
+    ) -> Result<(), Failure> {
+        if launch.no_start { Ok(()) } else { self.start(launch, id, permit).await }
     }
 
     async fn create(&self, launch: &Launch, image: Option<String>) -> Result<RuntimeId, Failure> {

@@ -221,7 +221,7 @@ impl ExecutorState {
             }
             Operation::Start(launch) => {
                 let result = match &launch.runtime_id {
-                    Some(id) => self.start(&launch, id).await,
+                    Some(id) => self.start(&launch, id, None).await,
                     None => Err(permanent_failure("it has not been created yet")),
                 };
                 (launch.runtime_id.clone(), result)
