@@ -83,22 +83,29 @@ pub fn serves_over_ipv6(
     namespace: &Namespace,
     udp_ports: &BTreeSet<u16>,
 ) -> Result<Option<bool>, NetworkError> {
+    serves_over_ipv6_with(namespace, None, udp_ports)
+}
+
+/// The same, but much faster if the caller has the [`tcp_listeners`].
+pub fn serves_over_ipv6_with(
+    namespace: &Namespace,
+    tcp_listeners: Option<Vec<SocketAddr>>,
+    udp_ports: &BTreeSet<u16>,
+) -> Result<Option<bool>, NetworkError> {
     let compare_listeners = || {
+        let read = |tables: [&str; 2]| -> io::Result<Vec<SocketAddr>> {
+            let all = listeners(tables[0])?.into_iter().chain(listeners(tables[1])?);
+            Ok(all.filter(|it| !it.is_connected).map(|it| (it.address, it.port).into()).collect())
+        };
+        let tcp = tcp_listeners.map_or_else(|| read(["tcp", "tcp6"]), Ok)?;
+        let mut udp = if udp_ports.is_empty() { vec![] } else { read(["udp", "udp6"])? };
+        udp.retain(|socket| udp_ports.contains(&socket.port()));
         let (mut v4_ports, mut v6_ports) = (BTreeSet::new(), BTreeSet::new());
-        let mut tables = vec!["tcp", "tcp6"];
-        if !udp_ports.is_empty() {
-            tables.extend(["udp", "udp6"]);
-        }
-        for table in tables {
-            let is_tcp = table.starts_with("tcp");
-            for Listener { address, port, is_connected, .. } in listeners(table)? {
-                let is_served = is_tcp || !is_connected && udp_ports.contains(&port);
-                match address {
-                    address if !is_served || address.is_loopback() => {}
-                    IpAddr::V4(_) => drop(v4_ports.insert((is_tcp, port))),
-                    // It usually accepts IPv4 connections, too.
-                    IpAddr::V6(_) => drop(v6_ports.insert((is_tcp, port))),
-                }
+        for (protocol, sockets) in [("tcp", tcp), ("udp", udp)] {
+            for socket in sockets.iter().filter(|socket| !socket.ip().is_loopback()) {
+                // An IPv6 socket usually accepts IPv4 connections, too.
+                let ports = if socket.is_ipv4() { &mut v4_ports } else { &mut v6_ports };
+                ports.insert((protocol, socket.port()));
             }
         }
         let is_empty = v4_ports.is_empty() && v6_ports.is_empty();

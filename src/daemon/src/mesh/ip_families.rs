@@ -144,7 +144,10 @@ async fn serves_over_ipv6(
 ) -> Result<Option<bool>, NetworkError> {
     let udp_ports = record.ports.iter().filter(|port| port.protocol == "udp");
     let udp_ports: BTreeSet<u16> = udp_ports.map(|port| port.target).collect();
-    let check = move || sockets::serves_over_ipv6(&Namespace::open(&namespace)?, &udp_ports);
+    let namespace = Namespace::open(&namespace)?;
+    // A kernel may lack the module for this request.
+    let tcp = sockets::tcp_listeners(&namespace).await.ok();
+    let check = move || sockets::serves_over_ipv6_with(&namespace, tcp, &udp_ports);
     // An error means that the task has panicked, which is logged.
     tasks::blocking(check).await.unwrap_or(Ok(None))
 }
