@@ -249,11 +249,16 @@ async fn a_container_that_exceeds_its_memory_limit_is_reported() {
     let fixture = Fixture::new();
     let id = fixture
         .run_with(|request| {
-            request.spec.command = command_line(&["sh", "-c", "tail /dev/zero"]);
+            let script =
+                "trap 'exec tail /dev/zero' USR1; echo started; while :; do sleep 0.05; done";
+            request.spec.command = command_line(&["sh", "-c", script]);
             request.spec.resources.memory_bytes = Some(16 << 20);
             request.spec.resources.memory_swap_bytes = Some(16 << 20);
         })
         .await;
+    // An engine can miss a kill that comes before the start has returned.
+    wait_for_output(&fixture, &id, "started").await;
+    fixture.runtime.kill(&id, "USR1").await.unwrap();
     // Podman's monitor reports it only under version 2 of cgroups. The exit code is the same.
     let is_unreported = fixture.is_podman() && Path::new("/sys/fs/cgroup/memory").exists();
     // The engine may report the end of the container before its cause.
