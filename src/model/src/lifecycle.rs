@@ -75,8 +75,7 @@ pub enum NodeEvent {
 }
 
 /// An event that is not possible in a state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{event:?} cannot happen in state {state:?}")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidTransition<S, E> {
     /// The state when the event occurred.
     pub state: S,
@@ -164,6 +163,14 @@ impl fmt::Display for NodeState {
         })
     }
 }
+
+impl<S: fmt::Debug, E: fmt::Debug> fmt::Display for InvalidTransition<S, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} cannot happen in state {:?}", self.event, self.state)
+    }
+}
+
+impl<S: fmt::Debug, E: fmt::Debug> std::error::Error for InvalidTransition<S, E> {}
 
 #[cfg(test)]
 mod tests {
