@@ -78,6 +78,9 @@ def kept_dependents(difference: Difference) -> bool:
 
 
 def kept_networks(difference: Difference) -> bool:
+    if difference.command.verb == "start" and re.search("network [0-9a-f]{64} not found", difference.errors[0]):
+        # An earlier `down SERVICE` of Compose has removed the network of a stopped container.
+        return not difference.fizz["failed"]
     has_containers = any("-" in key for key in difference.fizz)
     return difference.command.verb == "down" and difference.keys() == {"networks"} and has_containers
 
