@@ -87,7 +87,7 @@ pub fn problem_text(problem: &wire::Problem) -> String {
     }
     // The daemon's hint is for people who call the API themselves.
     if problem.kind == wire::ProblemKind::NoRoute {
-        text.push_str("\n  hint: the node runs a version of Fizz without this feature; see `fizz version` and `fizz upgrade`");
+        text.push_str("\n  hint: the node runs a version of Fizz without this feature; see `fizz version` and `fizz cluster upgrade`");
     } else if !problem.hint.is_empty() {
         text.push_str(&format!("\n  hint: {}", problem.hint));
     }
