@@ -8,7 +8,10 @@ use fizz_node::{ClusterConfig, Node, Now};
 use fizz_registry::NodeImages;
 use fizz_storage::VolumeStore;
 use rand_core::{OsRng, RngCore};
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, watch},
+};
 use tracing::warn;
 
 use crate::{
@@ -44,9 +47,6 @@ use crate::{
 const REQUESTS_QUEUED_MAX: usize = 64;
 const EVENTS_QUEUED_MAX: usize = 1024;
 
-/// The capacity of the node's queue of datagrams. Further ones are dropped.
-const DATAGRAMS_QUEUED_MAX: usize = 2048;
-
 /// Creates the components and connects them. Nothing runs yet.
 pub(super) async fn assemble(
     config: &Config,
@@ -61,7 +61,6 @@ pub(super) async fn assemble(
     let (view_sender, views) = watch::channel(Arc::new(node.view()));
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-    let (datagrams, datagram_receiver) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
     let (job_sender, backup_jobs) = mpsc::channel(volume_backups::JOBS_MAX);
     let handle = NodeHandle { views, requests, events };
     let (services, http_loop, start_checks) =
@@ -69,9 +68,7 @@ pub(super) async fn assemble(
     let Services { mesh, federation, log, metrics, .. } = &services;
     let mesh_address = mesh.as_ref().map(|mesh| mesh.address_and_mtu(services.me).0);
     let (member_client, members) = match data.credentials {
-        Some(_) => Some(
-            members::open(config, mesh_address, services.peers.clone(), datagrams, tasks).await?,
-        ),
+        Some(_) => Some(members::open(config, mesh_address, services.peers.clone(), tasks).await?),
         None => None,
     }
     .unzip();
@@ -101,7 +98,7 @@ pub(super) async fn assemble(
         clock,
         requests: request_receiver,
         events: event_receiver,
-        datagrams: datagram_receiver,
+        workers: Handle::current(),
         watchdog: systemd::watchdog_interval(),
     };
     let background = Background {

@@ -3,9 +3,13 @@
 //! All queued events are handled as one batch, and a commit includes all writes since the last one began. Only durable
 //! state becomes visible: first in the view, then to the client, then to the executor. SWIM messages are sent without
 //! waiting for the disk. During an outage of the disk, no effect waits for it (see `commits`).
+//!
+//! The loop has a thread and a runtime of its own, with its timers and the socket for datagrams. So it answers pings
+//! while all workers are busy, and an idle node wakes only one thread for each.
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    io,
     net::SocketAddr,
     sync::Arc,
     time::Duration,
@@ -15,13 +19,20 @@ use fizz_api::{EventLog, Metrics, PendingRequest};
 use fizz_model::{Millis, MonotonicTime, NodeName};
 use fizz_node::{Effect, Event, Node, NodeView, Refusal, RequestId, Response};
 use tokio::{
+    runtime::{Builder, Handle},
     sync::{mpsc, oneshot, watch},
+    task::{block_in_place, yield_now},
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use super::{clock::Clock, event_log, members::MemberClient};
+use super::{
+    STOP_TIMEOUT,
+    clock::Clock,
+    event_log,
+    members::{Datagrams, MemberClient},
+};
 use crate::{
     containers::{
         executor::Executor,
@@ -73,8 +84,8 @@ pub(super) struct EventLoop {
     pub(super) requests: mpsc::Receiver<PendingRequest>,
     /// Events for the node.
     pub(super) events: mpsc::Receiver<Event>,
-    /// Datagrams of other members.
-    pub(super) datagrams: mpsc::Receiver<(SocketAddr, Vec<u8>)>,
+    /// The runtime on which effects are carried out.
+    pub(super) workers: Handle,
     /// How often to notify systemd's watchdog, if it has one.
     pub(super) watchdog: Option<Duration>,
 }
@@ -155,9 +166,28 @@ fn refuse(pending: PendingRequest, why: &Arc<str>) {
 }
 
 impl EventLoop {
-    /// Runs until the daemon must stop or restart, or a write fails.
-    pub(super) async fn run(
+    /// Runs until the daemon must stop or restart, or a write fails. Blocks the current thread.
+    pub(super) fn run(
+        self,
+        stop: CancellationToken,
+        restart: CancellationToken,
+    ) -> io::Result<StopReason> {
+        block_in_place(|| {
+            let runtime = Builder::new_current_thread().thread_name("fizz").enable_all().build()?;
+            let stop_reason = runtime.block_on(async {
+                let socket = self.members.as_ref().map(|members| &members.socket);
+                let datagrams = Datagrams::new(socket)?;
+                Ok(self.handle_events(&datagrams, stop, restart).await)
+            });
+            // A commit may still be in progress, on a disk that hangs.
+            runtime.shutdown_timeout(STOP_TIMEOUT);
+            stop_reason
+        })
+    }
+
+    async fn handle_events(
         mut self,
+        datagrams: &Datagrams,
         stop: CancellationToken,
         restart: CancellationToken,
     ) -> StopReason {
@@ -172,7 +202,8 @@ impl EventLoop {
                 () = stop.cancelled() => return StopReason::Stopped,
                 () = restart.cancelled() => return StopReason::Restart,
                 () = wait_for_watchdog(watchdog) => {
-                    systemd::alive();
+                    // A worker sends it, so that systemd also restarts a daemon whose workers all hang.
+                    self.workers.spawn(async { systemd::alive() });
                     watchdog = watchdog.map(|(interval, _)| (interval, Instant::now() + interval));
                     continue;
                 }
@@ -190,9 +221,7 @@ impl EventLoop {
                     }
                 }
                 // Further events wait in the queues, which are bounded.
-                Some((from, datagram)) = self.datagrams.recv(), if batch.len() < BATCH_MAX => {
-                    batch.push_back(Event::Datagram(from, datagram));
-                }
+                datagram = datagrams.next(), if batch.len() < BATCH_MAX => batch.extend(datagram),
                 Some(event) = self.events.recv(), if batch.len() < BATCH_MAX => {
                     batch.push_back(event);
                 }
@@ -200,9 +229,9 @@ impl EventLoop {
                     batch.extend(replies.register(pending, &mut self.commits));
                 }
                 () = wait_until(self.clock, tick) => {}
-                () = std::future::ready(()), if !batch.is_empty() => {}
+                () = yield_now(), if !batch.is_empty() => {}
             }
-            self.fill_batch(&mut batch, &mut replies);
+            self.fill_batch(&mut batch, datagrams, &mut replies);
             let now = self.clock.now().monotonic;
             if tick.is_some_and(|at| at <= now) && !batch.iter().any(is_tick) {
                 batch.push_back(Event::Tick);
@@ -238,12 +267,16 @@ impl EventLoop {
     }
 
     /// Fills the batch with queued events.
-    fn fill_batch(&mut self, batch: &mut VecDeque<Event>, replies: &mut PendingReplies) {
+    fn fill_batch(
+        &mut self,
+        batch: &mut VecDeque<Event>,
+        datagrams: &Datagrams,
+        replies: &mut PendingReplies,
+    ) {
         while batch.len() < BATCH_MAX {
             let event = self.events.try_recv().ok();
             let pending = self.requests.try_recv().ok();
-            let datagram = self.datagrams.try_recv().ok();
-            let datagram = datagram.map(|(from, datagram)| Event::Datagram(from, datagram));
+            let datagram = datagrams.try_next();
             if event.is_none() && pending.is_none() && datagram.is_none() {
                 return;
             }
@@ -336,6 +369,7 @@ impl EventLoop {
             }
             DeferredAction::Effect(effect) => effect,
         };
+        let _workers = self.workers.enter();
         match effect {
             Effect::Persist(_) => {}
             Effect::Reply(id, answer) => match replies.senders.remove(&id) {

@@ -71,7 +71,7 @@ use tasks::Tasks;
 use upgrade::binaries::BinaryStore;
 use upgrade::{Candidate, PendingCandidate, TrialResult};
 
-/// The threads that run tasks, and the threads for blocking work: commits, the history and small files. A
+/// The threads that run tasks, and the threads for blocking work, such as the history and small files. A
 /// disk that hangs blocks up to six of them.
 const WORKER_THREADS: usize = 2;
 const BLOCKING_THREADS_MAX: usize = 12;
@@ -268,7 +268,7 @@ async fn run_incarnation(
         "fizz is running"
     );
     host::systemd::ready(&format!("node {}", config.node.name));
-    let stop_reason = event_loop.run(tasks.stopping(), services.admin.restart_requested()).await;
+    let stop_reason = event_loop.run(tasks.stopping(), services.admin.restart_requested())?;
     if stop_reason == StopReason::Stopped {
         host::systemd::stopping();
         socket.remove_file();

@@ -82,7 +82,6 @@ impl Background {
             run.graceful("mesh", SHORT, |it| mesh.run(node.clone(), tasks.clone(), it));
         }
         if let Some(members) = self.members {
-            run.server("datagrams", members.receive_datagrams());
             run.server("members", members.run(stream_sender, tasks.clone()));
         }
         let runtime = Arc::clone(&services.runtime);

@@ -8,6 +8,7 @@ mod join;
 mod endpoint_withdrawal;
 mod cluster_admin;
 mod confirmation;
+mod datagrams;
 mod peers;
 mod lock_key;
 mod order_confirmation;
@@ -18,7 +19,7 @@ mod volume_transfer;
 
 use std::{
     io,
-    net::{IpAddr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
     sync::Arc,
     time::Duration,
 };
@@ -26,21 +27,19 @@ use std::{
 use futures_util::future::join_all;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::{
-    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::{Semaphore, mpsc},
 };
 use tracing::{debug, error, info, warn};
 
 pub(super) use cluster_admin::ClusterAdmin;
+pub(super) use datagrams::Datagrams;
 pub(super) use peers::{Peers, StartCheck};
 pub(super) use presence::PresenceCheck;
 pub(super) use volume_transfer::{OutgoingPass, Source};
 
 use fizz_api::{Cluster, MemberStream};
-use fizz_cluster::{
-    gossip::{Epoch, PACKET_BYTES_MAX, SEAL_BYTES},
-    state::SealedSecret,
-};
+use fizz_cluster::{gossip::Epoch, state::SealedSecret};
 use fizz_model::{NodeId, SecretsLockId};
 use fizz_node::{Event, Fetch, SetSecretsKey};
 
@@ -87,18 +86,16 @@ pub enum MembersError {
 /// Sends datagrams and requests to other members.
 pub(super) struct MemberClient {
     peers: Peers,
-    socket: Arc<UdpSocket>,
+    pub(super) socket: UdpSocket,
     requests: Tasks,
     /// Separate from `requests`, as each may wait until people have unlocked the secrets.
     lock_key_fetches: Tasks,
 }
 
-/// Receives datagrams and streams from other members.
+/// Accepts streams from other members.
 pub(super) struct MemberListener {
     peers: Peers,
     listeners: Vec<TcpListener>,
-    socket: Arc<UdpSocket>,
-    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
 }
 
 /// Opens the sockets for datagrams and streams. If the node has an address in the WireGuard mesh, it also accepts
@@ -107,13 +104,12 @@ pub(super) async fn open(
     config: &Config,
     mesh_address: Option<Ipv6Addr>,
     peers: Peers,
-    datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>,
     tasks: &Tasks,
 ) -> Result<(MemberClient, MemberListener), MembersError> {
     let address = config.cluster.listen;
     let listen_error =
         |protocol| move |why: io::Error| MembersError::Listen { address, protocol, why };
-    let socket = Arc::new(UdpSocket::bind(address).await.map_err(listen_error("UDP"))?);
+    let socket = datagrams::bind(address).map_err(listen_error("UDP"))?;
     let mut listeners = vec![TcpListener::bind(address).await.map_err(listen_error("TCP"))?];
     if let Some(mesh_address) =
         mesh_address.filter(|_| address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED))
@@ -128,11 +124,11 @@ pub(super) async fn open(
     }
     let members = MemberClient {
         peers: peers.clone(),
-        socket: Arc::clone(&socket),
+        socket,
         requests: tasks.group(REQUESTS_MAX),
         lock_key_fetches: tasks.group(LOCK_KEYS_MAX),
     };
-    Ok((members, MemberListener { peers, listeners, socket, datagrams }))
+    Ok((members, MemberListener { peers, listeners }))
 }
 
 /// Listens at an address that this machine may not have yet (ip(7), `IP_FREEBIND`).
@@ -144,25 +140,10 @@ fn listen_freebind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn receive_datagrams(socket: Arc<UdpSocket>, datagrams: mpsc::Sender<(SocketAddr, Vec<u8>)>) {
-    let mut buffer = vec![0; PACKET_BYTES_MAX + SEAL_BYTES + 1];
-    loop {
-        match socket.recv_from(&mut buffer).await {
-            Ok((bytes, from)) if bytes < buffer.len() => {
-                // If the queue is full, the datagram is dropped.
-                let _ = datagrams.try_send((from, buffer[..bytes].to_vec()));
-            }
-            Ok(_) => {}
-            // An ICMP error for an earlier datagram.
-            Err(error) => debug!(%error, "can't receive a datagram"),
-        }
-    }
-}
-
 impl MemberClient {
     /// Sends a datagram. Drops it if the socket's buffer is full.
     pub(super) fn send(&self, to: SocketAddr, datagram: &[u8]) {
-        if let Err(error) = self.socket.try_send_to(datagram, to) {
+        if let Err(error) = self.socket.send_to(datagram, to) {
             debug!(%to, %error, "can't send a datagram");
         }
     }
@@ -238,12 +219,6 @@ impl MemberClient {
 }
 
 impl MemberListener {
-    /// Receives datagrams until the daemon stops. It needs a task of its own, so that the failure detector does not wait for
-    /// the work on streams.
-    pub(super) fn receive_datagrams(&self) -> impl Future<Output = ()> + use<> {
-        receive_datagrams(Arc::clone(&self.socket), self.datagrams.clone())
-    }
-
     /// Accepts streams until the daemon stops.
     pub(super) async fn run(self, api: mpsc::Sender<(MemberStream, NodeId)>, tasks: Tasks) {
         let streams = tasks.group(STREAMS_MAX);
