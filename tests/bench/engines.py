@@ -15,6 +15,7 @@ from real import UnixHttp
 
 # Only containers with this label are followed. Its value is the version of their service.
 VERSION_LABEL = "bench.version"
+REPAIR_SECONDS = 20
 
 
 def engine_socket(lab: str, node: str) -> Path:
@@ -42,6 +43,7 @@ class Engine:
         self.running: dict[str, str] = {}
         self.start_times: list[float] = []
         self.change_time = 0.0
+        self.repair_time = 0.0
         filters = {"type": ["container"], "event": ["start", "die"], "label": [VERSION_LABEL]}
         connection = UnixHttp(socket, timeout=None)
         connection.request("GET", f"/events?filters={quote(json.dumps(filters))}")
@@ -63,7 +65,16 @@ class Engine:
         """The version of each running container, according to the events."""
         return list(self.running.values())
 
-    def listed_versions(self) -> list[str]:
-        """The same according to the engine's list."""
-        labels = [container["Labels"] for container in get_json(self.socket, "/containers/json")]
-        return [it[VERSION_LABEL] for it in labels if VERSION_LABEL in it]
+    def listed(self) -> dict[str, str]:
+        """The version of each running container by its id, according to the engine's list."""
+        labels = {container["Id"]: container["Labels"] for container in get_json(self.socket, "/containers/json")}
+        return {key: it[VERSION_LABEL] for key, it in labels.items() if VERSION_LABEL in it}
+
+    def repair(self) -> None:
+        """Corrects the running containers once no event has arrived for a while: an overloaded Docker drops events."""
+        if time.monotonic() < max(self.change_time, self.repair_time) + REPAIR_SECONDS:
+            return
+        self.repair_time = time.monotonic()
+        listed = self.listed()
+        if self.change_time < self.repair_time:
+            self.running = listed

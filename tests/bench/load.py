@@ -178,7 +178,7 @@ class Run:
         return Counter(version for engine in self.engines.values() for version in engine.versions())
 
     def listed(self) -> Counter[str]:
-        return Counter(version for engine in self.engines.values() for version in engine.listed_versions())
+        return Counter(version for engine in self.engines.values() for version in engine.listed().values())
 
     def time_command(self, name: str, words: list[object], new_containers: int) -> None:
         """Records the time from the start of a command until exactly the desired containers run."""
@@ -201,6 +201,8 @@ class Run:
                 # A command may give up while the cluster goes on.
                 if command.poll() and not starts():
                     raise Unfinished("nothing has started")
+                for engine in self.engines.values():
+                    engine.repair()
                 return command.returncode is not None and self.running() == self.desired
 
             try:

@@ -60,11 +60,16 @@ impl Machine {
 
     /// Starts the daemon and waits until it answers.
     pub(crate) fn start_daemon(&mut self) {
+        self.start_daemon_with_runtime(&self.engine().socket());
+    }
+
+    /// The same, with another socket for the engine.
+    pub(crate) fn start_daemon_with_runtime(&mut self, runtime_socket: &Path) {
         let pid = self.engine().shell(&format!(
             "{} daemon --config /dev/null --node-name here --runtime-socket {} --api-socket {} \
              --data-dir {} --log-level debug >>{} 2>&1 </dev/null & echo $!",
             env!("CARGO_BIN_EXE_fizz"),
-            self.engine().socket().display(),
+            runtime_socket.display(),
             self.socket().display(),
             self.data_dir().display(),
             self.log().display(),

@@ -4,6 +4,7 @@
 mod core_dump;
 mod disk;
 mod library;
+mod lost_events;
 pub(crate) mod machine;
 
 use std::{fs, process::Command, thread::sleep, time::Duration};

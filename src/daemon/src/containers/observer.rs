@@ -1,15 +1,16 @@
 //! Observes the container runtime: lists all containers once, follows the events, and lists all again after an outage.
 //!
-//! It also sends a short request every ten seconds, to detect a runtime that hangs.
+//! It also sends a short request every ten seconds, to detect a runtime that hangs. And it inspects each running container
+//! once a minute, as Docker drops events on an overloaded machine (moby/moby#36928).
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use fizz_model::{ContainerId, NodeId, RuntimeId};
-use fizz_node::{Event, NodeInventory};
+use fizz_node::{Event, NodeInventory, NodeView};
 use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
 use futures_util::{StreamExt, stream::BoxStream};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tracing::{debug, info, warn};
@@ -22,6 +23,9 @@ const DEBOUNCE: Duration = Duration::from_millis(15);
 
 /// How often to check whether the runtime still answers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The number of checks within which each running container is inspected.
+const CHECKS_PER_ROUND: usize = 6;
 
 /// How long the runtime may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +45,7 @@ pub(crate) struct Observer {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
     inspector: Arc<ContainerInspector>,
+    views: watch::Receiver<Arc<NodeView>>,
     events: mpsc::Sender<Event>,
     /// Counts the kills for lack of memory.
     evidence: SharedEvidence,
@@ -66,6 +71,7 @@ impl Observer {
             node: services.me,
             runtime: Arc::clone(&services.runtime),
             inspector: Arc::clone(&services.inspector),
+            views: services.node.views.clone(),
             events: services.node.events.clone(),
             evidence: services.evidence.clone(),
         }
@@ -128,6 +134,7 @@ impl Observer {
         let mut second_list_at = Some(Instant::now() + SECOND_LIST_DELAY);
         let mut next_check = Instant::now() + CHECK_INTERVAL;
         let mut due = Instant::now() + DEBOUNCE;
+        let mut last_inspected = None;
         loop {
             tokio::select! {
                 event = stream.next() => {
@@ -150,11 +157,19 @@ impl Observer {
                         self.send(listed).await?;
                     } else {
                         self.report_runtime(&runtime, self.query_inventory().await?).await?;
+                        pending.extend(next_share(self.running_containers(), &mut last_inspected));
                         next_check = Instant::now() + CHECK_INTERVAL;
                     }
                 }
             }
         }
+    }
+
+    /// This node's containers that run, according to their records.
+    fn running_containers(&self) -> BTreeMap<ContainerId, RuntimeId> {
+        let view = Arc::clone(&self.views.borrow());
+        let running = view.state.containers().filter(|it| it.node == self.node && it.state.is_up());
+        running.filter_map(|it| Some((it.id, it.runtime_id.clone()?))).collect()
     }
 
     /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its
@@ -218,6 +233,19 @@ impl Observer {
     }
 }
 
+/// The containers to inspect in this check: those that follow `last`, which is then advanced.
+fn next_share<Id: Copy + Ord, T>(
+    containers: BTreeMap<Id, T>,
+    last: &mut Option<Id>,
+) -> Vec<(Id, T)> {
+    let mut share: Vec<(Id, T)> = containers.into_iter().collect();
+    let first = share.partition_point(|(id, _)| Some(*id) <= *last);
+    share.rotate_left(first);
+    share.truncate(share.len().div_ceil(CHECKS_PER_ROUND));
+    *last = share.last().map(|(id, _)| *id);
+    share
+}
+
 fn record_event(
     pending: &mut BTreeMap<ContainerId, RuntimeId>,
     event: Option<Result<RuntimeEvent, RuntimeError>>,
@@ -233,4 +261,23 @@ fn timeout_error() -> Disconnected {
         "the container runtime did not respond within {} s",
         ANSWER_TIMEOUT.as_secs()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_round_of_checks_inspects_all_containers() {
+        for count in 0..30 {
+            let containers: BTreeMap<u32, ()> = (0..count).map(|id| (id, ())).collect();
+            let mut last = None;
+            for _ in 0..3 {
+                let checks = std::iter::repeat_with(|| next_share(containers.clone(), &mut last));
+                let inspected: BTreeMap<u32, ()> =
+                    checks.take(CHECKS_PER_ROUND).flatten().collect();
+                assert_eq!(inspected, containers);
+            }
+        }
+    }
 }
