@@ -56,6 +56,9 @@ impl Pauses {
 
     /// Unpauses the containers. After an error they stay recorded for the next call.
     pub(crate) async fn release(&self) -> Result<(), PauseError> {
+        if matches!(self.file.try_exists(), Ok(false)) {
+            return Ok(());
+        }
         self.unpause().await?;
         atomic_file::remove(&self.file).map_err(PauseError::Remove)
     }

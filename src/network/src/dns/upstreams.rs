@@ -32,7 +32,6 @@ use hickory_resolver::{
 use rand_core::{OsRng, RngCore};
 use tokio::{
     sync::Notify,
-    task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 use tracing::{debug, info, warn};
@@ -215,7 +214,7 @@ impl Upstreams {
     /// Waits until the list of usable resolvers changes. Meanwhile checks the file, and probes for loops.
     pub(super) async fn wait_for_change(&self) {
         loop {
-            let content = self.read_resolv_conf().await;
+            let content = self.read_resolv_conf().unwrap_or_default();
             let is_new = lock(&self.list).content.as_deref() != Some(&content);
             if is_new {
                 let mut list = lock(&self.list);
@@ -234,16 +233,11 @@ impl Upstreams {
         }
     }
 
-    /// The content of the file. It is empty if the file cannot be read; then it is read again soon.
-    async fn read_resolv_conf(&self) -> Vec<u8> {
-        let path = self.resolv_conf.clone();
-        // Tokio's own files would wake another thread for each system call.
-        let read = spawn_blocking(move || {
-            let mut content = vec![];
-            File::open(path)?.take(RESOLV_CONF_BYTES_MAX).read_to_end(&mut content)?;
-            Ok::<_, io::Error>(content)
-        });
-        read.await.ok().and_then(Result::ok).unwrap_or_default()
+    /// The content of the file. It is read so often that it stays cached, so this needs no thread for blocking work.
+    fn read_resolv_conf(&self) -> io::Result<Vec<u8>> {
+        let mut content = vec![];
+        File::open(&self.resolv_conf)?.take(RESOLV_CONF_BYTES_MAX).read_to_end(&mut content)?;
+        Ok(content)
     }
 
     /// Sends a loop probe to each resolver. Returns whether the list of usable resolvers has changed.
