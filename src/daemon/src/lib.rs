@@ -18,6 +18,7 @@ pub mod clock;
 mod components;
 pub mod config;
 mod containers;
+mod cooldown;
 mod data;
 pub mod doctor;
 mod duty;

@@ -14,11 +14,11 @@ use futures_util::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use tokio::{
     sync::watch,
     task::yield_now,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::activity::Activity;
+use crate::{activity::Activity, cooldown::Cooldown};
 
 /// Work that a node repeats for as long as its view (the snapshot of its state) asks for it.
 pub(crate) trait Duty: Send + Sync + 'static {
@@ -104,14 +104,13 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
             }
         }
         drop(view);
+        let cooldown = Cooldown::after(now);
         // An item that is due but has not started needs no timer: it waits for a run to end, or for another list.
         let next_runs = listed.values().filter_map(|state| state.next_run.filter(|at| now < *at));
         let wake = next_runs.chain(D::LIST_INTERVAL.map(|interval| now + interval)).min();
         let next_view = async {
             let changed = views.changed().await;
-            if !D::DEBOUNCE.is_zero() {
-                sleep(D::DEBOUNCE).await;
-            }
+            cooldown.wait(D::DEBOUNCE).await;
             changed
         };
         tokio::select! {

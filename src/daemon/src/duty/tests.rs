@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use fizz_cluster::state::{ClusterState, NodeRecord, WriterId};
 use fizz_model::{NodeId, NodeState, WallTime};
 use fizz_node::Node;
+use tokio::time::sleep;
 
 use super::*;
 use crate::{activity::Activities, tasks::Tasks};

@@ -23,7 +23,10 @@ use fizz_model::{NodeId, NodeName};
 use fizz_node::{ApiEvent, EventSubject, NodeView};
 use fizz_proxy::{self as proxy, Routes, Supervisor};
 use fizz_wire as wire;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::error;
 
 use super::{
@@ -35,7 +38,7 @@ use super::{
 use listeners::Listeners;
 use served_certificates::ServedCertificates;
 
-use crate::activity::Activity;
+use crate::{activity::Activity, cooldown::Cooldown};
 
 /// How long to wait for further changes before they are applied together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
@@ -151,11 +154,13 @@ impl HttpLoop {
         let mut next_check = Box::pin(sleep(CHECK_INTERVAL));
         loop {
             let view = Arc::clone(&views.borrow_and_update());
+            let start = Instant::now();
             let has_changed = last.as_ref().is_none_or(|last| !routes::are_same(last, &view));
             if has_changed {
                 self.routes =
                     routes::desired(&view, &self.inner.settings, *console.borrow_and_update());
             }
+            let cooldown = Cooldown::after(start);
             if has_changed || next_check.is_elapsed() {
                 let state = activity.run(self.apply(&view)).await;
                 if !state.is_outdated {
@@ -171,7 +176,7 @@ impl HttpLoop {
             let is_idle = self.inner.state() == ProxyState::default();
             tokio::select! {
                 changed = views.changed() => match changed {
-                    Ok(()) => sleep(DEBOUNCE).await,
+                    Ok(()) => cooldown.wait(DEBOUNCE).await,
                     Err(_) => return,
                 },
                 Ok(()) = console.changed() => last = None,

@@ -54,6 +54,7 @@ use super::{
 };
 use crate::{
     activity::Activity,
+    cooldown::Cooldown,
     host::{link_names::is_own_link, systemd},
     node_handle::NodeHandle,
 };
@@ -259,6 +260,7 @@ impl MeshController {
             if self.0.device.renew_key(key_epoch(&view)).await {
                 (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
             }
+            let start = Instant::now();
             match self.apply(&view, &mut applied, &mut dns).await {
                 Ok(()) => applied.last_error = None,
                 Err(error) => {
@@ -271,6 +273,7 @@ impl MeshController {
                     applied.last_error = Some(error);
                 }
             }
+            let cooldown = Cooldown::after(start);
             if !has_loaded_programs {
                 *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
                 (has_loaded_programs, applied.inputs) = (true, None);
@@ -292,7 +295,7 @@ impl MeshController {
                     if changed.is_err() {
                         return;
                     }
-                    tokio::time::sleep(DEBOUNCE).await;
+                    cooldown.wait(DEBOUNCE).await;
                 }
                 () = tokio::time::sleep_until(next_underlay_check) => {}
                 // The configuration depends on the host's addresses.
