@@ -168,11 +168,13 @@ impl LocalContainer {
         let monitor =
             self.health_monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
         let check = monitor.and_then(Monitor::due);
+        check.into_iter().chain(self.next_timeout()).min()
+    }
+
+    /// When the next backoff ends, or the run's deadline passes.
+    pub(super) fn next_timeout(&self) -> Option<MonotonicTime> {
         let run_deadline = self.run_deadline.map(|(deadline, _)| deadline);
-        [check, self.backoff_until, self.operation_backoff_until, run_deadline]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.backoff_until, self.operation_backoff_until, run_deadline].into_iter().flatten().min()
     }
 
     /// Clears expired backoffs, and marks a job's run as timed out if its deadline has passed.

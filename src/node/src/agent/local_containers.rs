@@ -85,12 +85,12 @@ impl LocalContainers {
         self.containers.values().filter_map(LocalContainer::due).min()
     }
 
-    /// Applies the backoffs and job deadlines that have expired. Returns the containers for which something is due.
+    /// Applies the backoffs and job deadlines that have expired. Returns their containers.
     pub(super) fn take_due(&mut self, now: MonotonicTime) -> Vec<ContainerId> {
         let due = self
             .containers
             .iter_mut()
-            .filter(|(_, container)| container.due().is_some_and(|due| due <= now));
+            .filter(|(_, container)| container.next_timeout().is_some_and(|due| due <= now));
         let apply = |(id, container): (&ContainerId, &mut LocalContainer)| {
             container.apply_timeouts(now);
             *id

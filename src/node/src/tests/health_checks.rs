@@ -45,6 +45,7 @@ fn only_a_result_that_may_change_something_causes_a_reconcile_pass() {
         harness.set_healthy("web", is_healthy);
         harness.up(web(99));
         harness.advance(5_000);
+        assert!(!harness.reconciles_before_check(1_000));
         assert_eq!(harness.reconciles_after_check(passed), !(is_healthy && passed));
     }
 }

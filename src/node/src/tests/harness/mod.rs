@@ -241,6 +241,15 @@ impl Harness {
         }
     }
 
+    /// Whether a reconcile pass is due with the only container's next health check, in at most `millis`.
+    pub(super) fn reconciles_before_check(&mut self, millis: u64) -> bool {
+        let now = Now { monotonic: self.now.monotonic + fizz_model::Millis(millis), ..self.now };
+        let Node { store, agent, .. } = &mut self.node;
+        assert!(agent.next_wake(store).is_some_and(|due| due <= now.monotonic));
+        agent.handle_timers(store, now);
+        store.work_queue.next_due().is_some_and(|due| due <= self.now.monotonic)
+    }
+
     /// Whether this result of the only container's health check makes a reconcile pass due.
     pub(super) fn reconciles_after_check(&mut self, passed: bool) -> bool {
         let container = self.view().state.containers().next().unwrap().id;
