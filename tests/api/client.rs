@@ -46,9 +46,8 @@ impl HttpResponse {
         let problem: wire::Problem = serde_json::from_slice(&self.body).unwrap();
         assert_eq!((self.status.as_u16(), problem.status), (status, status), "{problem:?}");
         assert_eq!(problem.kind.as_str(), format!("urn:fizz:{kind}"), "{problem:?}");
-        assert!(
-            !problem.title.is_empty() && !problem.detail.is_empty() && !problem.hint.is_empty()
-        );
+        assert!(!problem.title.is_empty() && !problem.detail.is_empty());
+        assert!(kind == "conflict" || !problem.hint.is_empty(), "{problem:?}");
         problem
     }
 }

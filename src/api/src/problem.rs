@@ -266,7 +266,7 @@ impl ApiError {
             }
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
-            Self::BackupFailed(_) | Self::History(_) => failed_problem(FIX_PROBLEM),
+            Self::BackupFailed(_) | Self::History(_) => failed_problem(NO_HINT),
             Self::Notification(_) => failed_problem(SEE_CHANNELS),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
@@ -323,7 +323,8 @@ const SEE_DOCUMENT: &str = "see /v1/openapi.json for the valid requests";
 const LONGER_ID: &str = "use a longer prefix of the id, or the full name";
 const ADD_NODE: &str = "specify the node with `--node` or `?node=`";
 const ADD_SCOPE: &str = "specify the scope with `--project`, `--service` or `?scope=`";
-const FIX_PROBLEM: &str = "fix the problem and try again";
+/// For problems whose detail says what to do.
+const NO_HINT: &str = "";
 const SEE_NODES: &str = "check the nodes with `fizz nodes`, then try again";
 const SEE_CHANNELS: &str = "check the channels with `fizz notify ls`";
 const SEE_CERTIFICATES: &str = "check the certificates with `fizz cert ls`";
@@ -452,7 +453,7 @@ fn refusal_problem(refusal: &Refusal) -> ProblemType {
                 .into(),
         ),
         Refusal::Conflict(_) => {
-            (S::CONFLICT, K::Conflict, "conflict with the current state", FIX_PROBLEM.into())
+            (S::CONFLICT, K::Conflict, "conflict with the current state", NO_HINT.into())
         }
     }
 }
