@@ -59,14 +59,18 @@ impl ExecutorState {
         self.start_if_requested(launch, &created, permit).await
     }
 
-    /// Starts an existing container: files, name, start, hooks. `permit` is that of a worker, if the caller has one.
+    /// Starts an existing container: files, name, start, hooks. `permit` is that of the worker that has just created it.
     pub(super) async fn start(
         &self,
         launch: &Launch,
         id: &RuntimeId,
         permit: Option<SemaphorePermit<'_>>,
     ) -> Result<(), Failure> {
-        let servers_reachable = self.probe_nfs_and_cifs_servers(launch).await;
+        let servers_reachable = match permit {
+            // They were probed for the creation.
+            Some(_) => Ok(()),
+            None => self.probe_nfs_and_cifs_servers(launch).await,
+        };
         let was_running = {
             let _permit = match permit {
                 Some(permit) => Ok(permit),
