@@ -16,7 +16,7 @@ pub(crate) struct Activities(Arc<Mutex<BTreeMap<&'static str, Record>>>);
 
 #[derive(Default)]
 struct Record {
-    /// A run that takes longer hangs. `None` if its time depends on the amount of data.
+    /// A run that takes longer hangs. `None` if a run may also wait for any length of time.
     run_time_max: Option<Duration>,
     /// When each run in progress began, the oldest first.
     runs: Vec<Instant>,

@@ -25,7 +25,7 @@ pub(crate) trait Duty: Send + Sync + 'static {
     /// What one run works on. The runs for an item follow each other for as long as it stays listed.
     type Item: Clone + Ord + Send + Sync;
 
-    /// A run that takes longer is reported as hanging. `None` if its time depends on the amount of data.
+    /// A run that takes longer is reported as hanging. `None` if a run may also wait for any length of time.
     const RUN_TIME_MAX: Option<Duration> = Some(Duration::from_secs(10 * 60));
 
     /// How long to wait for further changes of the view before the items are listed again.

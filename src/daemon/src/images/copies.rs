@@ -37,7 +37,7 @@ impl ImageCopies {
 impl Duty for ImageCopies {
     type Item = BlobDigest;
 
-    const RUN_TIME_MAX: Option<Duration> = None;
+    const RUN_TIME_MAX: Option<Duration> = Some(Duration::from_hours(24));
     const DEBOUNCE: Duration = Duration::from_secs(1);
 
     fn list(&self, view: &NodeView) -> Option<Vec<BlobDigest>> {

@@ -106,7 +106,7 @@ impl Duty for VolumeBackups {
     /// All schedules are one item, because a backup must be chosen and made under one lock of the history.
     type Item = ();
 
-    const RUN_TIME_MAX: Option<Duration> = None;
+    const RUN_TIME_MAX: Option<Duration> = Some(Duration::from_hours(24));
 
     fn list(&self, _: &NodeView) -> Option<Vec<()>> {
         Some(vec![()])

@@ -78,6 +78,7 @@ struct Refresh<'a> {
 impl Duty for VolumeManager {
     type Item = VolumeTask;
 
+    // A run waits until its copy is due. A copy that is late has an alert of its own.
     const RUN_TIME_MAX: Option<Duration> = None;
 
     fn list(&self, view: &NodeView) -> Option<Vec<VolumeTask>> {
