@@ -63,7 +63,9 @@ pub use refusing_server::serve_refusal;
 pub use render::certificates;
 pub use routes::history::COPIES_PATH;
 pub use server::serve;
-pub use volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply};
+pub use volume_backups::{
+    BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_STAGING_SUFFIX,
+};
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.
 #[must_use]

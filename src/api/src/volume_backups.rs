@@ -6,6 +6,10 @@ use fizz_storage::restic::Credentials;
 use fizz_wire as wire;
 use tokio::sync::oneshot;
 
+/// What follows the name of a directory in the name of the one to which a restore downloads its data.
+#[doc(hidden)]
+pub const RESTORE_STAGING_SUFFIX: &str = ".fizz-restoring";
+
 /// Receives the result, or the reason for the failure in words for people.
 pub type BackupReply<T> = oneshot::Sender<Result<T, String>>;
 

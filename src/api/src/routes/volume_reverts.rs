@@ -21,6 +21,7 @@ use crate::{
     problem::{ApiError, ApiResult},
     rights::{RouteScope::Cluster, deploy, read},
     table::Route,
+    volume_backups::RESTORE_STAGING_SUFFIX,
 };
 
 const COPIES_PATH: &str = "/v1/earlier-copies";
@@ -86,18 +87,22 @@ async fn list_copies(
 
 /// The copies on this node.
 async fn own_copies(app: &App, volume: &str) -> ApiResult<Vec<wire::EarlierCopy>> {
-    let names = match is_path(volume) {
-        true => {
-            let path = volume.to_owned();
-            let listed = timeout(DISK_TIMEOUT, spawn_blocking(move || paths_beside(&path))).await;
-            let listed = listed.ok().and_then(Result::ok);
-            let listed =
-                listed.unwrap_or_else(|| Err(io::Error::other("its disk is not responding")));
-            listed
-                .map_err(|why| ApiError::Conflict(format!("can't look beside {volume}: {why}")))?
+    let path = volume.to_owned();
+    let listing = match is_path(volume) {
+        true => spawn_blocking(move || paths_beside(&path)),
+        false => {
+            let mut volumes = app.backend.runtime.volumes(None).await?;
+            volumes.retain(|it| earlier_copy_of(&it.name).is_some_and(|(data, _)| data == volume));
+            spawn_blocking(move || {
+                volumes.retain(|it| !is_unfinished_restore(&it.mountpoint));
+                Ok(volumes.into_iter().map(|it| it.name).collect())
+            })
         }
-        false => app.backend.runtime.volumes(None).await?.into_iter().map(|it| it.name).collect(),
     };
+    let listed = timeout(DISK_TIMEOUT, listing).await.ok().and_then(Result::ok);
+    let listed = listed.unwrap_or_else(|| Err(io::Error::other("its disk is not responding")));
+    let names =
+        listed.map_err(|why| ApiError::Conflict(format!("can't look beside {volume}: {why}")))?;
     let view = app.backend.view();
     let copy = |name: String| {
         let (_, time) = earlier_copy_of(&name).filter(|(data, _)| *data == volume)?;
@@ -105,6 +110,13 @@ async fn own_copies(app: &App, volume: &str) -> ApiResult<Vec<wire::EarlierCopy>
         Some(wire::EarlierCopy { name, node: view.me.to_string(), node_name, time_ms: time.0 })
     };
     Ok(names.into_iter().filter_map(copy).collect())
+}
+
+/// Whether the directory of a volume was meant for the previous data of a restore that was interrupted. A revert to it
+/// would start services on empty data.
+fn is_unfinished_restore(directory: &str) -> bool {
+    Path::new(&format!("{directory}{RESTORE_STAGING_SUFFIX}")).exists()
+        && fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// The entries of the directory that has a path.
@@ -194,4 +206,23 @@ fn last_revert(view: &NodeView, volume: String) -> ApiResult<Json<wire::VolumeRe
         services: revert.services.iter().map(ToString::to_string).collect(),
         kept_as: revert.group.iter().map(|name| leftover_data_name(name, revert.time)).collect(),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_volume_beside_a_download_is_no_copy() {
+        let volume = std::env::temp_dir().join(format!("fizz-aside-{}", std::process::id()));
+        let data = volume.join("_data");
+        let is_unfinished = || is_unfinished_restore(data.to_str().unwrap());
+        fs::create_dir_all(&data).unwrap();
+        assert!(!is_unfinished());
+        fs::create_dir(volume.join(format!("_data{RESTORE_STAGING_SUFFIX}"))).unwrap();
+        assert!(is_unfinished());
+        fs::write(data.join("rows"), "1").unwrap();
+        assert!(!is_unfinished());
+        fs::remove_dir_all(volume).unwrap();
+    }
 }

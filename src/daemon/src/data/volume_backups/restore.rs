@@ -9,6 +9,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use fizz_api::RESTORE_STAGING_SUFFIX;
 use fizz_model::spec::VolumeSpec;
 use fizz_node::{BackupSource, Request, VolumeRequest, leftover_data_name};
 use fizz_runtime::{is_mount_point, labels};
@@ -113,7 +114,7 @@ impl Restore<'_> {
         };
         fs::create_dir_all(parent).map_err(BackupError::io("create", parent))?;
         let aside = with_suffix(&path, &self.suffix);
-        let staging = with_suffix(&path, ".fizz-restoring");
+        let staging = with_suffix(&path, RESTORE_STAGING_SUFFIX);
         let moved = async {
             let staged = self.download(&staging, &path).await?;
             self.refuse_if_in_use().await?;
@@ -164,7 +165,7 @@ impl Restore<'_> {
         let key = labels.remove(labels::RESOURCE);
         let aside_path = self.create_volume(&aside, &labels).await?;
         labels.extend(key.map(|key| (labels::RESOURCE.to_owned(), key)));
-        let staging = with_suffix(&aside_path, ".fizz-restoring");
+        let staging = with_suffix(&aside_path, RESTORE_STAGING_SUFFIX);
         let exchanged = async {
             let replaced = existing.as_ref().map_or(&aside_path, |data| &data.path);
             let staged = self.download(&staging, replaced).await?;
