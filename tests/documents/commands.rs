@@ -73,15 +73,17 @@ fn describe_command(command: &Command, level: usize, text: &mut String) {
         text.push_str(&format!("    {}\n", line.trim()));
     }
     let setting_ids = setting_ids();
-    let (setting_flags, other_args): (Vec<&Arg>, Vec<&Arg>) =
-        command.get_arguments().partition(|arg| setting_ids.contains(arg.get_id().as_str()));
-    let options = table(
-        other_args.into_iter().filter(|arg| arg.get_help_heading() != Some("Global options")),
-    );
+    let ids: BTreeSet<String> =
+        command.get_arguments().map(|arg| arg.get_id().to_string()).collect();
+    // An option of another command may have the same id as a setting.
+    let has_settings = setting_ids.is_subset(&ids);
+    let is_setting = |arg: &&Arg| has_settings && setting_ids.contains(arg.get_id().as_str());
+    let other_args = command.get_arguments().filter(|arg| !is_setting(arg));
+    let options = table(other_args.filter(|arg| arg.get_help_heading() != Some("Global options")));
     if !options.is_empty() {
         text.push_str(&format!("\n{options}"));
     }
-    if !setting_flags.is_empty() {
+    if has_settings {
         text.push_str("\nIt also takes the flags of all [settings](configuration.md).\n");
     }
     if name == "fizz volumes" {
