@@ -301,6 +301,7 @@ impl SimulatedNode {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::PrefetchImage(_)
+            | Effect::ProbePrimary { .. }
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => None,

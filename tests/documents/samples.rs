@@ -19,6 +19,8 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("deploy.update_config" | "deploy.rollback_config", "parallelism") => json!(3),
         ("deploy.update_config" | "deploy.rollback_config", "max_failure_ratio") => json!(0.5),
         ("x-fizz.job", "timeout") => json!("5m"),
+        ("x-fizz", "placeholders") => json!(true),
+        ("x-fizz", "primary") => json!({"tcp": {"port": 80}}),
         ("x-fizz", "pre_deploy") => json!({"service": "db"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
         ("x-fizz", "partition") => json!("singleton"),

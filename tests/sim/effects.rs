@@ -200,6 +200,7 @@ impl Simulation {
             | Effect::Remove { .. }
             | Effect::TearDown { .. }
             | Effect::Probe { .. }
+            | Effect::ProbePrimary { .. }
             | Effect::Inspect(..)) => {
                 if matches!(effect, Effect::Launch(_)) {
                     self.counters.count("containers created");

@@ -56,6 +56,7 @@ pub(crate) fn apply(containers: &mut Containers, effect: Effect, now: WallTime) 
         | Effect::WrapKey(..)
         | Effect::RotateKey
         | Effect::PrefetchImage(_)
+        | Effect::ProbePrimary { .. }
         | Effect::FetchLockKey(_)
         | Effect::SetSecretsKey(_)
         | Effect::LeftCluster => None,

@@ -81,6 +81,7 @@ impl Simulation {
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::PrefetchImage(_)
+            | Effect::ProbePrimary { .. }
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_)
             | Effect::LeftCluster => return,

@@ -6,8 +6,8 @@
 //!
 //! - scheduling, scaling, start order, restarts and updates: `scale`, `restart`, `depends_on`, and all of `deploy`
 //!   except `resources`;
-//! - settings that Fizz itself applies while the container runs: `healthcheck`, `pre_stop`, `x-fizz`, also that
-//!   of a mount;
+//! - settings that Fizz itself applies while the container runs: `healthcheck`, `pre_stop`, `x-fizz` except
+//!   `placeholders`, also that of a mount;
 //! - settings for the machine that `fizz up` runs on: `build`, `develop`, `attach`, `profiles`, `pull_policy`; a rebuilt
 //!   or newly pulled image is detected by its digest, not here;
 //! - keys that the loader has resolved into other keys: `extends`, `env_file`, `label_file`;
@@ -112,6 +112,9 @@ const EXCLUDED_KEYS: [&str; 15] = [
     "scale",
 ];
 
+/// The setting of `x-fizz` that changes what a container gets. It is included only if it is on.
+const PLACEHOLDERS_KEY: &str = "/x-fizz/placeholders";
+
 /// The settings of `deploy.resources` that apply to the container itself. The others are for placement.
 const INCLUDED_DEPLOY_KEYS: [&str; 3] = [
     "/deploy/resources/limits",
@@ -143,6 +146,9 @@ impl DefinitionHasher {
                 "volumes" => hash_value(&mut hash, &without_x_fizz(value)),
                 _ => hash_value(&mut hash, value),
             }
+        }
+        if service.pointer(PLACEHOLDERS_KEY).is_some_and(|it| *it == true || *it == "true") {
+            hash_bytes(&mut hash, b'k', PLACEHOLDERS_KEY.as_bytes());
         }
         Self(hash)
     }

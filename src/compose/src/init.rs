@@ -153,8 +153,10 @@ fn job(name: &str, service: &Value, step: &Value, dependencies: &Map<String, Val
             job.insert(key.to_owned(), value);
         }
     }
-    if let Some(disposable) = service.pointer("/x-fizz/disposable") {
-        job["x-fizz"]["disposable"] = disposable.clone();
+    for key in ["disposable", "placeholders"] {
+        if let Some(value) = service["x-fizz"].get(key) {
+            job["x-fizz"][key] = value.clone();
+        }
     }
     Value::Object(job)
 }

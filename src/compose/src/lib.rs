@@ -37,6 +37,8 @@ pub mod merge;
 pub mod suggest;
 pub mod normalise;
 mod tree_query;
+#[doc(hidden)]
+pub mod placeholders;
 pub mod print;
 pub mod problem;
 pub mod project;

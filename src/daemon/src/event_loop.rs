@@ -350,6 +350,10 @@ impl EventLoop {
                 let target = ProbeTarget { container, runtime_id, address };
                 self.prober.start_probe(target, test, timeout);
             }
+            Effect::ProbePrimary { container, runtime_id, address, check } => {
+                self.prober
+                    .start_primary_probe(ProbeTarget { container, runtime_id, address }, check);
+            }
             Effect::Send { to, datagram, .. } => self.send(to, &datagram),
             Effect::Fetch(fetch) => {
                 if let Some(members) = &self.members {

@@ -58,6 +58,34 @@ pub async fn reset_leftover_connections(namespace: &Namespace) -> Result<usize, 
     reset.await.map_err(|error| NetworkError::Refused { operation: operation(), error })
 }
 
+/// A TCP connection in a namespace.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Connection {
+    /// The address of the other end.
+    pub peer: IpAddr,
+    /// Whether the other end has opened it: its port in the namespace has a listening socket.
+    pub is_incoming: bool,
+}
+
+/// Resets the selected connections of a namespace that are open or being opened, and returns their number.
+#[doc(hidden)]
+pub async fn reset_connections(
+    namespace: &Namespace,
+    is_selected: impl Fn(Connection) -> bool,
+) -> io::Result<usize> {
+    let ports: BTreeSet<u16> =
+        tcp_listeners(namespace).await?.iter().map(SocketAddr::port).collect();
+    let states = StateFlags::ESTABLISHED | StateFlags::SYN_SENT | StateFlags::CLOSE_WAIT;
+    let reset = diag::destroy(namespace, IPPROTO_TCP, states, |socket| {
+        is_selected(Connection {
+            peer: socket.socket_id.destination_address.to_canonical(),
+            is_incoming: ports.contains(&socket.socket_id.source_port),
+        })
+    });
+    reset.await
+}
+
 /// Whether a kernel of this release (uname(2)) can reset connections without a process. Before Linux 6.11 it sends no reset,
 /// but stops the socket's timers, and so keeps the socket and its namespace for ever (Linux commit `bac76cf89816`).
 fn can_reset_orphans(release: &str) -> bool {

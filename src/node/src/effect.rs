@@ -14,7 +14,7 @@ use fizz_cluster::{
 use fizz_model::{
     ContainerId, ContainerName, ContainerState, HostName, ImageId, Millis, NeighbourName, NodeId,
     NodeName, ProjectName, RuntimeId, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash,
-    spec::{ContainerSpec, HealthTest, HookSpec, ProjectSpec, PullPolicy},
+    spec::{ContainerSpec, HealthTest, HookSpec, PrimaryCheck, ProjectSpec, PullPolicy},
 };
 use zeroize::Zeroizing;
 
@@ -95,6 +95,17 @@ pub enum Effect {
         test: HealthTest,
         /// The time after which the check has failed.
         timeout: Millis,
+    },
+    /// Check whether a container is the primary of its service. Answered by [`super::Event::PrimaryChecked`].
+    ProbePrimary {
+        /// The container's id.
+        container: ContainerId,
+        /// The container's id in the runtime.
+        runtime_id: RuntimeId,
+        /// The container's overlay address, if it has one.
+        address: Option<Ipv4Addr>,
+        /// The check.
+        check: PrimaryCheck,
     },
     /// Attach a running container to the overlay again, at this address.
     ReattachOverlay {

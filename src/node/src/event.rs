@@ -48,6 +48,8 @@ pub enum Event {
     TornDown(ProjectName, Result<(), Failure>),
     /// The result of a health check; `None` if the check could not be run.
     HealthChecked(ContainerId, Option<HealthCheckResult>),
+    /// The result of a primary check; `None` if the check could not be run.
+    PrimaryChecked(ContainerId, Option<HealthCheckResult>),
     /// A datagram, with its source address.
     Datagram(SocketAddr, Vec<u8>),
     /// The number of [`super::Effect::Persist`] effects since the start that are durable.
@@ -92,6 +94,7 @@ impl Event {
             | Self::OperationProgressed(..)
             | Self::OperationFinished(..)
             | Self::TornDown(..)
+            | Self::PrimaryChecked(..)
             | Self::HealthChecked(..) => true,
             Self::Datagram(..)
             | Self::Persisted(_)

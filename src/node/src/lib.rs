@@ -53,6 +53,7 @@ pub use data::{
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
+    identity::PLACEHOLDERS,
     rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };
@@ -263,9 +264,8 @@ impl Node {
             Event::TornDown(project, result) => {
                 agent.teardown_finished(store, &project, result, now)
             }
-            Event::HealthChecked(container, result) => {
-                agent.health_checked(store, container, result, now)
-            }
+            Event::HealthChecked(id, result) => agent.health_checked(store, id, result, now),
+            Event::PrimaryChecked(id, result) => agent.primary_checked(store, id, result, now),
         }
         true
     }

@@ -52,6 +52,8 @@ text_enum! {
         WritesLost = "writes_lost",
         /// A notice: a service has started without data that it used before.
         StartedEmpty = "started_empty",
+        /// No replica of a service passes its primary check, or several do.
+        NoPrimary = "no_primary",
         /// A replica accepts no connections on a port that is routed, exported or published.
         PortClosed = "port_closed",
         /// Half of a route's requests fail, or its login service is gone.

@@ -28,6 +28,17 @@ text_enum! {
 }
 
 text_enum! {
+    /// The role of a replica whose service has a primary check.
+    pub enum ReplicaRole {
+        #![non_exhaustive]
+        /// It passes the check.
+        Primary = "primary",
+        /// It does not pass the check.
+        Replica = "replica",
+    }
+}
+
+text_enum! {
     /// The protocol of a port.
     pub enum Protocol {
         /// TCP.
@@ -141,6 +152,9 @@ pub struct Container {
     /// Whether it is a canary: a replica of a revision that is not promoted yet.
     #[serde(default)]
     pub canary: bool,
+    /// Its role, if its service has `x-fizz.primary`, it runs, and its node is reachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<ReplicaRole>,
     /// When it was recorded.
     pub created_ms: u64,
     /// When it entered its state.

@@ -71,8 +71,8 @@ pub use cluster_images::{ClusterImage, ClusterImageName, PrunedImages, ShareImag
 pub use compose_projects::{ComposeContainer, RestoreComposeContainer};
 pub use console::{ApproveLogin, Console, PublishConsole};
 pub use containers::{
-    Container, ContainerState, Created, Ended, Exec, HealthResult, Port, Protocol, RunOneOff,
-    Stats, Top,
+    Container, ContainerState, Created, Ended, Exec, HealthResult, Port, Protocol, ReplicaRole,
+    RunOneOff, Stats, Top,
 };
 pub use credentials::{Expiry, RegistryCredentials};
 pub use data::{AdoptVolume, Data, DataChange, DataEffect, DataKind, DataState, ResetVolume};

@@ -379,7 +379,7 @@ fn event_name(event: &Event) -> &'static str {
         Event::Datagram(..) => "datagram",
         Event::WritesFetched(..) => "fetched writes",
         Event::OperationFinished(..) => "finished operation",
-        Event::HealthChecked(..) => "health check",
+        Event::HealthChecked(..) | Event::PrimaryChecked(..) => "health check",
         Event::Persisted(_) => "commit",
         Event::Tick => "tick",
         Event::ContainersListed(..) => "list of containers",

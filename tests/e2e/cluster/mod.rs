@@ -26,6 +26,7 @@ mod monitoring;
 mod network_volumes;
 pub(crate) mod nodes;
 mod paused_passes;
+mod primary;
 mod replica_data;
 mod replicas;
 mod scrapes;

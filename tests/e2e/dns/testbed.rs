@@ -273,6 +273,7 @@ pub(super) fn replica(service_name: &str, slot: u32, address: Ipv4Addr) -> Repli
         healthy: true,
         starting: false,
         reachable: true,
+        member: <_>::default(),
     }
 }
 

@@ -61,6 +61,7 @@ async fn admit(
     let state = &app.backend.view().state;
     pin_secret_versions(state, project, &mut request.model, &request.secrets);
     let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
+    let placeholders_warning = super::placeholders::enable(state, &mut request);
     // If the model cannot be parsed, the node reports that together with all other errors.
     let parsed_compose = ParsedCompose::parse(&request.model).ok().map(Arc::new);
     let spec = parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project);
@@ -115,7 +116,8 @@ async fn admit(
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
     plan.routes = opened_routes;
     plan.data.extend(other_options.into_iter().flatten());
-    plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
+    let warnings = routes_warning.into_iter().chain(placeholders_warning).chain(warnings);
+    plan.warnings = warnings.map(render::plan_error).collect();
     Ok(wire::Deployed { version, plan, event })
 }
 

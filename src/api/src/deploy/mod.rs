@@ -7,5 +7,6 @@ pub(crate) mod deployer;
 mod existing_volumes;
 mod http_checks;
 mod networks;
+mod placeholders;
 mod preflight;
 pub(crate) mod request;

@@ -56,6 +56,7 @@ pub(crate) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Cont
         revision: record.template_hash.to_string(),
         outdated: service.is_some_and(|service| !record.matches_template(&service.template)),
         canary: service.is_some_and(|service| is_canary(service, record)),
+        role: spec.and_then(|spec| role(view, spec, record)),
         created_ms: record.created.0,
         since_ms: record.state_since.0,
         command: match record.command.as_str() {
@@ -88,6 +89,19 @@ fn activity(view: &NodeView, record: &ContainerRecord) -> Option<Activity> {
         None if record.node == view.me => None,
         None => (record.is_terminating() || is_stopping()).then_some(Activity::Stopping),
     }
+}
+
+/// The role of a replica, if its service has a primary check and its record is up to date.
+fn role(
+    view: &NodeView,
+    spec: &ServiceSpec,
+    replica: &ContainerRecord,
+) -> Option<wire::ReplicaRole> {
+    let is_known = replica.state.is_up() && view.unreachable_state(replica.node).is_none();
+    spec.x_fizz.primary.as_ref().filter(|_| is_known).map(|_| match replica.is_primary() {
+        true => wire::ReplicaRole::Primary,
+        false => wire::ReplicaRole::Replica,
+    })
 }
 
 /// Whether a replica has the new template of a rollout that waits to be promoted.

@@ -1,7 +1,7 @@
 //! The rows of `fizz ps`. Their fields have the names of `docker compose ps`, as scripts use them.
 
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{Container, ContainerState, NodeState, OperationKind, Port};
+use fizz_wire::{Container, ContainerState, NodeState, OperationKind, Port, ReplicaRole};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ pub(crate) fn unproven_state(container: &Container) -> Option<&'static str> {
 }
 
 /// The fields that a Go template in `--format` can use.
-pub(crate) const FIELDS: [Field<ContainerRow>; 21] = [
+pub(crate) const FIELDS: [Field<ContainerRow>; 22] = [
     Field("ID", "CONTAINER ID", |row| short_id(engine_id(&row.container), row.no_trunc).into()),
     Field("Name", "NAME", |row| row.container.name.clone().into()),
     Field("Names", "NAMES", |row| row.container.name.clone().into()),
@@ -80,6 +80,7 @@ pub(crate) const FIELDS: [Field<ContainerRow>; 21] = [
         row.container.addresses.keys().cloned().collect::<Vec<_>>().join(",").into()
     }),
     Field("Node", "NODE", |row| row.container.node_name.clone().into()),
+    Field("Role", "ROLE", |row| row.container.role.as_ref().map_or("", ReplicaRole::as_str).into()),
 ];
 
 /// An id, truncated unless `no_trunc` is set.
@@ -204,6 +205,9 @@ fn status(container: &Container, now: WallTime) -> String {
         }
         None => {}
     }
+    if let Some(role) = &container.role {
+        text.push_str(&format!(", {role}"));
+    }
     if container.canary {
         text.push_str(", canary");
     }
@@ -243,6 +247,7 @@ mod tests {
                     "Protocol": "tcp"}],
                 "Labels": "a=1,b=2", "Label": {"a": "1", "b": "2"}, "Networks": "shop_default",
                 "Mounts": "shop_data,/srv/of-the-pr…", "LocalVolumes": "1", "Node": "one",
+                "Role": "",
             })
         );
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_compose::json;
+use fizz_compose::{json, placeholders};
 use fizz_model::spec::replica_of_volume;
 use serde_json::Value;
 
@@ -30,7 +30,8 @@ impl Outline {
         let mut request = load_request(options)?;
         request.options.all_services = all_profiles;
         let loaded = read(&request, &LocalFiles::default(), options.strict)?;
-        let model = json::from_tree(&loaded.model);
+        let mut model = json::from_tree(&loaded.model);
+        placeholders::enable(&mut model);
         let services = model["services"].as_object().into_iter().flatten();
         let services = services.map(|(name, service)| (name.clone(), own_volumes(&model, service)));
         let volumes = model["volumes"].as_object().into_iter().flat_map(|volumes| volumes.values());

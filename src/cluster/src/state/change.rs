@@ -73,8 +73,8 @@ macro_rules! derive_enums {
                 match self { $(Self::$Kind($($key,)? _) => $changed,)* }
             }
 
-            /// The oldest encoding version that has its key. Nodes that read only older ones could not decode it.
-            pub(super) fn encoding_version_min(&self) -> EncodingVersion {
+            /// The oldest encoding version that has its key.
+            fn encoding_version_of_key(&self) -> EncodingVersion {
                 match self { $(Self::$Kind($($key,)? _) => $since,)* }
             }
         }
@@ -120,6 +120,14 @@ macro_rules! derive_enums {
 record_kinds!(derive_enums);
 
 impl Change {
+    /// The oldest encoding version that has its key and its value. Nodes that read only older ones could not decode it.
+    pub(super) fn encoding_version_min(&self) -> EncodingVersion {
+        match matches!(self, Self::Container(_, Some(record)) if record.passes_primary_check) {
+            true => PRIMARY_CHECKS.encoding_version,
+            false => self.encoding_version_of_key(),
+        }
+    }
+
     /// The project of a change that may be part of a deployment.
     #[must_use]
     pub fn project(&self) -> Option<&ProjectName> {

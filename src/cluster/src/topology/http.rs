@@ -14,7 +14,7 @@ use fizz_model::{
 };
 
 use super::{
-    TopologyView,
+    Primaries, TopologyView,
     pool::{Backend, Pool, PoolBuilder, Replica},
 };
 use crate::state::{ClusterState, ContainerRecord};
@@ -113,6 +113,7 @@ pub struct HttpBackends<'a> {
     templates: &'a TemplateSpecs,
     mesh: Option<&'a TopologyView<'a>>,
     replicas: BTreeMap<&'a ServiceKey, Vec<&'a ContainerRecord>>,
+    primaries: Primaries<'a>,
 }
 
 impl<'a> HttpBackends<'a> {
@@ -130,7 +131,8 @@ impl<'a> HttpBackends<'a> {
                 replicas.entry(&container.service).or_default().push(container);
             }
         }
-        Self { me, state, templates, mesh, replicas }
+        let primaries = Primaries::new(state, |node| mesh.is_none_or(|mesh| mesh.reaches(node)));
+        Self { me, state, templates, mesh, replicas, primaries }
     }
 
     /// The backends of a route.
@@ -176,7 +178,9 @@ impl<'a> HttpBackends<'a> {
             let node = container.node;
             let port = port_of(spec);
             let is_reachable = self.mesh.is_none_or(|mesh| mesh.reaches(node));
-            let replica = Replica { container, service, spec: Some(current), is_reachable };
+            let primaries = Some(&self.primaries);
+            let replica =
+                Replica { container, service, spec: Some(current), is_reachable, primaries };
             builder.add(
                 replica,
                 Backend { container: container.id, address, port, node, ipv6: false },

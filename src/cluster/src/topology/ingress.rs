@@ -68,6 +68,7 @@ impl TopologyView<'_> {
     /// The published ports with their backends: those of all nodes, and those in host mode of this node.
     #[must_use]
     pub fn ingress(&self) -> BTreeMap<PublishedPort, Pool> {
+        let primaries = self.primaries();
         let mut ports: BTreeMap<PublishedPort, PoolBuilder> = BTreeMap::new();
         for (id, address) in self.addresses() {
             let Some(container) = self.container(*id).filter(|container| container.state.is_up())
@@ -79,6 +80,7 @@ impl TopologyView<'_> {
                 service: self.service_record(&container.service),
                 spec: self.service_spec(&container.service),
                 is_reachable: self.reaches(container.node),
+                primaries: None,
             };
             let is_local = container.node == self.me();
             for port in container.ports.iter().filter(|port| is_local || !port.host_mode) {
@@ -90,6 +92,8 @@ impl TopologyView<'_> {
                     ipv6: self.serves_over_ipv6(*id),
                 };
                 let published = PublishedPort::for_ingress(port, replica.spec);
+                let is_shared = !port.host_mode && container.one_off.is_none();
+                let replica = Replica { primaries: is_shared.then_some(&primaries), ..replica };
                 ports.entry(published).or_default().add(replica, backend);
             }
         }

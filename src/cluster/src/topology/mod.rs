@@ -16,10 +16,12 @@ mod http;
 mod ingress;
 mod view;
 mod maglev;
+mod members;
 mod mesh;
 mod mesh_node;
 mod plan;
 mod pool;
+mod primaries;
 mod relays;
 #[cfg(test)]
 mod tests;
@@ -32,9 +34,11 @@ pub use federation::{Endpoint, FederationView, ImportRoute, deployed_exports, de
 pub use http::{DeployedRoute, HttpBackends, TemplateSpecs, deployed_routes, port_publisher};
 pub use ingress::PublishedPort;
 pub use maglev::MAGLEV_TABLE_SIZE;
+pub use members::identity_of;
 pub use mesh::{MTU_BYTES_MIN, Mesh, Peer, WIREGUARD_BYTES, assign_blocks, observed_endpoints};
 pub use mesh_node::MeshNode;
 pub use plan::{AddressLayout, AddressPlanError};
 pub use pool::{Backend, CanaryGroup, Pool};
+pub use primaries::Primaries;
 pub use relays::relays;
 pub use view::{Isolation, TopologyView, is_behind_nat, mesh_nodes};

@@ -8,7 +8,10 @@ use std::{
 use fizz_model::{ContainerId, NodeId, ServiceKey, mix, spec::ServiceSpec};
 use ipnet::IpNet;
 
-use super::maglev::{self, WeightedBackend};
+use super::{
+    Primaries,
+    maglev::{self, WeightedBackend},
+};
 use crate::state::{ContainerRecord, ServiceRecord, Stage};
 
 /// A replica's port.
@@ -32,7 +35,7 @@ pub struct Pool {
     /// The services of these replicas.
     pub services: BTreeSet<ServiceKey>,
     /// Replicas that get new connections: the healthy ones, or all running ones that are not terminating if none is
-    /// healthy.
+    /// healthy. Of a service with a primary check, only the primary.
     pub active: BTreeSet<Backend>,
     /// Replicas that keep their connections, but get no new ones.
     pub draining: BTreeSet<Backend>,
@@ -203,6 +206,8 @@ pub(super) struct Replica<'a> {
     pub(super) spec: Option<&'a ServiceSpec>,
     /// Whether this node reaches the container's node.
     pub(super) is_reachable: bool,
+    /// The primaries. `None` for a port in host mode, which is that of one replica.
+    pub(super) primaries: Option<&'a Primaries<'a>>,
 }
 
 /// Collects the backends of a pool.
@@ -217,12 +222,17 @@ pub(super) struct PoolBuilder<'a> {
 impl<'a> PoolBuilder<'a> {
     /// Adds a port of a replica.
     pub(super) fn add(&mut self, replica: Replica<'a>, backend: Backend) {
-        let Replica { container, service, spec, is_reachable } = replica;
+        let Replica { container, service, spec, is_reachable, primaries } = replica;
         let Self { pool, unhealthy, canary_groups } = self;
-        match (container.is_serving() && is_reachable, container.is_terminating()) {
-            (_, true) => pool.draining.insert(backend),
-            (true, false) => pool.active.insert(backend),
-            (false, false) => unhealthy.insert(backend),
+        let primaries = primaries.filter(|_| spec.is_some_and(|it| it.x_fizz.primary.is_some()));
+        match primaries {
+            Some(primaries) if primaries.contains(container) => pool.active.insert(backend),
+            // Without its backend, a connection is reset by the replica that gets its next packet.
+            Some(primaries) if primaries.superseded().any(|it| it.id == container.id) => false,
+            Some(_) => pool.draining.insert(backend),
+            None if container.is_terminating() => pool.draining.insert(backend),
+            None if container.is_serving() && is_reachable => pool.active.insert(backend),
+            None => unhealthy.insert(backend),
         };
         let split = service.zip(spec).and_then(|(service, spec)| CanarySplit::new(service, spec));
         if let Some(split) = split.filter(|_| container.may_receive_traffic()) {

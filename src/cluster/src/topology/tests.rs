@@ -16,8 +16,9 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{
-    AddressLayout, Backend, CanaryGroup, MAGLEV_TABLE_SIZE, Pool, PublishedPort, TopologyView,
-    zone::AddressOrder,
+    AddressLayout, Backend, CanaryGroup, HttpBackends, MAGLEV_TABLE_SIZE, Pool, PublishedPort,
+    TemplateSpecs, TopologyView,
+    zone::{AddressOrder, Answer, Data, DnsName, Question, RecordKind, Service, SoaZone, Zone},
 };
 use crate::state::{
     Change, ClusterState, ContainerRecord, DesiredState, IpAllocation, MeshRecord, NodeRecord,
@@ -218,6 +219,69 @@ fn a_failing_replica_gets_no_new_connections_if_others_suffice() {
         [25; 4],
         "the others may not have enough capacity"
     );
+}
+
+#[test]
+fn names_ports_and_routes_lead_to_the_only_reachable_replica_that_passes_the_primary_check() {
+    let mut cluster = TestCluster::new(&json!({}), Stage::Done, &[NEW, NEW, NEW], false);
+    let model = json!({"name": "shop", "networks": {"default": {}}, "services": {"web": {
+        "image": "web", "networks": {"default": null}, "x-fizz": {"primary": {"test": "true"}},
+    }}});
+    let project = decode::project(&to_tree(&model), &mut Problems::default()).unwrap();
+    let spec = Arc::clone(&project.services[&web().service]);
+    cluster.projects.insert(project.name.clone(), Arc::new(project));
+    // Container 2 runs on node 2, and the others on node 1.
+    for (passing, unreachable, primary, replicas, draining) in [
+        (&[][..], None, &[][..], &[1, 2, 3][..], &[1, 2, 3][..]),
+        (&[2], None, &[2], &[1, 3], &[1, 3]),
+        (&[2, 3], None, &[], &[1], &[1, 2, 3]),
+        (&[2], Some(NodeId(2)), &[], &[1, 3], &[1, 2, 3]),
+        (&[2, 3], Some(NodeId(2)), &[3], &[1], &[1]),
+    ] {
+        for id in [1, 2, 3].map(ContainerId) {
+            let record = ContainerRecord {
+                passes_primary_check: passing.contains(&id.0),
+                addresses: [("shop_default".to_owned(), String::new())].into(),
+                ..ContainerRecord::clone(cluster.state.container(id).unwrap())
+            };
+            cluster.write(Change::Container(id, Some(Arc::new(record))));
+        }
+        let unreachable = BTreeSet::from_iter(unreachable);
+        let TestCluster { plan, state, projects } = &cluster;
+        let view = TopologyView::new(*plan, NodeId(1), state, projects, &unreachable);
+        let ids = |set: &BTreeSet<Backend>| Vec::from_iter(set.iter().map(|it| it.container.0));
+        let templates = TemplateSpecs::new();
+        let backends = HttpBackends::new(NodeId(1), state, &templates, Some(&view));
+        for pool in [view.ingress().remove(&PORT).unwrap(), backends.pool_at(&web(), &spec, |_| 80)]
+        {
+            assert_eq!(
+                [ids(&pool.active), ids(&pool.draining)],
+                [primary, draining],
+                "{passing:?}"
+            );
+        }
+        let mut inputs = view.zone_inputs(AddressOrder::Rotated);
+        inputs.services.push(Service {
+            key: web(),
+            networks: BTreeMap::new(),
+            links: vec![],
+            resolvers: vec![],
+            search_domains: vec![],
+            ports: vec![],
+            has_primary: true,
+        });
+        let zone = Zone::new(&inputs);
+        for (role, expected) in [("primary", primary), ("replicas", replicas)] {
+            let name = DnsName::from_text(&format!("{role}.web.shop.fizz.internal"));
+            let question = Question { name, kind: RecordKind::A };
+            let records = expected.iter().map(|id| Data::A(view.addresses()[&ContainerId(*id)]));
+            let expected = match expected {
+                [] => Answer::NoData(SoaZone::Domain),
+                _ => Answer::Found { records: records.collect(), additional: vec![] },
+            };
+            assert_eq!(zone.answer(Ipv4Addr::LOCALHOST.into(), &question, 0), expected);
+        }
+    }
 }
 
 #[test]

@@ -12,14 +12,15 @@ use fizz_model::{
     ContainerId, NodeId, ProjectName, ServiceKey,
     spec::{
         ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec, ProjectSpec, Protocol,
-        ServiceSpec,
+        ServiceSpec, swarm_service_name,
     },
 };
 use ipnet::IpNet;
 
 use super::{
-    AddressLayout,
+    AddressLayout, Primaries,
     addresses::{RESOLVER, gateway},
+    members::member,
     mesh::{Mesh, assign_blocks},
     mesh_node::MeshNode,
     zone::{AddressOrder, Addresses, Host, NetworkName, Replica, Service, ServicePort, ZoneInputs},
@@ -299,6 +300,11 @@ impl<'a> TopologyView<'a> {
         !self.unreachable.contains(&node) && !self.mesh.unreachable.contains(&node)
     }
 
+    /// The primaries among the replicas that this node reaches.
+    pub(super) fn primaries(&self) -> Primaries<'a> {
+        Primaries::new(self.state, |node| self.reaches(node))
+    }
+
     /// The inputs of this node's DNS zone.
     #[must_use]
     pub fn zone_inputs(&self, order: AddressOrder) -> ZoneInputs {
@@ -331,9 +337,12 @@ impl<'a> TopologyView<'a> {
                 let NetworkMode::Networks(attachments) = &service.container.network else {
                     continue;
                 };
+                // The value of `{{.Service.Name}}` resolves, as in Swarm.
+                let swarm_name = (service.x_fizz.placeholders)
+                    .then(|| swarm_service_name(project.as_str(), name.as_str()));
                 let network = |(key, attachment): (&String, &NetworkAttachment)| {
                     let name = NetworkName(spec.networks.get(key)?.name.as_str().into());
-                    Some((name, attachment.aliases.iter().cloned().collect()))
+                    Some((name, attachment.aliases.iter().chain(&swarm_name).cloned().collect()))
                 };
                 let networks = attachments.iter().filter_map(network).collect();
                 let resolvers = self.resolvers(&service.container, &networks);
@@ -345,6 +354,7 @@ impl<'a> TopologyView<'a> {
                     resolvers,
                     search_domains: search_domains_of(&service.container),
                     ports: ports_of(service),
+                    has_primary: service.x_fizz.primary.is_some(),
                 });
             }
         }
@@ -367,6 +377,7 @@ impl<'a> TopologyView<'a> {
     }
 
     fn replicas(&self) -> Vec<Replica> {
+        let primaries = self.primaries();
         let replica = |(id, v4): (&ContainerId, &Ipv4Addr)| {
             let record = self.state.container(*id)?;
             let publish_aaaa = self.serves_over_ipv6(*id);
@@ -386,6 +397,7 @@ impl<'a> TopologyView<'a> {
                 healthy: record.is_serving(),
                 starting: record.is_starting(),
                 reachable: self.reaches(record.node),
+                member: member(self.state, &primaries, record, self.service_spec(&record.service)),
             })
         };
         self.addresses.iter().filter_map(replica).collect()

@@ -122,6 +122,20 @@ fn with_tag(image: &str) -> String {
     format!("{}:{tag}", registry::familiar_name(name))
 }
 
+/// Reports each volume that would have the name of another project's for one of its replicas.
+fn check_replica_volumes(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
+    for ((kind, name), owner) in owners.resources.iter().filter(|it| *it.1 != project.name) {
+        let keys = project.volumes.iter().filter(|(_, volume)| volume.replica_of(name).is_some());
+        for (key, _) in keys.filter(|_| *kind == ResourceKind::Volume) {
+            let message = format!(
+                "reaches outside the project: volume `{name}` belongs to project `{owner}`; use another name, or ask \
+                 for an access token that was created with `--trusted`"
+            );
+            problems.error(Position::default(), Path::default().key("volumes").key(key), message);
+        }
+    }
+}
+
 /// Reports each volume, network, built image and host of another project that a project uses.
 #[must_use]
 pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems {
@@ -146,6 +160,7 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
             ),
         );
     }
+    check_replica_volumes(project, owners, &mut problems);
     check_hosts(project, owners, &mut problems);
     problems
 }

@@ -565,6 +565,10 @@ fn a_resource_of_another_project_cannot_be_used_by_its_name() {
     }
     owners.add_volume("shop_old", &"shop_o".parse().unwrap());
     assert_eq!(problem_lines(&check_shared(&model("redis", "old"), &owners)).len(), 1);
+    owners.add_volume("shop_o2_data", &"shop_o2".parse().unwrap());
+    let volume = json!({"name": "shop_o{{.Task.Slot}}_data", "x-fizz": {"sharing": "per_replica"}});
+    let replicated = decode_project(json!({"name": "shop", "volumes": {"data": volume}}));
+    assert_eq!(problem_lines(&check_shared(&replicated, &owners)).len(), 1);
 }
 
 #[test]

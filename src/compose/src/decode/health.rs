@@ -39,7 +39,7 @@ pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
     })
 }
 
-fn test(cursor: &Cursor<'_>) -> Option<HealthTest> {
+pub(crate) fn test(cursor: &Cursor<'_>) -> Option<HealthTest> {
     if cursor.node()?.as_text().is_some() {
         return cursor.string().map(HealthTest::Shell);
     }

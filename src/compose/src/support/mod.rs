@@ -17,10 +17,11 @@ mod value_filter;
 
 use std::collections::BTreeMap;
 
+pub use crate::placeholders::check as check_swarm_templates;
 pub use allowed::AllowedValues;
 pub use confinement::Confinement;
 pub use key::{Key, Support};
-pub use portability::{check_engine_socket, check_project_files, check_swarm_templates};
+pub use portability::{check_engine_socket, check_project_files};
 pub use value_filter::ValueFilter;
 
 use super::{

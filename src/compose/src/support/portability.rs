@@ -1,4 +1,4 @@
-//! Warns about settings that only work on a single machine or in Docker Swarm, and not on all nodes of a cluster.
+//! Warns about settings that only work on a single machine, and not on all nodes of a cluster.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -9,9 +9,6 @@ use crate::{
     problem::Problems,
     tree::{Node, Path as TreePath, PathRef, Position, Scalar, ScalarKind, Value},
 };
-
-/// The prefixes of Docker Swarm's templates, without spaces.
-const TEMPLATES: [&str; 3] = ["{{.Node.", "{{.Service.", "{{.Task."];
 
 /// The file names of the sockets of container runtimes.
 const SOCKETS: [&str; 3] = ["containerd.sock", "docker.sock", "podman.sock"];
@@ -175,31 +172,6 @@ fn source_path(service: &PathRef<'_>, index: usize) -> TreePath {
     (&service.key("volumes").index(index).key("source")).into()
 }
 
-/// Warns about templates of Docker Swarm. Fizz does not expand them, so the containers get them literally.
-pub fn check_swarm_templates(root: &Node, problems: &mut Problems) {
-    for_each_service(root, |service, service_path| {
-        let mut check = |path: &PathRef<'_>, node: Option<&Node>| {
-            let Some(node) = node else { return };
-            let text: String = node.as_text().unwrap_or_default().split(' ').collect();
-            if TEMPLATES.iter().any(|template| text.contains(template)) {
-                let message = "contains a Swarm template, which Fizz does not expand";
-                problems.warn(node.position, path, message);
-            }
-        };
-        check(&service_path.key("hostname"), service.get("hostname"));
-        let variables = service_path.key("environment");
-        for (name, entry) in service.get("environment").and_then(Node::as_map).into_iter().flatten()
-        {
-            check(&variables.key(name), Some(&entry.node));
-        }
-        let mounts = service_path.key("volumes");
-        let volumes = service.get("volumes").and_then(Node::as_list).into_iter().flatten();
-        for (index, mount) in volumes.enumerate() {
-            check(&mounts.index(index).key("source"), mount.get("source"));
-        }
-    });
-}
-
 fn is_global(service: &Node) -> bool {
     let mode = service.get("deploy").and_then(|node| node.get("mode"));
     mode.and_then(Node::as_text).is_some_and(|mode| mode.starts_with("global"))
@@ -299,18 +271,5 @@ mod tests {
         check_engine_socket(&to_tree(&root), &mut problems);
         assert_eq!(paths(&problems), ["services.proxy.volumes[0].source"]);
         assert!(problems.to_string().contains("(and 1 more like it)"), "{problems}");
-    }
-
-    #[test]
-    fn only_templates_of_swarm_are_reported() {
-        let root = json!({"services": {"web": {
-            "hostname": "web-{{ .Task.Slot }}",
-            "environment": {"NODE": "{{.Node.Hostname}}", "FORMAT": "{{.Name}}", "NONE": null},
-            "volumes": [{"type": "volume", "source": "db-{{.Task.Slot}}", "target": "/data"}],
-        }}});
-        let mut problems = Problems::default();
-        check_swarm_templates(&to_tree(&root), &mut problems);
-        let expected = ["hostname", "environment.NODE", "volumes[0].source"];
-        assert_eq!(paths(&problems), expected.map(|text| format!("services.web.{text}")));
     }
 }

@@ -8,6 +8,7 @@ pub(super) mod backup;
 pub(super) mod federation;
 pub(super) mod http;
 mod keys;
+mod primary;
 pub(super) mod volume;
 
 use std::collections::BTreeMap;
@@ -60,6 +61,8 @@ pub(super) fn service(
         canary_weight: canary_weight(&update),
         snapshot: update.key("snapshot").flag().unwrap_or(false),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
+        primary: primary::decode(&cursor.key("primary")),
+        placeholders: cursor.key("placeholders").flag().unwrap_or(false),
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),
         pre_deploy: pre_deploy(&cursor.key("pre_deploy"), names, service_name),
@@ -70,7 +73,7 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 13] = [
     "cron",
     "disposable",
     "export",
@@ -79,8 +82,10 @@ pub(super) const KEYS: [&str; 11] = [
     "ingress",
     "job",
     "partition",
+    "placeholders",
     "placement",
     "pre_deploy",
+    "primary",
     "update",
 ];
 const PLACEMENT_KEYS: [&str; 4] = ["affinity", "anti_affinity", "labels", "nodes"];

@@ -15,7 +15,10 @@ use tokio::{
 use crate::{
     alerts::AlertManager,
     certificate_manager::{CertificateManager, CertificateStore},
-    containers::{bridged_hosts::BridgedHosts, executor::Executor, observer::Observer},
+    containers::{
+        bridged_hosts::BridgedHosts, executor::Executor, former_primaries::FormerPrimaries,
+        observer::Observer,
+    },
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
     federation::GatewayLoop,
     history::{copies, sampler::Sampler},
@@ -114,6 +117,7 @@ impl Background {
             "bridged hosts",
             Arc::new(BridgedHosts { runtime: Arc::clone(&services.runtime) }),
         );
+        run.duty("primaries", Arc::new(FormerPrimaries::new(services)));
         run.task("upgrade", LONG, |it| Upgrader::new(services, candidate).run(it));
         run.task("duplicates", SHORT, |it| duplicate::watch(Arc::clone(&services.admin), it));
         run.task("federation", SHORT, |it| self.gateway.run(views(), it));

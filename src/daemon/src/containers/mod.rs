@@ -8,6 +8,7 @@ pub(crate) mod counters;
 pub(crate) mod devices;
 pub(crate) mod executor;
 pub(crate) mod file_servers;
+pub(crate) mod former_primaries;
 pub(crate) mod leftovers;
 pub(crate) mod main_process;
 pub(crate) mod observer;

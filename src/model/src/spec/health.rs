@@ -19,6 +19,20 @@ pub struct HealthSpec {
     pub start_interval: Option<Millis>,
 }
 
+/// `x-fizz.primary`: the check that only the primary among a service's replicas passes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct PrimaryCheck {
+    /// The test.
+    pub test: HealthTest,
+    /// The time between the end of a test and the start of the next.
+    pub interval: Millis,
+    /// How long a test may take before it counts as failed.
+    pub timeout: Millis,
+    /// The number of consecutive failures after which a replica is no longer the primary.
+    pub retries: u32,
+}
+
 /// The test of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthTest {

@@ -13,6 +13,7 @@ mod http_filters;
 mod limits;
 mod mount;
 mod network_mode;
+mod placeholder;
 mod placement;
 mod port;
 mod resource;
@@ -30,7 +31,7 @@ pub use deploy::{
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
 pub use file_server::{FileProtocol, FileServer};
-pub use health::{HealthSpec, HealthTest};
+pub use health::{HealthSpec, HealthTest, PrimaryCheck};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
 pub use http_filters::{Cors, ForwardAuth, RateLimit, Redirect, RouteFilters, StickyCookie};
 pub use limits::{
@@ -38,6 +39,7 @@ pub use limits::{
 };
 pub use mount::{BindMount, FileMount, Mount, MountKind, Propagation};
 pub use network_mode::{GatewayPriority, NetworkAttachment, NetworkMode};
+pub use placeholder::{Identity, Placeholder, swarm_service_name};
 pub use placement::{Constraint, InvalidPlacement, NodeAttribute, PlacementSpec, SpreadLabel};
 pub use port::{PortSpec, Protocol, PublishedPorts};
 pub use resource::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{VolumeFizzSettings, VolumeSharing};
+use super::{Placeholder, VolumeFizzSettings, VolumeSharing};
 use crate::{SecretVersion, Slot};
 
 /// A network of a project.
@@ -115,17 +115,25 @@ impl VolumeSpec {
     }
 }
 
-/// The runtime's name of one replica's volume: `shop_data-2`. A container of `fizz run` has no number, and gets the
-/// volume of the first replica.
+/// The runtime's name of one replica's volume: `shop_data-2`. If the name has the placeholder for the number, that is
+/// replaced instead. A container of `fizz run` has no number, and gets the volume of the first replica.
 #[must_use]
 pub fn replica_volume_name(volume: &str, slot: Slot) -> String {
-    format!("{volume}-{}", slot.0.max(1))
+    let number = slot.0.max(1);
+    match volume.split_once(Placeholder::SLOT) {
+        Some((before, after)) => format!("{before}{number}{after}"),
+        None => format!("{volume}-{number}"),
+    }
 }
 
 /// The replica for which [`replica_volume_name`] returns `name`.
 #[must_use]
 pub fn replica_of_volume(volume: &str, name: &str) -> Option<Slot> {
-    let slot = Slot(name.strip_prefix(volume)?.strip_prefix('-')?.parse().ok()?);
+    let number = match volume.split_once(Placeholder::SLOT) {
+        Some((before, after)) => name.strip_prefix(before)?.strip_suffix(after)?,
+        None => name.strip_prefix(volume)?.strip_prefix('-')?,
+    };
+    let slot = Slot(number.parse().ok()?);
     (replica_volume_name(volume, slot) == name).then_some(slot)
 }
 

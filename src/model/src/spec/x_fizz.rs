@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::{BackupSpec, HttpRoute};
+use super::{BackupSpec, HttpRoute, PrimaryCheck};
 use crate::{Millis, NeighbourName, Schedule, ServiceName, TimeZone};
 
 /// `export` of a service: the other clusters that may connect to it.
@@ -43,6 +43,10 @@ pub struct ServiceFizzSettings {
     /// `health.failed_after`: the number of consecutive failures of the health check after which the container is
     /// replaced. The default is twice the retries of the health check.
     pub failed_after: Option<u32>,
+    /// `primary`: the check that finds the replica that gets the service's connections.
+    pub primary: Option<PrimaryCheck>,
+    /// `placeholders`: its containers get the values of Swarm's placeholders, and not their text.
+    pub placeholders: bool,
     /// `job`: it runs to completion.
     pub job: Option<JobSpec>,
     /// `cron`: it runs on a schedule.

@@ -33,8 +33,8 @@ impl ContainerAgent {
         })
     }
 
-    /// Starts the health monitor of a container whose process has just started.
-    pub(super) fn start_monitoring(&mut self, store: &Store, id: ContainerId, now: Now) {
+    /// Starts the monitors of a container whose process has just started.
+    pub(super) fn start_monitoring(&mut self, store: &mut Store, id: ContainerId, now: Now) {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         let monitor = check.map(|check| Monitor::new(check, now.monotonic));
@@ -42,6 +42,9 @@ impl ContainerAgent {
             true => monitor.map(|monitor| monitor.with_early_checks(now.monotonic)),
             false => monitor,
         };
+        local_container.primary_monitor = None;
+        store.update_container_record(id, now, |record| record.passes_primary_check = false);
+        self.update_primary_monitor(store, id, now);
     }
 
     /// Replaces the health monitor of a running container if its service's or image's health check has changed. The
@@ -54,6 +57,7 @@ impl ContainerAgent {
         run_time: Millis,
         now: Now,
     ) {
+        self.update_primary_monitor(store, id, now);
         let Some(record) = store.state.container(id).filter(|container| container.state.is_up())
         else {
             return;

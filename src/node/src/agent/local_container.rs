@@ -5,6 +5,7 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use fizz_model::{Millis, MonotonicTime, Now, RuntimeId, WallTime, spec::HealthSpec};
 
+use super::primary_checks::PrimaryMonitor;
 use crate::{Activity, CheckResult, health::Monitor};
 
 /// The number of health check results that are kept for each container.
@@ -89,6 +90,10 @@ pub(super) struct LocalContainer {
     pub(super) health_monitor: Option<Monitor>,
     /// Whether a health check is in progress, perhaps for a previous monitor.
     pub(super) is_probing: bool,
+    /// The schedule and the failure count of its primary checks.
+    pub(super) primary_monitor: Option<PrimaryMonitor>,
+    /// Whether a primary check is in progress, perhaps for a previous monitor.
+    pub(super) is_probing_primary: bool,
     /// The health check that its image defines.
     pub(super) image_health: Option<HealthSpec>,
     /// The results of its last health checks, the newest last. Snapshots of the node share them.
@@ -163,7 +168,13 @@ impl LocalContainer {
         self.checks = kept.cloned().chain([CheckResult { at: now.wall, passed, output }]).collect();
     }
 
-    /// When the next check, retry or deadline is due.
+    /// When the next primary check is due.
+    pub(super) fn primary_check_due(&self) -> Option<MonotonicTime> {
+        let may_check = self.alive && !self.paused && !self.is_probing_primary;
+        self.primary_monitor.as_ref().filter(|_| may_check)?.due
+    }
+
+    /// When the next health check, retry or deadline is due.
     pub(super) fn due(&self) -> Option<MonotonicTime> {
         let monitor =
             self.health_monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);

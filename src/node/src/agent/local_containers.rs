@@ -82,7 +82,7 @@ impl LocalContainers {
 
     /// When the next check, retry or deadline of a container is due.
     pub(super) fn due(&self) -> Option<MonotonicTime> {
-        self.containers.values().filter_map(LocalContainer::due).min()
+        self.containers.values().flat_map(|it| [it.due(), it.primary_check_due()]).flatten().min()
     }
 
     /// Applies the backoffs and job deadlines that have expired. Returns the containers for which something is due.
@@ -118,6 +118,24 @@ impl LocalContainers {
             checks.push(Effect::Probe { container, runtime_id, address, test, timeout });
         }
         checks
+    }
+
+    /// Starts the primary checks that are due, and returns the effects that make the daemon run them.
+    pub(super) fn start_primary_checks(
+        &mut self,
+        state: &ClusterState,
+        now: MonotonicTime,
+    ) -> Vec<Effect> {
+        let start = |(&container, local): (&ContainerId, &mut LocalContainer)| {
+            local.primary_check_due().filter(|due| *due <= now)?;
+            let runtime_id = state.container(container)?.runtime_id.clone()?;
+            let monitor = local.primary_monitor.as_mut()?;
+            monitor.due = None;
+            local.is_probing_primary = true;
+            let check = monitor.check.clone();
+            Some(Effect::ProbePrimary { container, runtime_id, address: local.address, check })
+        };
+        self.containers.iter_mut().filter_map(start).collect()
     }
 
     /// What is being done with each container: pulling, starting, waiting.

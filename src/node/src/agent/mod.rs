@@ -17,6 +17,7 @@ mod network_connection;
 mod observation;
 mod one_off;
 mod operations;
+mod primary_checks;
 mod project_removal;
 mod reconciliation;
 mod records;
@@ -97,8 +98,10 @@ impl ContainerAgent {
         }
     }
 
-    /// Starts the health checks that are due.
+    /// Starts the health checks and primary checks that are due.
     pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
+        let primary_checks = self.containers.start_primary_checks(&store.state, now.monotonic);
+        store.pending_output.extend(primary_checks);
         store.pending_output.extend(self.containers.start_checks(&store.state, now.monotonic));
     }
 
@@ -167,6 +170,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..)
+        | Event::PrimaryChecked(..)
         | Event::Tick => {}
     }
 }

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
+use fizz_cluster::{
+    state::{ContainerRecord, DesiredState, ServiceRecord},
+    topology::identity_of,
+};
 use fizz_model::{ContainerId, ContainerState, Millis};
 use fizz_scheduler::local_image_key;
 
@@ -50,6 +53,7 @@ impl ContainerAgent {
             record.state_since = now.wall;
             record.reason.clone_from(&reason);
             record.exit_code = None;
+            record.passes_primary_check = false;
             record.restart_count = record.restart_count.saturating_add(1);
             record.consecutive_restarts =
                 if by_policy { record.consecutive_restarts.saturating_add(1) } else { 0 };
@@ -106,7 +110,8 @@ impl ContainerAgent {
         no_start: bool,
     ) -> Option<Launch> {
         let record = store.state.container(id)?;
-        let (project, service, spec) = store.projects.specs_of(record, &store.state)?;
+        let (project, service, mut spec) = store.projects.specs_of(record, &store.state)?;
+        identity_of(&store.state, record, service).apply(Arc::make_mut(&mut spec));
         let service_record = store.state.services().get(&record.service)?;
         // This node's other replicas with the same name. The new container replaces one of them. It never takes the
         // name of another project's container, or of a container of `fizz run`.
@@ -186,9 +191,10 @@ impl ContainerAgent {
     }
 }
 
-/// The time for connection draining, if a healthy container stops while its service continues.
+/// The time for connection draining, if a healthy container stops while its service continues. A primary has none, as
+/// no other replica could take its clients before its `pre_stop` hooks have run.
 fn drain_time(store: &Store, container: ContainerId) -> Option<Millis> {
-    let record = store.state.container(container)?;
+    let record = store.state.container(container).filter(|record| !record.is_primary())?;
     let desired_state =
         store.state.services().get(&record.service).map(|service| service.desired_state);
     let spec = store.projects.spec_of_template(&record.service, record.template_hash)?;

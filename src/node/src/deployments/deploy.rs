@@ -27,6 +27,7 @@ use super::{
     decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
+    identity::identity_errors,
     init::{self, obsolete_init_containers},
     lookup::{dependents_by_job, refuse_during_removal},
     new_replicas::plan_new_replicas,
@@ -259,6 +260,7 @@ fn deployment_errors(
     errors.extend(secret_errors(store, project, selected));
     errors.extend(route_errors(store, project, selected));
     errors.extend(federation_errors(store, project));
+    errors.extend(identity_errors(store, project, overlay));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
     let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
     errors.extend(backup_errors(&store.state, project, deployed, has_secret));

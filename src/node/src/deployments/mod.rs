@@ -10,6 +10,7 @@ pub(super) mod deploy;
 mod failed_versions;
 mod federation;
 pub(super) mod http_routes;
+pub(super) mod identity;
 pub(super) mod init;
 pub(super) mod lookup;
 pub(super) mod migrate;

@@ -3,12 +3,16 @@
 mod changes;
 mod jobs;
 mod observed;
+mod primary;
 mod redundancy;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage};
+use fizz_cluster::{
+    state::{ContainerRecord, DesiredState, ServiceRecord, Stage},
+    topology::Primaries,
+};
 use fizz_model::{
     Millis, ProjectName, ServiceKey, WallTime,
     spec::{HttpRoute, ServiceSpec},
@@ -32,6 +36,7 @@ pub(super) struct ClusterIndex<'a> {
     /// The services whose data is being moved.
     pub(super) moving: BTreeSet<&'a ServiceKey>,
     login_services: BTreeSet<ServiceKey>,
+    primaries: Primaries<'a>,
 }
 
 impl<'a> ClusterIndex<'a> {
@@ -48,7 +53,8 @@ impl<'a> ClusterIndex<'a> {
             let routes = project.route_targets().flat_map(|spec| spec.x_fizz.forwarding_routes());
             routes.filter_map(|route| login_service(&project.name, route))
         });
-        Self { containers, moving, login_services: login_services.collect() }
+        let primaries = Primaries::new(&view.state, |node| view.unreachable_state(node).is_none());
+        Self { containers, moving, login_services: login_services.collect(), primaries }
     }
 }
 
@@ -91,7 +97,7 @@ pub(super) fn assess(
         let (lost, live) = own.partition(|container| view.is_dead(container.node));
         let spec = spec.map(AsRef::as_ref);
         let service = Service { view, cluster, key, record, spec, live, lost, now };
-        let mut verdict = service.verdict();
+        let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
         }

@@ -9,7 +9,19 @@ use fizz_model::{
 use serde::{Deserialize, Serialize};
 
 use super::service::{ServiceRecord, Stage, Template};
-use crate::state::{codec_error::CodecError, lists::List};
+use crate::state::{
+    codec_error::CodecError,
+    encoding_version::{EncodingVersion, Feature},
+    lists::List,
+};
+
+/// `x-fizz.primary`, and its result in the records of containers.
+#[doc(hidden)]
+pub const PRIMARY_CHECKS: Feature =
+    Feature { name: "primary checks", encoding_version: EncodingVersion(12), first_release: "0.5" };
+
+/// The bit of the encoded state that is set while a container passes its primary check.
+const PRIMARY_BIT: u8 = 0x80;
 
 /// The reason for the state of a paused container. The encoding has no field for a pause, and earlier releases show
 /// this text.
@@ -77,6 +89,8 @@ pub struct ContainerRecord {
     /// Whether it has a health check, from its service or its image. If a running container gets its first
     /// health check, it keeps serving until the first result.
     pub has_health_check: bool,
+    /// Whether it has passed the primary check of its service in its last run. See [`Self::is_primary`].
+    pub passes_primary_check: bool,
     /// Its published ports.
     pub ports: Vec<ObservedPort>,
     /// Its addresses by network.
@@ -84,6 +98,13 @@ pub struct ContainerRecord {
 }
 
 impl ContainerRecord {
+    /// Whether it runs and passes its service's primary check. It may be unhealthy or terminating. The record of a dead
+    /// node stays as it was, so `topology::Primaries` decides which replica gets connections.
+    #[must_use]
+    pub fn is_primary(&self) -> bool {
+        self.passes_primary_check && self.state.is_up()
+    }
+
     /// Whether it runs and is about to stop while its service continues. Never true for a container of `fizz run`.
     #[must_use]
     pub fn is_terminating(&self) -> bool {
@@ -247,6 +268,7 @@ impl ContainerRecord {
             liveness_failed: false,
             stopped_on_request: false,
             has_health_check: false,
+            passes_primary_check: false,
             ports: vec![],
             addresses: BTreeMap::new(),
         }
@@ -376,7 +398,7 @@ impl From<&ContainerRecord> for ContainerEncoding {
             image: container.image.as_ref().map(ToString::to_string),
             command: container.command.clone(),
             runtime_id: container.runtime_id.as_ref().map(ToString::to_string),
-            state,
+            state: if container.passes_primary_check { state | PRIMARY_BIT } else { state },
             state_since: container.state_since.0,
             created: container.created.0,
             reason: container.reason.as_ref().map(ToString::to_string),
@@ -399,7 +421,7 @@ impl ContainerEncoding {
         self,
         id: ContainerId,
     ) -> Result<ContainerRecord, CodecError> {
-        let state = match self.state {
+        let state = match self.state & !PRIMARY_BIT {
             0 => ContainerState::Pending,
             1 => ContainerState::Running,
             2 => ContainerState::Healthy,
@@ -444,6 +466,7 @@ impl ContainerEncoding {
             liveness_failed: self.liveness_failed,
             stopped_on_request: self.stopped_on_request,
             has_health_check: self.has_health_check,
+            passes_primary_check: self.state & PRIMARY_BIT != 0,
             ports: self.ports.0.into_iter().map(port).collect(),
             addresses: self.addresses.0.into_iter().collect(),
         })

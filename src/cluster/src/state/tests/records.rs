@@ -30,3 +30,16 @@ fn a_healthy_terminating_container_gets_no_new_connections() {
     assert_eq!(conditions(record(S::Healthy, 0, true)), [false, true, false], "it is terminating");
     assert_eq!(conditions(record(S::Stopped, 1, true)), [false, false, false]);
 }
+
+#[test]
+fn only_the_record_of_a_primary_needs_the_encoding_version_of_primary_checks() {
+    let id = ContainerId(1);
+    for (passes_primary_check, version) in [(false, 1), (true, 12)] {
+        let record = ContainerRecord { passes_primary_check, ..container(id, 1) };
+        let change = Change::Container(id, Some(Arc::new(record)));
+        let update = ClusterState::new(WriterId(1)).write(change, WallTime(0));
+        let write = &update.writes()[0];
+        let bytes = crate::state::encode_write(write).unwrap();
+        assert_eq!((bytes[0], &crate::state::decode_write(&bytes).unwrap()), (version, write));
+    }
+}

@@ -88,7 +88,10 @@ enum ReplicaSet {
     Service(usize),
     /// A service by an alias that exists on this network only.
     Alias(usize, NetworkIndex),
+    /// A container, if it is ready.
     Replica(usize),
+    /// A container, ready or not.
+    Member(usize),
 }
 
 impl ClientView<'_> {
@@ -119,9 +122,9 @@ impl ClientView<'_> {
             NameTarget::Service(service) => {
                 self.answer_addresses(&[ReplicaSet::Service(*service)], apex)
             }
-            NameTarget::Replicas(replicas) => {
-                let replica_sets: Vec<ReplicaSet> =
-                    replicas.iter().map(|replica| ReplicaSet::Replica(*replica)).collect();
+            target @ (NameTarget::Replicas(_) | NameTarget::Role(_)) => {
+                let mut replica_sets = vec![];
+                self.add_target(target, &mut replica_sets);
                 self.answer_addresses(&replica_sets, apex)
             }
             NameTarget::Port { service, number } => self.answer_srv(*service, *number, apex),
@@ -140,14 +143,17 @@ impl ClientView<'_> {
         let mut exists = false;
         match project_entry.map(|entry| (entry, &entry.target)) {
             None | Some((_, NameTarget::EmptyNonTerminal)) => {}
-            Some((entry, NameTarget::Port { .. })) if self.may_resolve(entry) => {
+            // An alias must not add addresses to those of a role.
+            Some((entry, NameTarget::Port { .. } | NameTarget::Role(_)))
+                if self.may_resolve(entry) =>
+            {
                 return Some(self.answer_entry(entry, SoaZone::Root));
             }
             Some((_, NameTarget::Port { .. })) => exists = true,
             Some((entry, target)) => {
                 exists = true;
                 if self.may_resolve(entry) {
-                    target.add_to(&mut replica_sets);
+                    self.add_target(target, &mut replica_sets);
                 }
             }
         }
@@ -179,6 +185,28 @@ impl ClientView<'_> {
                 Some(self.answer_entry(entry, SoaZone::Root))
             }
             Some(_) => Some(Answer::NxDomain(SoaZone::Root)),
+        }
+    }
+
+    /// Adds the replicas that a name stands for.
+    fn add_target(&self, target: &NameTarget, replica_sets: &mut Vec<ReplicaSet>) {
+        match target {
+            NameTarget::Service(service) => replica_sets.push(ReplicaSet::Service(*service)),
+            NameTarget::Replicas(containers) => {
+                let rank = |index: usize| self.zone.replicas[index].rank;
+                let best = containers.iter().map(|index| rank(*index)).max();
+                // A container that is not the best one still finds itself, as one that is not ready does.
+                replica_sets.extend(containers.iter().map(|&index| {
+                    match Some(rank(index)) == best {
+                        true => ReplicaSet::Member(index),
+                        false => ReplicaSet::Replica(index),
+                    }
+                }));
+            }
+            NameTarget::Role(containers) => {
+                replica_sets.extend(containers.iter().copied().map(ReplicaSet::Member));
+            }
+            NameTarget::EmptyNonTerminal | NameTarget::Port { .. } => {}
         }
     }
 
@@ -300,12 +328,13 @@ impl ClientView<'_> {
                 let ready = &self.zone.services[service].ready;
                 ready.get(&network).into_iter().flatten().for_each(visit);
             }
-            ReplicaSet::Replica(replica) => {
+            ReplicaSet::Replica(replica) | ReplicaSet::Member(replica) => {
                 let container = &self.zone.replicas[replica];
+                let is_found = container.ready || matches!(replica_set, ReplicaSet::Member(_));
                 let shared = container
                     .addresses
                     .iter()
-                    .filter(|entry| container.ready && self.shares_network(entry.0));
+                    .filter(|entry| is_found && self.shares_network(entry.0));
                 shared.for_each(|(_, addresses)| {
                     visit(&ReadyReplica {
                         replica: Some(replica),
@@ -327,6 +356,7 @@ impl ClientView<'_> {
                 client.service == Some(service) && client.fqdn.is_some()
             }
             ReplicaSet::Replica(other) => other == replica,
+            ReplicaSet::Member(_) => false,
         };
         let (_, addresses) = client.addresses.first().filter(|_| is_in_set)?;
         Some(ReadyReplica {
@@ -419,18 +449,6 @@ impl ClientView<'_> {
             Answer::NoData(apex)
         } else {
             Answer::Found { records, additional }
-        }
-    }
-}
-
-impl NameTarget {
-    fn add_to(&self, replica_sets: &mut Vec<ReplicaSet>) {
-        match self {
-            Self::Service(service) => replica_sets.push(ReplicaSet::Service(*service)),
-            Self::Replicas(replicas) => {
-                replica_sets.extend(replicas.iter().map(|replica| ReplicaSet::Replica(*replica)))
-            }
-            Self::EmptyNonTerminal | Self::Port { .. } => {}
         }
     }
 }

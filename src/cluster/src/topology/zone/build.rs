@@ -9,7 +9,7 @@ use std::{
 use fizz_model::{ServiceKey, ServiceName};
 
 use super::{
-    Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Service, Zone, ZoneInputs,
+    Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Role, Service, Zone, ZoneInputs,
     index::{
         ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
         ServiceEntry,
@@ -51,6 +51,8 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
     inputs.imports.iter().for_each(|import| builder.add_import(import));
     builder.add_services(inputs, networks);
     builder.add_replicas(inputs);
+    builder.add_host_names(inputs);
+    builder.add_roles(inputs);
     builder.zone
 }
 
@@ -229,10 +231,46 @@ impl<'a> Builder<'a> {
                 addresses,
                 internal_only,
                 ready,
+                rank: (replica.reachable, ready, replica.member.is_up),
                 fqdn,
                 reverse,
             };
             self.zone.replicas.push(container_entry);
+        }
+    }
+
+    /// Adds the host names of replicas. The name of another service stays that service's.
+    fn add_host_names(&mut self, inputs: &ZoneInputs) {
+        for (index, replica) in inputs.replicas.iter().enumerate() {
+            let Some((host, _)) = replica.member.host_name.as_ref().zip(replica.slot) else {
+                continue;
+            };
+            let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
+            let networks = self.zone.replicas[index].addresses.iter().map(|it| it.0).collect();
+            if self.fqdn(&name).is_some() {
+                self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
+            }
+        }
+    }
+
+    /// Adds the names of roles. They exist even if no replica has the role, so that no other server is asked.
+    fn add_roles(&mut self, inputs: &ZoneInputs) {
+        for service in inputs.services.iter().filter(|service| service.has_primary) {
+            let Some(index) = self.services.get(&service.key) else { continue };
+            let networks = self.zone.services[*index].networks.clone();
+            for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
+                let has_role = |(_, replica): &(usize, &Replica)| {
+                    (&replica.key, replica.member.role) == (&service.key, Some(role))
+                        && replica.reachable
+                        && replica.slot.is_some()
+                };
+                let replicas = inputs.replicas.iter().enumerate().filter(has_role);
+                let target = NameTarget::Role(replicas.map(|(index, _)| index).collect());
+                let name = format!("{label}.{}", name_in_domain(&service.key));
+                if self.fqdn(&name).is_some() {
+                    self.insert_name(&name, &networks, target);
+                }
+            }
         }
     }
 
@@ -266,7 +304,10 @@ impl<'a> Builder<'a> {
                     (existing @ NameTarget::EmptyNonTerminal, target) => *existing = target,
                     // If names differ only by case, the first one wins.
                     (
-                        NameTarget::Service(_) | NameTarget::Replicas(_) | NameTarget::Port { .. },
+                        NameTarget::Service(_)
+                        | NameTarget::Replicas(_)
+                        | NameTarget::Role(_)
+                        | NameTarget::Port { .. },
                         _,
                     ) => {}
                 }

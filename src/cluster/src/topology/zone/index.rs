@@ -51,6 +51,8 @@ pub(super) struct ContainerEntry {
     pub(super) internal_only: bool,
     /// Whether others find it: it is reachable, and healthy or a starting replica of a service without healthy ones.
     pub(super) ready: bool,
+    /// Of several containers of one replica, those with the highest rank have its names: reachable, ready, running.
+    pub(super) rank: (bool, bool, bool),
     /// Its full name in the domain.
     pub(super) fqdn: Option<Arc<str>>,
     /// The name in the PTR records of its addresses.
@@ -99,6 +101,8 @@ pub(super) enum NameTarget {
     Service(usize),
     /// There are several while one replaces another.
     Replicas(Vec<usize>),
+    /// The containers that have a role.
+    Role(Vec<usize>),
     Port {
         service: usize,
         number: u16,

@@ -85,6 +85,8 @@ pub struct Service {
     pub search_domains: Vec<String>,
     /// The published and exposed ports.
     pub ports: Vec<ServicePort>,
+    /// Whether it has a primary check, and so the names `primary.SERVICE` and `replicas.SERVICE`.
+    pub has_primary: bool,
 }
 
 /// A port with SRV records.
@@ -118,6 +120,30 @@ pub struct Replica {
     pub starting: bool,
     /// Whether its node can be reached.
     pub reachable: bool,
+    /// What decides about its names as one replica among others.
+    pub member: Member,
+}
+
+/// What decides about the names of a single replica.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Member {
+    /// A name that resolves in its project as its number does.
+    pub host_name: Option<String>,
+    /// Whether it runs.
+    pub is_up: bool,
+    /// Its role, if its service has a primary check.
+    pub role: Option<Role>,
+}
+
+/// The role of a replica in a service with a primary check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// It is the only one that passes the check.
+    Primary,
+    /// It is healthy, and does not pass the check.
+    Replica,
 }
 
 /// A container's addresses on a network.

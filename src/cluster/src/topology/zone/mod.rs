@@ -6,7 +6,9 @@
 //! here; messages are encoded elsewhere.
 //!
 //! - `SERVICE.PROJECT.fizz.internal`: the service's healthy and reachable replicas. An import has such a name, too.
-//! - `N.SERVICE.PROJECT.fizz.internal`: a single replica.
+//! - `N.SERVICE.PROJECT.fizz.internal`: a single replica, healthy or not. So is `HOST.PROJECT.fizz.internal`, if the
+//!   replica has a host name of its own.
+//! - `primary.SERVICE.PROJECT.fizz.internal` and `replicas.SERVICE.PROJECT.fizz.internal`: the replicas with these roles.
 //! - `_PORT._PROTOCOL.SERVICE.PROJECT.fizz.internal`: the ports of the service (SRV, RFC 2782).
 //! - `NODE.fizz.internal`: a node.
 //!
@@ -29,7 +31,8 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 pub use index::Zone;
 pub use inputs::{
-    AddressOrder, Addresses, Host, Import, NetworkName, Replica, Service, ServicePort, ZoneInputs,
+    AddressOrder, Addresses, Host, Import, Member, NetworkName, Replica, Role, Service,
+    ServicePort, ZoneInputs,
 };
 pub use name::{DOMAIN, DnsName};
 pub use question::{

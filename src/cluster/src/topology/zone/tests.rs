@@ -38,6 +38,7 @@ fn service(full: &str, networks: &[(&str, &[&str])]) -> Service {
         resolvers: vec![],
         search_domains: vec![],
         ports: vec![],
+        has_primary: false,
     }
 }
 
@@ -60,6 +61,7 @@ fn replica(full: &str, slot: u32, node: NodeId, network_addresses: &[(&str, [u8;
         healthy: true,
         starting: false,
         reachable: true,
+        member: Member::default(),
         key,
     }
 }
@@ -245,7 +247,7 @@ fn only_healthy_reachable_replicas_are_returned_and_a_service_without_any_still_
     assert_eq!(a_records(&Zone::new(&inputs), WEB_SHOP, "db"), "2.21", "who is not well may ask");
     inputs.replicas[1].reachable = false;
     let zone = Zone::new(&inputs);
-    for name in ["web", "1.web", "2.web", "shop-web-1", "web.shop.fizz.internal"] {
+    for name in ["web", "shop-web-1", "web.shop.fizz.internal"] {
         assert_eq!(a_records(&zone, DB_SHOP, name), "no data", "{name}");
     }
     assert_eq!(a_records(&zone, WEB_BLOG, "gone"), "no data", "it was scaled to nothing");
@@ -258,7 +260,7 @@ fn a_container_that_is_not_healthy_finds_itself() {
     let mut inputs = inputs();
     inputs.replicas[2].healthy = false;
     let zone = Zone::new(&inputs);
-    for name in ["db", "1.db", "shop-db-1", "db.shop.fizz.internal"] {
+    for name in ["db", "shop-db-1", "db.shop.fizz.internal"] {
         assert_eq!(a_records(&zone, DB_SHOP, name), "2.21", "{name}");
         assert_eq!(a_records(&zone, WEB_SHOP, name), "no data", "{name}");
     }
@@ -281,6 +283,26 @@ fn during_a_replacement_the_replicas_name_resolves_to_the_ready_container() {
     next.name = "shop-web-1-next".parse().unwrap();
     inputs.replicas.push(next);
     assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "1.web"), "2.99");
+}
+
+#[test]
+fn the_number_and_the_host_name_of_a_replica_resolve_in_any_state() {
+    let mut inputs = inputs();
+    inputs.replicas[0].healthy = false;
+    inputs.replicas[0].member.host_name = Some("Web1".into());
+    inputs.replicas[1].reachable = false;
+    inputs.replicas[1].member.host_name = Some("db".into());
+    let zone = Zone::new(&inputs);
+    for name in ["1.web", "web1", "web1.shop.fizz.internal"] {
+        assert_eq!(a_records(&zone, DB_SHOP, name), "1.11", "{name}");
+    }
+    assert_eq!(a_records(&zone, DB_SHOP, "2.web"), "2.11");
+    assert_eq!(a_records(&zone, WEB_SHOP, "db"), "2.21", "a service keeps its name");
+    assert_eq!(a_records(&zone, WEB_BLOG, "web1"), "forward", "the name is the project's");
+    let mut successor = replica("web.shop", 2, LOCAL_NODE, &[("shop", [1, 99])]);
+    successor.healthy = false;
+    inputs.replicas.push(successor);
+    assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "2.web"), "1.99");
 }
 
 #[test]
@@ -546,8 +568,8 @@ fn names() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// No answer has an address on a network that the client is not on, or one of another replica that is not ready. No name of the
-    /// cluster is forwarded.
+    /// No answer has an address on a network that the client is not on, or, except by its number, one of another replica
+    /// that is not ready. No name of the cluster is forwarded.
     #[test]
     fn no_answer_leaves_the_clients_networks_and_no_cluster_name_is_forwarded(
         name in names(),
@@ -570,8 +592,9 @@ proptest! {
         prop_assert!(!is_cluster_name || !matches!(answer, Answer::Forward(_)), "{} is forwarded", name);
         let Answer::Found { records, additional } = answer else { return Ok(()) };
         prop_assert!(!records.is_empty());
+        let is_number = name.starts_with(|first: char| first.is_ascii_digit());
         let is_ready_by_address: BTreeMap<IpAddr, bool> = inputs.replicas.iter().flat_map(|replica| {
-            let is_ready = (replica.healthy && replica.reachable) || std::ptr::eq(replica, client_replica);
+            let is_ready = is_number || (replica.healthy && replica.reachable) || std::ptr::eq(replica, client_replica);
             let shared_networks = replica.networks.iter().filter(|(net, _)| client_replica.networks.contains_key(net));
             shared_networks.flat_map(move |(_, addresses)| {
                 [(IpAddr::V4(addresses.v4.unwrap()), is_ready), (IpAddr::V6(addresses.v6.unwrap()), is_ready)]

@@ -57,6 +57,7 @@ function Replica({ container }: { container: Container }): JSX.Element {
           <span class="muted">{container.project}/</span>
           {container.service} <span class="muted">{container.slot}</span>
         </span>
+        {container.role === "primary" && <span class="tag">primary</span>}{" "}
         {container.canary && <span class="tag">canary</span>}{" "}
         <small class={tone === "good" ? "unseen" : undefined}>{label}</small>
       </a>

@@ -77,7 +77,8 @@ function Replicas({ service }: { service: Service }): JSX.Element {
                 title: "Name",
                 cell: (it) => (
                   <>
-                    {it.name} {it.canary && <span class="tag">canary</span>}
+                    {it.name} {it.role && <span class="tag">{it.role}</span>}{" "}
+                    {it.canary && <span class="tag">canary</span>}
                   </>
                 ),
               },

@@ -185,6 +185,7 @@ impl Executor {
             | Effect::Reply(..)
             | Effect::Notify(_)
             | Effect::Probe { .. }
+            | Effect::ProbePrimary { .. }
             | Effect::Send { .. }
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)

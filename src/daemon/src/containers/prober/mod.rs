@@ -16,7 +16,7 @@ use bytes::Bytes;
 use fizz_io::http_client;
 use fizz_model::{
     ContainerId, Millis, RuntimeId,
-    spec::{HealthTest, HttpCheck},
+    spec::{HealthTest, HttpCheck, PrimaryCheck},
 };
 use fizz_node::{Event, HealthCheckResult};
 use fizz_runtime::{ExecRequest, Reply, Runtime, RuntimeError};
@@ -53,6 +53,7 @@ pub(crate) struct Prober {
     direct: Option<Arc<DirectChecks>>,
     redactors: Redactors,
     tasks: Tasks,
+    primary_tasks: Tasks,
 }
 
 /// The container to check.
@@ -79,6 +80,7 @@ impl Prober {
             direct: services.config.runtime.direct_checks.then(Arc::default),
             redactors: Redactors::new(&services.node.views, &services.vault),
             tasks: tasks.group(PROBES_MAX),
+            primary_tasks: tasks.group(PROBES_MAX),
         }
     }
 
@@ -90,6 +92,17 @@ impl Prober {
             let result = prober.probe(&target, test, time_limit).await;
             // This fails only while the daemon stops.
             let _ = prober.events.send(Event::HealthChecked(container, result)).await;
+        });
+    }
+
+    /// Starts a primary check, whose result is [`Event::PrimaryChecked`]. It does not queue behind health checks, which
+    /// may hang.
+    pub(crate) fn start_primary_probe(&self, target: ProbeTarget, check: PrimaryCheck) {
+        let prober = self.clone();
+        self.primary_tasks.spawn("primary probe", async move {
+            let result = prober.run_test(&target, check.test, check.timeout).await;
+            // This fails only while the daemon stops.
+            let _ = prober.events.send(Event::PrimaryChecked(target.container, result)).await;
         });
     }
 

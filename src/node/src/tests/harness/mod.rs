@@ -190,6 +190,7 @@ impl Harness {
             | Effect::Fetch(_)
             | Effect::UnwrapKey(..)
             | Effect::ReattachOverlay { .. }
+            | Effect::ProbePrimary { .. }
             | Effect::WrapKey(..)
             | Effect::RotateKey
             | Effect::FetchLockKey(_)

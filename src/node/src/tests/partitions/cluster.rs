@@ -610,6 +610,7 @@ impl Cluster {
             | Effect::Remove { .. }
             | Effect::TearDown { .. }
             | Effect::Inspect(..) => self.run_operation(index, effect),
+            Effect::ProbePrimary { .. } => unreachable!("primary checks need a mesh"),
             Effect::Probe { container, test, .. } => {
                 let passed = test == HealthTest::Shell("true".into());
                 let result = HealthCheckResult { passed, output: "checked".into() };

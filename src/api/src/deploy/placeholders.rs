@@ -1,0 +1,22 @@
+//! Turns on the placeholders of Docker Swarm in a deployment.
+
+use fizz_cluster::state::ClusterState;
+use fizz_compose::placeholders;
+use fizz_node::{DeployRequest, FieldError, PLACEHOLDERS};
+
+/// Has the placeholders of a request expanded, or returns a warning if some nodes are too old for that. The rotation of
+/// a secret leaves the deployed definitions as they are.
+pub(super) fn enable(state: &ClusterState, request: &mut DeployRequest) -> Option<FieldError> {
+    if request.only_secrets {
+        return None;
+    }
+    let Err(error) = state.supports(PLACEHOLDERS) else {
+        placeholders::enable(&mut request.model);
+        return None;
+    };
+    let message = format!(
+        "containers get the text of their placeholders, because {error}; deploy again after the upgrade"
+    );
+    placeholders::enable(&mut request.model.clone())
+        .then(|| FieldError::new(&["services"], message))
+}

@@ -1,0 +1,115 @@
+//! Primary checks of this node's containers. A result only sets the role in the container's record, and never causes a
+//! restart. The checks go on while a container stops, as its `pre_stop` hook may hand the role to another replica.
+
+use fizz_cluster::state::PRIMARY_CHECKS;
+use fizz_model::{ContainerId, Millis, MonotonicTime, spec::PrimaryCheck};
+
+use super::ContainerAgent;
+use crate::{HealthCheckResult, Now, store::Store};
+
+/// The time until a primary that has failed the check is checked again, unless its interval is shorter.
+const RETRY_DELAY: Millis = Millis(100);
+
+/// The state of the primary checks of one run of a container.
+#[derive(Clone, Debug)]
+pub(super) struct PrimaryMonitor {
+    pub(super) check: PrimaryCheck,
+    /// When the next check is due; `None` while one runs.
+    pub(super) due: Option<MonotonicTime>,
+    /// The number of failures in a row.
+    failures: u32,
+}
+
+impl PrimaryMonitor {
+    /// Ends a check, which may have no result. Returns whether the container is the primary now.
+    fn finish(&mut self, passed: Option<bool>, was_primary: bool, now: MonotonicTime) -> bool {
+        self.failures = match passed {
+            Some(true) => 0,
+            Some(false) => self.failures.saturating_add(1),
+            None => self.failures,
+        };
+        let is_primary =
+            passed == Some(true) || (was_primary && self.failures < self.check.retries);
+        let is_in_doubt = is_primary && passed == Some(false);
+        let interval = self.check.interval;
+        self.due = Some(now + if is_in_doubt { interval.min(RETRY_DELAY) } else { interval });
+        is_primary
+    }
+}
+
+impl ContainerAgent {
+    /// Starts, replaces or ends the primary checks of a running container, as its service's definition says.
+    pub(super) fn update_primary_monitor(&mut self, store: &mut Store, id: ContainerId, now: Now) {
+        let Some(record) = store.state.container(id).filter(|it| it.one_off.is_none()) else {
+            return;
+        };
+        let Some(current) = store.projects.spec_of(&record.service) else { return };
+        let Some(container) = self.containers.get_mut(&id).filter(|it| it.alive) else { return };
+        let Some(current) = &current.x_fizz.primary else {
+            container.primary_monitor = None;
+            return store.update_container_record(id, now, |it| it.passes_primary_check = false);
+        };
+        // During a rollout, the new check may not work with the old version.
+        let own = store.projects.spec_of_template(&record.service, record.template_hash);
+        let check = own.and_then(|spec| spec.x_fizz.primary.as_ref()).unwrap_or(current);
+        if container.primary_monitor.as_ref().is_none_or(|monitor| monitor.check != *check) {
+            container.primary_monitor = Some(PrimaryMonitor {
+                check: check.clone(),
+                due: Some(now.monotonic),
+                failures: 0,
+            });
+        }
+    }
+
+    /// Applies the result of a primary check.
+    pub(crate) fn primary_checked(
+        &mut self,
+        store: &mut Store,
+        id: ContainerId,
+        result: Option<HealthCheckResult>,
+        now: Now,
+    ) {
+        let Some(container) = self.containers.get_mut(&id) else { return };
+        container.is_probing_primary = false;
+        // The result does not count if the check started for an earlier run or by an earlier definition.
+        let monitor = container.primary_monitor.as_mut().filter(|monitor| monitor.due.is_none());
+        let Some((monitor, record)) = monitor.zip(store.state.container(id)) else { return };
+        let passed = result.map(|it| it.passed).filter(|passed| *passed || !container.paused);
+        let was_primary = record.passes_primary_check;
+        // During the trial of an upgrade, the previous release must be able to read the record.
+        let is_primary = monitor.finish(passed, was_primary, now.monotonic)
+            && PRIMARY_CHECKS.encoding_version <= store.state.encoding_version_max();
+        if is_primary != was_primary {
+            store.work_queue.enqueue(&record.service.project);
+            store.update_container_record(id, now, |it| it.passes_primary_check = is_primary);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_model::spec::HealthTest;
+
+    use super::*;
+
+    #[test]
+    fn a_primary_keeps_its_role_until_quick_retries_have_failed_too() {
+        let test = HealthTest::Shell("true".into());
+        let check = PrimaryCheck { test, interval: Millis(1000), timeout: Millis(1), retries: 2 };
+        let mut monitor = PrimaryMonitor { check, due: None, failures: 0 };
+        let mut is_primary = false;
+        for (passed, expected) in [
+            (Some(false), (false, 1000)),
+            (Some(true), (true, 1000)),
+            (Some(false), (true, 100)),
+            (Some(true), (true, 1000)),
+            (Some(false), (true, 100)),
+            (None, (true, 1000)),
+            (Some(false), (false, 1000)),
+            (None, (false, 1000)),
+        ] {
+            is_primary = monitor.finish(passed, is_primary, MonotonicTime(0));
+            assert_eq!((is_primary, monitor.due.unwrap().0), expected);
+        }
+    }
+}

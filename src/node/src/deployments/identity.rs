@@ -1,0 +1,60 @@
+//! Whether the cluster can give the replicas of a deployment their placeholders and their roles.
+
+use fizz_cluster::state::{EncodingVersion, Feature, PRIMARY_CHECKS};
+use fizz_model::spec::{NetworkMode, Placeholder, ProjectSpec, ServiceSpec};
+
+use super::overlay::overlay_unavailable_reason;
+use crate::{FieldError, store::Store};
+
+/// `x-fizz.placeholders`, and volumes with the slot in their names.
+#[doc(hidden)]
+pub const PLACEHOLDERS: Feature = Feature {
+    name: "Swarm's placeholders",
+    encoding_version: EncodingVersion(12),
+    first_release: "0.5",
+};
+
+/// The reasons why a project cannot have its placeholders and primary checks. `overlay`: whether its networks will span
+/// the nodes.
+pub(super) fn identity_errors(
+    store: &Store,
+    project: &ProjectSpec,
+    overlay: bool,
+) -> Vec<FieldError> {
+    let too_old = store.state.supports(PLACEHOLDERS).err().map(|error| error.to_string());
+    let mut errors = vec![];
+    for (name, spec) in &project.services {
+        let error =
+            |key, message| FieldError::new(&["services", name.as_str(), "x-fizz", key], message);
+        let unsupported = too_old.clone().filter(|_| spec.x_fizz.placeholders);
+        errors.extend(unsupported.map(|message| error("placeholders", message)));
+        errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
+    }
+    for (key, volume) in &project.volumes {
+        let unsupported = too_old.clone().filter(|_| volume.name.contains(Placeholder::SLOT));
+        errors.extend(unsupported.map(|it| FieldError::new(&["volumes", key, "name"], it)));
+    }
+    errors
+}
+
+fn primary_error(store: &Store, spec: &ServiceSpec, overlay: bool) -> Option<String> {
+    spec.x_fizz.primary.as_ref()?;
+    if let Err(error) = store.state.supports(PRIMARY_CHECKS) {
+        Some(error.to_string())
+    } else if spec.deploy.mode.is_job() {
+        Some("a job has no primary; remove this check".to_owned())
+    } else if !matches!(spec.container.network, NetworkMode::Networks(_)) {
+        Some(
+            "only replicas on the project's networks can be routed to; remove `network_mode`"
+                .to_owned(),
+        )
+    } else if overlay {
+        None
+    } else {
+        let reason = overlay_unavailable_reason(store).unwrap_or_else(|| {
+            "the project is not in the mesh yet: run `fizz up` for all its services".to_owned()
+        });
+        let advice = if store.cluster.is_joined() { "" } else { "; run `fizz init`" };
+        Some(format!("connections are routed to the primary in the mesh, but {reason}{advice}"))
+    }
+}
