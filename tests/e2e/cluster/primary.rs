@@ -46,7 +46,7 @@ impl Shop {
 
     /// The replica that answers at a name, or nothing.
     fn answer_at(&self, name: &str) -> String {
-        self.in_client(&format!("wget -qO- -T 2 http://{name}/; true"))
+        self.in_client(&format!("timeout 2 wget -qO- http://{name}/; true"))
     }
 
     fn address_count(&self, name: &str) -> usize {
