@@ -21,6 +21,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz.job", "timeout") => json!("5m"),
         ("x-fizz", "pre_deploy") => json!({"service": "db"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
+        ("x-fizz", "group") => json!("db"),
         ("x-fizz", "partition") => json!("singleton"),
         ("x-fizz", "placement") => json!({"nodes": ["a"]}),
         ("deploy.placement", "constraints") => json!(["node.labels.disk == ssd"]),

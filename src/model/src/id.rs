@@ -101,6 +101,12 @@ name! {
 }
 
 name! {
+    /// The name of a group of replicas within its project: `x-fizz.group`.
+    GroupName, "a group name", is_name_char, is_name_char,
+    "use 1 to 128 letters, digits, `.`, `-` and `_`"
+}
+
+name! {
     /// The name of a container in its runtime.
     ContainerName, "a container name", |c| c.is_ascii_alphanumeric(), is_name_char,
     "use 2 to 128 letters, digits, `.`, `-` and `_`, beginning with a letter or a digit"

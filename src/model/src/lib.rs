@@ -36,7 +36,7 @@ pub use credential_text::{CredentialKind, CredentialTextError};
 pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
 pub use host::HostName;
 pub use id::{
-    ChannelName, ClusterId, ContainerId, ContainerName, ContentHash, GrantName, ImageId,
+    ChannelName, ClusterId, ContainerId, ContainerName, ContentHash, GrantName, GroupName, ImageId,
     InvalidName, LinkId, NeighbourName, NodeId, NodeName, ProjectName, PublicKey, SecretName,
     SecretVersion, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TokenId,
 };

@@ -17,6 +17,7 @@ mod effect;
 mod event;
 mod federation;
 mod gc;
+mod groups;
 pub mod health;
 mod host;
 mod membership;

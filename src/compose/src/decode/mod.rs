@@ -98,6 +98,7 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     };
     if mode == DecodeMode::Complete {
         x_fizz::http::check_project(root, &project);
+        x_fizz::group::check_project(root, &project);
     }
     Some(project)
 }

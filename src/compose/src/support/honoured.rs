@@ -277,6 +277,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.x-fizz", CONFINED),
     ("services.*.x-fizz.cron", CONFINED),
     ("services.*.x-fizz.disposable", CONFINED),
+    ("services.*.x-fizz.group", CONFINED),
     ("services.*.x-fizz.health", CONFINED),
     ("services.*.x-fizz.http", CONFINED),
     ("services.*.x-fizz.job", CONFINED),

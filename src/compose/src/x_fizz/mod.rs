@@ -6,6 +6,7 @@
 
 pub(super) mod backup;
 pub(super) mod federation;
+pub(super) mod group;
 pub(super) mod http;
 mod keys;
 pub(super) mod volume;
@@ -52,6 +53,7 @@ pub(super) fn service(
             .filter_map(|item| item.name::<NodeName>().map(|name| name.to_string()))
             .collect(),
         affinities: affinities(&placement, names, service_name),
+        group: cursor.key("group").name(),
         partition: partition(&cursor),
         ingress: ingress(&cursor.key("ingress")),
         http: http::routes(service, &|name| names.service(name.text()?, name)),
@@ -70,10 +72,11 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 12] = [
     "cron",
     "disposable",
     "export",
+    "group",
     "health",
     "http",
     "ingress",

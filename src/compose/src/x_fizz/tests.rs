@@ -194,6 +194,23 @@ fn invalid_settings_are_errors() {
 }
 
 #[test]
+fn a_member_of_a_group_is_a_numbered_replica_that_is_replaced_by_itself() {
+    let member = |deploy| decode_web(json!({"deploy": deploy, "x-fizz": {"group": "db"}}));
+    assert_eq!(member(json!({"replicas": 3})).unwrap().x_fizz.group, "db".parse().ok());
+    for (deploy, message) in [
+        (json!({"mode": "global"}), "group: a group needs a fixed number of members"),
+        (json!({"mode": "replicated-job"}), "group: a job ends by itself"),
+        (json!({"update_config": {"parallelism": 0}}), "parallelism: the members of a group"),
+        (json!({"rollback_config": {"order": "start-first"}}), "order: a member of a group never"),
+    ] {
+        let error = member(deploy).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+    let error = decode_web(json!({"x-fizz": {"group": "a b"}})).unwrap_err();
+    assert!(error.contains("a group name"), "{error}");
+}
+
+#[test]
 fn two_health_checks_contradict_each_other() {
     let http = json!({"health": {"http": {"port": 80}}});
     let test = json!({"test": ["CMD", "true"]});

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnet::IpNet;
 
 use super::{BackupSpec, HttpRoute};
-use crate::{Millis, NeighbourName, Schedule, ServiceName, TimeZone};
+use crate::{GroupName, Millis, NeighbourName, Schedule, ServiceName, TimeZone};
 
 /// `export` of a service: the other clusters that may connect to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct ServiceFizzSettings {
     pub nodes: Vec<String>,
     /// Its affinities to other services: `placement.affinity` and `placement.anti_affinity`.
     pub affinities: Vec<Affinity>,
+    /// `group`: its replicas are members of this group, of which at most one is taken away at a time.
+    pub group: Option<GroupName>,
     /// Its behaviour during a network partition.
     pub partition: Option<NetworkPartitionMode>,
     /// The settings of its published ports.

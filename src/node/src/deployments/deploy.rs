@@ -48,6 +48,7 @@ use crate::{
         planner::PlannedServices,
         sharing::sharing_errors,
     },
+    groups::group_errors,
     preflight,
     projects::{
         definition, parsed_compose::Definition, parsed_project::ParsedProject, renames::set_renames,
@@ -258,6 +259,7 @@ fn deployment_errors(
     let mut errors = conflicts(store, project, selected, &request.scale, overlay);
     errors.extend(secret_errors(store, project, selected));
     errors.extend(route_errors(store, project, selected));
+    errors.extend(group_errors(store, project, selected));
     errors.extend(federation_errors(store, project));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
     let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
