@@ -25,6 +25,10 @@ mod effects;
 mod operation_counts;
 #[path = "sim/slow_runtime.rs"]
 mod slow_runtime;
+#[path = "sim/group_checks.rs"]
+mod group_checks;
+#[path = "sim/groups.rs"]
+mod groups;
 #[path = "sim/guarantees.rs"]
 mod guarantees;
 #[path = "sim/key_rotations.rs"]
@@ -358,6 +362,43 @@ fn without_bindings_a_replica_starts_on_another_replicas_data() {
         REPLICA_SEEDS.iter().map(|seed| run_replica_seed(*seed, false, None, Upgrade::Never));
     let mut failures = results.filter_map(|result| result.failure);
     assert!(failures.any(|failure| failure.contains(" on the directory of ")));
+}
+
+/// The seeds of a short run of the scenario with a group.
+const GROUP_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5];
+
+fn run_group_seed(seed: u64, log: bool, has_group: bool) -> SeedResult {
+    let file = groups::File {
+        has_services: seed.is_multiple_of(2),
+        has_volumes: seed % 6 < 4,
+        has_group,
+        version: 1,
+    };
+    run_scenario(4 + Random::new(!seed).below(2), seed, log, |simulation| {
+        simulation.run_group(file)
+    })
+}
+
+#[test]
+fn no_member_of_a_group_is_taken_while_another_is_away() {
+    let seeds = seeds("FIZZ_SIM_GROUP_SEEDS", GROUP_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) =
+        run_seeds(&seeds, log, "no_member", |seed, log| run_group_seed(seed, log, true));
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, GROUP_SEEDS) {
+        assert_eq!(counters.missing(groups::REQUIRED), Vec::<&str>::new(), "these never happened");
+    }
+}
+
+/// Shows that the check of the test above can fail.
+#[test]
+fn without_a_group_several_members_are_taken_at_once() {
+    let mut failures =
+        GROUP_SEEDS.iter().filter_map(|seed| run_group_seed(*seed, false, false).failure);
+    assert!(failures.any(|failure| failure.ends_with(" is away")));
 }
 
 /// The numbers of nodes and services of the large cluster, unless `FIZZ_SIM_LARGE=300x1000` sets them.

@@ -204,6 +204,9 @@ impl Simulation {
                 if matches!(effect, Effect::Launch(_)) {
                     self.counters.count("containers created");
                 }
+                if self.group.is_some() && self.intercept_for_group(index, run_id, &effect) {
+                    return;
+                }
                 if self.data_disks.is_some() {
                     return self.apply_with_data(index, run_id, effect);
                 }

@@ -56,6 +56,7 @@ impl Simulation {
             self.machines[index].disk.keys.forget(epoch);
         }
         match pending.purpose {
+            Purpose::Pause(container) if is_ok => self.pause_member(index, container),
             Purpose::Write { key } => {
                 let counter =
                     if is_ok { "user writes acknowledged" } else { "user writes refused" };
@@ -91,7 +92,7 @@ impl Simulation {
                 }
                 self.remove_member(node, leaves);
             }
-            Purpose::Remove { .. } | Purpose::Other => {}
+            Purpose::Remove { .. } | Purpose::Pause(_) | Purpose::Other => {}
         }
     }
 

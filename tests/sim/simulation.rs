@@ -15,6 +15,7 @@ use crate::{
     data_disks::DataDisks,
     deployment_checks::DeploymentChecks,
     events::{CapturedDatagram, DatagramKind, SimEvent, handling_machine},
+    group_checks::GroupHistory,
     key_rotations::RemovedNode,
     machine::{Machine, Membership},
     network::Network,
@@ -58,6 +59,8 @@ pub(crate) struct Simulation {
     pub(crate) volumes: Option<Box<Volumes>>,
     /// The volumes and paths, in the scenario in which they disappear.
     pub(crate) data_disks: Option<Box<DataDisks>>,
+    /// The members, in the scenario with a group.
+    pub(crate) group: Option<Box<GroupHistory>>,
     /// The first check that failed.
     pub(crate) failure: Option<String>,
     /// A hash of everything that happened.
@@ -94,6 +97,7 @@ impl Simulation {
             workload: None,
             volumes: None,
             data_disks: None,
+            group: None,
             failure: None,
             trace: 0,
             log: false,

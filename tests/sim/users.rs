@@ -21,6 +21,8 @@ pub(crate) enum Purpose {
     Admit { newcomer: usize, writer: WriterId },
     /// A member is removed from the cluster. `leaves`: whether it leaves by itself.
     Remove { node: usize, leaves: bool },
+    /// A daemon pauses this container if it may.
+    Pause(fizz::model::ContainerId),
     /// Nothing depends on the response.
     Other,
 }

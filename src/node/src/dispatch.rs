@@ -93,6 +93,7 @@ impl Node {
             }
             Request::Run(request) => agent.run_one_off(store, *request, now),
             Request::StartAttached(container) => agent.start_after_attach(store, container),
+            Request::Pause(containers) => agent.request_pause(store, &containers, now),
             Request::Remove { container, force, volumes } => {
                 agent.request_removal(store, container, force, volumes, now)
             }

@@ -65,6 +65,7 @@ pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, 
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
+pub use groups::status::{GroupStatus, GroupWait, SharedFate};
 pub use host::{
     advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
@@ -283,6 +284,8 @@ impl Node {
         // Standby copies are copies of local volumes on other nodes, for failover.
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
+        groups::remove_obsolete_records(store, now);
+        groups::lost_members::replace_lost_members(store, now);
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);
             prefetcher.prefetch_images(store, now);
@@ -356,6 +359,7 @@ impl Node {
             lock_keys: store.secrets_lock.keys().clone(),
             volume_tasks: volumes.tasks().to_vec(),
             services_on_one_node: self.spreader.services_on_one_node().clone(),
+            groups: agent.group_statuses(store),
         }
     }
 

@@ -71,6 +71,8 @@ pub struct DeploymentPlan {
     pub errors: Vec<FieldError>,
     /// The services that would wait for a suitable node, with the reasons, if it is a dry run.
     pub unplaced: Vec<FieldError>,
+    /// What can be deployed, but will not work as well as it could.
+    pub warnings: Vec<FieldError>,
     /// The imports that are added, changed or removed, each as it is afterwards, or was before its removal.
     pub imports: Vec<(PlannedAction, ImportSpec)>,
 }

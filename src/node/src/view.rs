@@ -14,7 +14,9 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
+use super::{
+    Activity, GroupStatus, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE,
+};
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
@@ -47,6 +49,8 @@ pub struct NodeView {
     pub volume_tasks: Vec<VolumeTask>,
     /// The services whose replicas all ran on one node some seconds ago, although another node could run one.
     pub services_on_one_node: BTreeMap<ServiceKey, Spreading>,
+    /// The status of each group.
+    pub groups: Vec<GroupStatus>,
 }
 
 impl NodeView {
@@ -110,6 +114,7 @@ impl NodeView {
             runtime,
             volume_tasks,
             services_on_one_node,
+            groups,
             // Compared by the functions.
             state: _,
             projects: _,
@@ -125,6 +130,7 @@ impl NodeView {
             && (activities, stuck, ready) == (&other.activities, &other.stuck, &other.ready)
             && (runtime, volume_tasks) == (&other.runtime, &other.volume_tasks)
             && *services_on_one_node == other.services_on_one_node
+            && *groups == other.groups
             && members(self) == members(other)
     }
 

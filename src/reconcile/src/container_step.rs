@@ -42,7 +42,9 @@ pub enum Step {
 
 impl Step {
     /// The container that the step is for, if it has a record already.
-    pub(super) fn container(&self) -> Option<ContainerId> {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn container(&self) -> Option<ContainerId> {
         match self {
             Self::CreateRecord(..) => None,
             Self::Launch { container: id, .. } | Self::Remove { container: id, .. } => Some(*id),

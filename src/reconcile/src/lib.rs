@@ -7,6 +7,7 @@
 
 mod container_step;
 mod cron;
+mod group;
 mod job;
 mod job_runs;
 mod singleton_gate;
@@ -14,6 +15,7 @@ mod container_view;
 mod order;
 mod progress;
 mod replica;
+mod restarts;
 mod rollout;
 mod service;
 #[cfg(test)]
@@ -21,11 +23,13 @@ mod tests;
 
 pub use container_step::{StartReason, Step, TemplateVersion};
 pub use container_view::{ContainerView, SharedNamespaces, runs_or_will_run};
+pub use group::{Absence, Group, Member, Obstacle, Taking};
 pub use job::{is_finished, job_runs};
 pub use job_runs::JobRuns;
 pub use order::{
     dependencies_of, joins_external_namespace, services_needed_to_plan, shared_namespace_services,
 };
+pub use restarts::plan_restarts;
 pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
 pub use service::{Plan, plan};
 pub use singleton_gate::SingletonGate;

@@ -114,6 +114,7 @@ pub(super) fn prefers_stop_first(view: &ServiceView<'_>, is_move: bool) -> bool 
 pub(super) fn must_stop_first(view: &ServiceView<'_>) -> bool {
     let has_container_name = !view.is_global && view.spec.container_name.is_some();
     view.singleton_gate.is_some()
+        || view.spec.x_fizz.group.is_some()
         || has_fixed_port(view)
         || has_container_name
         || view.writes_local_volumes
@@ -296,6 +297,8 @@ struct Budget {
     reserved_starts: usize,
     /// How many serving replicas may still stop.
     stops: usize,
+    /// Whether the replicas are members of a group. The others then wait for a broken one, so it needs no budget.
+    is_group: bool,
 }
 
 impl Budget {
@@ -326,6 +329,7 @@ impl Budget {
             stops: serving.saturating_sub(
                 (replica_count - unrecoverable).saturating_sub(parallelism + tolerated_failures),
             ),
+            is_group: false,
         }
     }
 
@@ -346,6 +350,7 @@ impl Budget {
         let may_start = !replica.needs_new_container
             || replica.has_no_fallback
             || replica.must_release_port
+            || (self.is_group && replica.eligible && replica.cannot_recover)
             || (0 < available_starts && is_allowed && !is_waiting);
         if may_start && replica.needs_new_container && !replica.has_no_fallback {
             self.starts = self.starts.saturating_sub(1);
@@ -378,6 +383,10 @@ pub(super) fn progress(
     let tolerated_failures =
         tolerated_failures(view, containers_by_replica, update_spec, replicas.len());
     let mut budget = Budget::new(&replicas, update_spec, stage, tolerated_failures);
+    if view.spec.x_fizz.group.is_some() {
+        // The rule of the group decides when a member stops.
+        budget = Budget { stops: replicas.len(), is_group: true, ..budget };
+    }
     let delay = remaining_delay(&replicas, update_spec, monitor, stage);
     if delay.is_some() {
         budget.starts = 0;

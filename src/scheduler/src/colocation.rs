@@ -126,7 +126,7 @@ impl<'s, 'a> Colocation<'s, 'a> {
     }
 
     /// The node with the highest rendezvous-hash score where all slots fit. If there is none, the node where most slots
-    /// fit.
+    /// fit. Nodes with fewer members of the services' groups come first.
     fn best_node(&self) -> Option<usize> {
         let seed = slot_seed(service_seed(self.context.requests.first()?.service), Slot(0));
         let entries = self.context.node_table.entries();
@@ -135,6 +135,15 @@ impl<'s, 'a> Colocation<'s, 'a> {
             .map(|index| (Score::new(seed, entries[index].seed, entries[index].weight), index))
             .collect();
         nodes.sort_unstable_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1)));
+        let requests = self.context.requests.iter();
+        let members: Vec<NodeId> =
+            requests.flat_map(|request| self.context.nodes_of_other_members(request)).collect();
+        if !members.is_empty() {
+            let table = self.context.node_table;
+            nodes.sort_by_cached_key(|(_, index)| {
+                table.crowding(entries[*index].node_info.id, &members)
+            });
+        }
         let mut best: Option<(usize, usize)> = None;
         for (_, index) in nodes {
             let FittingSlots { assignments, unplaced } = self.fitting_slots(index);

@@ -20,11 +20,13 @@ mod taken_ports_and_names;
 mod devices;
 mod local_resources;
 mod colocation;
+mod crowding;
 mod request;
 mod turns;
 mod usage;
 
 pub use bindings::{BoundData, ReplicaBindings};
+pub use crowding::Crowding;
 pub use devices::{
     DeviceClaim, DeviceHolder, DeviceHolderRelation, NodeDevices, Shortage, select_devices,
 };

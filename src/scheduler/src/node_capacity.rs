@@ -512,6 +512,13 @@ impl<'a> PlacementContext<'a> {
         request.rules.avoided_by.iter().any(runs_on_node)
     }
 
+    /// The node of each member of a service's group (`x-fizz.group`), without the members that are being placed.
+    pub(super) fn nodes_of_other_members(&self, request: &PlacementRequest<'a>) -> Vec<NodeId> {
+        let others = request.rules.group_services.iter().filter(|key| !self.is_in_group(key));
+        let usages = others.filter_map(|key| self.usage.usage_of_service(key));
+        usages.flat_map(BTreeMap::keys).copied().collect()
+    }
+
     /// Whether a service is one of those that are being placed.
     fn is_in_group(&self, key: &ServiceKey) -> bool {
         self.requests.iter().any(|request| request.service == key)

@@ -153,7 +153,22 @@ impl NodeLoads {
     /// The position of the node with the highest of these [`scores`](Self::scores), among the nodes with the lowest
     /// load. Spread labels are compared first, and nodes that no other service has to leave are preferred.
     pub(super) fn best_node(&self, scores: &[Score]) -> Option<usize> {
-        let mut nodes = self.available.clone();
+        self.best_of(self.available.clone(), scores)
+    }
+
+    /// The same among the nodes with the lowest `rank`, which gets a position in the node table.
+    pub(super) fn best_node_by<R: Ord>(
+        &self,
+        scores: &[Score],
+        rank: impl Fn(usize) -> R,
+    ) -> Option<usize> {
+        let rank = |position: &usize| rank(self.nodes[*position].index);
+        let lowest = self.available.iter().map(rank).min()?;
+        let nodes = self.available.iter().copied().filter(|position| rank(position) == lowest);
+        self.best_of(nodes.collect(), scores)
+    }
+
+    fn best_of(&self, mut nodes: Vec<usize>, scores: &[Score]) -> Option<usize> {
         self.avoid_evictions(&mut nodes);
         for level in &self.levels {
             let lowest_count = nodes.iter().map(|node| level.count(*node)).min()?;

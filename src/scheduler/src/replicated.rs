@@ -204,9 +204,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             loads.set_available(|index| self.takes_new_slot(index, *sharing));
             while let Some(slot) = remaining.peek().copied() {
                 let seed = slot_seed(service_seed, slot);
-                let best = loads
-                    .best_node_below_quota(seed, &quotas)
-                    .or_else(|| loads.best_node(&loads.scores(seed)));
+                let best = match self.request.rules.group_services.is_empty() {
+                    true => loads
+                        .best_node_below_quota(seed, &quotas)
+                        .or_else(|| loads.best_node(&loads.scores(seed))),
+                    false => self.best_node_for_member(&loads, seed),
+                };
                 let Some(best) = best else { break };
                 let index = loads.nodes[best].index;
                 self.assign(slot, index, PlacementReason::Chosen);
@@ -217,6 +220,15 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
                 }
             }
         }
+    }
+
+    /// The position in `loads` of the best node among those with the fewest other members of the service's group.
+    fn best_node_for_member(&self, loads: &NodeLoads, seed: u64) -> Option<usize> {
+        let table = self.context.node_table;
+        let id = |index: usize| table.entries()[index].node_info.id;
+        let mut others = self.context.nodes_of_other_members(self.request);
+        others.extend(self.assignments.iter().flatten().map(|(index, _)| id(*index)));
+        loads.best_node_by(&loads.scores(seed), |index| table.crowding(id(index), &others))
     }
 
     /// Keeps a slot on its draining node if no other node can take it.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use fizz_model::{
-    ServiceKey, ServiceName, Slot,
+    GroupName, ServiceKey, ServiceName, Slot,
     spec::{
         Constraint, MountKind, NetworkPartitionMode, NodeAttribute, ProjectSpec, ResourceLimits,
         ServiceSpec, VolumeSharing, VolumeSpec, is_node_local_volume, replica_of_volume,
@@ -41,6 +41,8 @@ pub struct PlacementRules {
     pub(super) anti_affinities: Vec<ServiceKey>,
     /// Services with an anti-affinity for this one.
     pub(super) avoided_by: Vec<ServiceKey>,
+    /// All services of its group (`x-fizz.group`), including itself. Empty if it is in none.
+    pub(super) group_services: Vec<ServiceKey>,
     resource_claim: Arc<ResourceClaim>,
     /// The runtime's names of the local volumes that the project creates.
     pub(super) volumes: Vec<String>,
@@ -76,6 +78,8 @@ pub(super) struct Platform {
 pub struct ServiceRelations {
     /// For each service, the services with an anti-affinity for it.
     avoided_by: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+    /// The services of each group.
+    groups: BTreeMap<GroupName, BTreeSet<ServiceName>>,
     /// The host paths that any of the services writes to.
     written_paths: BTreeSet<String>,
 }
@@ -84,8 +88,11 @@ impl ServiceRelations {
     /// The relations of a project's services.
     #[must_use]
     pub fn from_project(project: &ProjectSpec) -> Self {
-        let mut relations =
-            Self { written_paths: local_resources::written_paths(project), ..Self::default() };
+        let mut relations = Self {
+            written_paths: local_resources::written_paths(project),
+            groups: project.groups(),
+            ..Self::default()
+        };
         for service in project.services.values() {
             let anti_affinities =
                 service.x_fizz.affinities.iter().filter(|affinity| !affinity.is_near);
@@ -129,6 +136,7 @@ impl PlacementRules {
         let mut anti_affinities: BTreeSet<&ServiceName> = anti_affinities.collect();
         let one_per_node = anti_affinities.remove(&spec.name).then_some(1);
         anti_affinities.retain(|service| project.services.contains_key(*service));
+        let group = spec.x_fizz.group.as_ref().and_then(|group| relations.groups.get(group));
         Self {
             constraints: placement.constraints.clone(),
             labels: spec.x_fizz.node_labels.clone(),
@@ -145,6 +153,7 @@ impl PlacementRules {
                 .flatten()
                 .map(key)
                 .collect(),
+            group_services: group.into_iter().flatten().map(key).collect(),
             resource_claim: Arc::new(resource_claim(spec, false)),
             volumes: volumes(spec, project, false),
             external_volumes: volumes(spec, project, true),

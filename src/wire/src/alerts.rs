@@ -62,7 +62,8 @@ text_enum! {
         DrainBlocked = "drain_blocked",
         /// A node does not listen on an address of its configuration.
         ListenerFailed = "listener_failed",
-        /// All replicas of a service run on one node, although another node could run some.
+        /// All replicas of a service run on one node, although another node could run some; or members of a group share a
+        /// node or a zone.
         ReplicasOnOneNode = "replicas_on_one_node",
         /// A background task of a node's daemon has ended or hangs.
         TaskFailed = "task_failed",

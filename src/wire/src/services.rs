@@ -66,6 +66,8 @@ text_enum! {
         Remove = "remove",
         /// Change their number of replicas.
         Scale = "scale",
+        /// Let the pending changes of their groups continue although members are missing.
+        Force = "force",
     }
 }
 
@@ -195,4 +197,10 @@ pub struct ServiceAction {
     /// For `scale`: the number of replicas by service.
     #[serde(default)]
     pub scale: BTreeMap<String, u32>,
+    /// For `stop` and `restart`: only the replica with this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u32>,
+    /// For `restart`: restart `update_config.parallelism` replicas at a time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rolling: bool,
 }

@@ -240,6 +240,7 @@ fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeView {
         lock_keys: LockKeys::default(),
         volume_tasks: vec![],
         services_on_one_node: BTreeMap::new(),
+        groups: vec![],
     }
 }
 

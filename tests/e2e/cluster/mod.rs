@@ -14,6 +14,7 @@ mod faults;
 mod federation;
 mod forwarded_commands;
 mod from_compose;
+mod groups;
 mod health;
 mod http;
 mod images;

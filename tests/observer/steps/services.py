@@ -32,6 +32,49 @@ def restart(shop: Shop, what: str) -> None:
     shop.expect_version()
 
 
+@step(1, needs=("restart --rolling",), what=("web", "member"))
+def restart_rolling(shop: Shop, what: str) -> None:
+    before = set(shop.servers.of_kind(what))
+    with shop.exposed():
+        shop.fizz.must("restart", "--rolling", what)
+    if not shop.has_fault:
+        after = set(shop.servers.of_kind(what))
+        if remaining := before & after:
+            raise Violation(5, f"`fizz restart --rolling` succeeded, but these servers were not restarted: {remaining}")
+        expect_count(shop, what, len(before), "restart --rolling")
+    shop.expect_version()
+
+
+@step(1, needs=("restart --index",), what=("web", "member"))
+def restart_one(shop: Shop, what: str) -> None:
+    before = set(shop.servers.of_kind(what))
+    with shop.exposed():
+        shop.fizz.must("restart", "--index", "1", what)
+    if not shop.has_fault:
+        if len(ended := before - set(shop.servers.of_kind(what))) != 1:
+            raise Violation(5, f"`fizz restart --index 1` succeeded, but it ended these servers: {ended}")
+        expect_count(shop, what, len(before), "restart --index 1")
+    shop.expect_version()
+
+
+@step(1, needs=("stop --index",), end=("start", "restart"))
+def stop_one(shop: Shop, end: str) -> None:
+    before = set(shop.servers.of_kind("member"))
+    with shop.exposed():
+        shop.fizz.must("stop", "--index", "1", "member")
+    if not shop.has_fault and len(ended := before - set(shop.servers.of_kind("member"))) != 1:
+        raise Violation(5, f"`fizz stop --index 1` succeeded, but it ended these servers: {ended}")
+    words = ("start", "--wait") if end == "start" else ("restart", "--index", "1")
+    shop.insist(lambda: shop.fizz.must(*words, "member"))
+    if not shop.has_fault:
+        expect_count(shop, "member", len(before), " ".join(words))
+
+
+def expect_count(shop: Shop, kind: str, count: int, command: str) -> None:
+    has_count = lambda: len(shop.servers.of_kind(kind)) == count
+    shop.judge.expect(5, has_count, f"`fizz {command}` succeeded, but not {count} servers of {kind} run")
+
+
 @step(0.7, needs=("pause",), what=("database", "all"), end=("unpause", "unpause", "restart"))
 def pause(shop: Shop, what: str, end: str) -> None:
     services = [shop.version.database] if what == "database" else []

@@ -1,6 +1,6 @@
 //! The problems of data: losses, backups and standby copies.
 
-use fizz_cluster::state::DataKind;
+use fizz_cluster::state::{DataKind, DataLoss, DataRecord};
 use fizz_model::{Millis, NodeId, WallTime};
 use fizz_node::{
     ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy,
@@ -15,6 +15,9 @@ const MISSED_COPIES_MAX: u64 = 3;
 
 /// How long a copy may take. The first one of a large volume takes longest.
 const COPY_TIME_MAX: Millis = Millis::from_secs(30 * 60);
+
+const MEMBER_STARTS_EMPTY: &str = "its member starts empty by itself once most other members are healthy, and a node \
+                                   without a member can take it";
 
 pub(super) fn problems(view: &NodeView, now: WallTime) -> Vec<Condition> {
     let mut all = losses(view);
@@ -36,7 +39,11 @@ fn losses(view: &NodeView) -> Vec<Condition> {
         let (title, cause, hint) = match state.data_loss(key) {
             Some(loss) => {
                 let cause = describe_loss(state, key, record, loss);
-                (format!("{data} is lost"), cause, ways_out_of_loss(&key.name, &record.kind))
+                let mut hint = ways_out_of_loss(&key.name, &record.kind);
+                if loss == DataLoss::NodeRemoved && is_of_member(view, record) {
+                    hint = format!("{MEMBER_STARTS_EMPTY}; otherwise {hint}");
+                }
+                (format!("{data} is lost"), cause, hint)
             }
             None if view.is_dead(key.node) && record.ties_to_node() => {
                 let hint = format!(
@@ -60,16 +67,29 @@ fn losses(view: &NodeView) -> Vec<Condition> {
     losses.collect()
 }
 
+/// Whether a member of a group uses the data.
+fn is_of_member(view: &NodeView, record: &DataRecord) -> bool {
+    let project = view.projects.get(&record.project);
+    let mut specs = record.services.iter().filter_map(|service| project?.services.get(service));
+    specs.any(|spec| spec.x_fizz.group.is_some())
+}
+
 fn failed_backups(view: &NodeView, now: WallTime) -> Vec<Condition> {
     let mut all = Vec::new();
     for backup in ConfiguredBackup::all(view) {
         let source = &backup.source;
         for node in source.holders(view) {
             let Some(record) = source.record(view, node) else { continue };
+            let is_left_to_other = backup.is_left_to_other_member(view, node);
             let node = view.name_of(node);
             let (outcome, cause) = match &record.backup.failure {
+                Some((time, _))
+                    if is_left_to_other && Some(*time) < backup.last_success(view, record) =>
+                {
+                    continue;
+                }
                 Some((_, reason)) => ("failed", reason.to_string()),
-                None if backup.is_overdue(view, record, now) => {
+                None if !is_left_to_other && backup.is_overdue(view, record, now) => {
                     ("is overdue", "no scheduled backup has completed".to_owned())
                 }
                 None => continue,

@@ -2,6 +2,7 @@
 
 mod data;
 mod federation;
+mod groups;
 mod nodes;
 mod notices;
 mod routes;
@@ -34,6 +35,7 @@ pub fn assess(
     assessment.own_problems(view.me, nodes::own_problems(view, facts, evidence));
     assessment.problems(nodes::failed_upgrade(view));
     services::assess(view, &index, evidence, now, &mut assessment);
+    groups::assess(view, &mut assessment);
     routes::assess(view, evidence, &mut assessment);
     assessment.problems(data::problems(view, now));
     assessment.problems(notices(view));

@@ -115,7 +115,7 @@ async fn admit(
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
     plan.routes = opened_routes;
     plan.data.extend(other_options.into_iter().flatten());
-    plan.warnings = routes_warning.into_iter().chain(warnings).map(render::plan_error).collect();
+    plan.warnings.extend(routes_warning.into_iter().chain(warnings).map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
 }
 

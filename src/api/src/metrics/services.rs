@@ -28,12 +28,21 @@ pub(super) struct ServiceMetrics {
     updated: Family<ServiceLabel, Gauge>,
     rollout: Family<StageLabel, Gauge>,
     restarts: Family<ContainerLabel, Counter>,
+    members: Family<GroupLabel, Gauge>,
+    missing_members: Family<GroupLabel, Gauge>,
+    waiting_members: Family<GroupLabel, Gauge>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ServiceLabel {
     project: String,
     service: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct GroupLabel {
+    project: String,
+    group: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -85,6 +94,12 @@ impl ServiceMetrics {
         registry.register("service_rollout", help, self.rollout.clone());
         let help = "Restarts of a container on this node";
         registry.register("container_restarts", help, self.restarts.clone());
+        registry.register("group_members", "Members of a group", self.members.clone());
+        let help =
+            "Members of a group that are not running and healthy, or have only just returned";
+        registry.register("group_members_missing", help, self.missing_members.clone());
+        let help = "Members of a group that wait for their turn to be stopped or paused";
+        registry.register("group_members_waiting", help, self.waiting_members.clone());
     }
 
     /// Creates a sample of each metric, as the text omits metrics without samples.
@@ -94,6 +109,9 @@ impl ServiceMetrics {
         let label = ServiceLabel { project: project.clone(), service: service.clone() };
         for family in self.service_gauges() {
             drop(family.get_or_create(&label));
+        }
+        for family in self.group_gauges() {
+            drop(family.get_or_create(&GroupLabel::default()));
         }
         drop(self.ready.get_or_create(&label));
         drop(self.states.get_or_create(&SubjectLabel::default()));
@@ -106,6 +124,22 @@ impl ServiceMetrics {
 
     fn service_gauges(&self) -> [&Family<ServiceLabel, Gauge>; 4] {
         [&self.stuck, &self.wanted, &self.healthy, &self.updated]
+    }
+
+    fn group_gauges(&self) -> [&Family<GroupLabel, Gauge>; 3] {
+        [&self.members, &self.missing_members, &self.waiting_members]
+    }
+
+    fn update_groups(&self, view: &NodeView) {
+        self.group_gauges().into_iter().for_each(Family::clear);
+        for group in &view.groups {
+            let label =
+                GroupLabel { project: group.project.to_string(), group: group.name.to_string() };
+            let counts = [group.members, group.missing, group.waits.len()];
+            for (family, count) in self.group_gauges().into_iter().zip(counts) {
+                family.get_or_create(&label).set(i64::try_from(count).unwrap_or(i64::MAX));
+            }
+        }
     }
 
     pub(super) fn update_states(&self, subjects: &[Subject]) {
@@ -131,6 +165,7 @@ impl ServiceMetrics {
         }
         self.rollout.clear();
         self.restarts.clear();
+        self.update_groups(view);
         let mut replicas = self.update_containers(view);
         for (key, record) in view.state.services().iter() {
             let label =

@@ -207,6 +207,7 @@ pub(crate) mod tests {
             lock_keys: Default::default(),
             volume_tasks: vec![],
             services_on_one_node: BTreeMap::new(),
+            groups: vec![],
         }
     }
 

@@ -40,7 +40,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
             .collect(),
         errors: planned.errors.into_iter().map(plan_error).collect(),
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
-        warnings: vec![],
+        warnings: planned.warnings.into_iter().map(plan_error).collect(),
         routes: vec![],
         imports: planned.imports.into_iter().map(import_plan).collect(),
         data: planned.data.into_iter().map(super::data::data_change).collect(),

@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use fizz_model::{Millis, NodeState, ServiceKey};
+use fizz_model::{Millis, NodeState, ServiceKey, Slot};
 use fizz_node::{Request, ServiceVerb};
 use fizz_runtime::signal_number;
 use fizz_wire as wire;
@@ -119,15 +119,15 @@ pub(super) async fn apply_action(
 fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<ServiceVerb> {
     use wire::ServiceVerb as V;
     let allowed_fields: &[&str] = match &action.action {
-        V::Start => &[],
-        V::Stop => &["timeout_ms"],
-        V::Restart => &["timeout_ms", "no_deps"],
+        V::Start | V::Force => &[],
+        V::Stop => &["timeout_ms", "index"],
+        V::Restart => &["timeout_ms", "no_deps", "index", "rolling"],
         V::Kill => &["signal"],
         V::Remove => &["timeout_ms", "force", "volumes"],
         V::Scale => &["scale"],
         V::Other(name) => {
             problems.push(format!(
-                "action: unknown value `{name}`; use start, stop, restart, kill, remove or scale"
+                "action: unknown value `{name}`; use start, stop, restart, kill, remove, scale or force"
             ));
             return None;
         }
@@ -139,6 +139,8 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
         ("volumes", action.volumes),
         ("no_deps", action.no_deps),
         ("scale", !action.scale.is_empty()),
+        ("index", action.index.is_some()),
+        ("rolling", action.rolling),
     ];
     for (field, _) in
         fields.iter().filter(|(field, is_set)| *is_set && !allowed_fields.contains(field))
@@ -149,11 +151,23 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
         problems
             .push(format!("signal: `{signal}` is unknown; use a name such as SIGHUP, or a number"));
     }
+    if action.index.is_some() && (action.services.is_empty() || action.rolling) {
+        problems.push("index: needs `services`, and can't be combined with `rolling`".to_owned());
+    }
     let grace = action.timeout_ms.map(Millis);
+    let no_deps = action.no_deps;
+    let slot = action.index.map(Slot);
     match action.action {
         V::Start => Some(ServiceVerb::Start),
-        V::Stop => Some(ServiceVerb::Stop(grace)),
-        V::Restart => Some(ServiceVerb::Restart { grace, no_deps: action.no_deps }),
+        V::Force => Some(ServiceVerb::Force),
+        V::Stop => {
+            Some(slot.map_or(ServiceVerb::Stop(grace), |it| ServiceVerb::StopReplica(it, grace)))
+        }
+        V::Restart => Some(match slot {
+            Some(slot) => ServiceVerb::RestartReplica(slot, grace),
+            None if action.rolling => ServiceVerb::RollingRestart { grace, no_deps },
+            None => ServiceVerb::Restart { grace, no_deps },
+        }),
         V::Kill => Some(ServiceVerb::Kill(action.signal.unwrap_or_else(|| "SIGKILL".to_owned()))),
         V::Remove => Some(ServiceVerb::Remove { force: action.force, volumes: action.volumes }),
         V::Scale => Some(ServiceVerb::Scale(parse_service_map("scale", action.scale, problems))),

@@ -24,7 +24,10 @@ use crate::{
         progress_display::ProgressDisplay,
         progress_row::{Row, Severity},
     },
-    projects::{actions, explain},
+    projects::{
+        actions, deployments, explain,
+        force::{Force, is_in_group},
+    },
     signals::ShutdownSignals,
 };
 
@@ -46,7 +49,7 @@ pub(crate) struct DrainArgs {
     /// Node name, ID or ID prefix
     pub(crate) node: String,
     /// Don't wait for the containers to move
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "force")]
     pub(crate) detach: bool,
     /// Stop services that can't run anywhere else, for maintenance; start them again with `fizz start`
     #[arg(long, conflicts_with = "detach")]
@@ -57,6 +60,8 @@ pub(crate) struct DrainArgs {
     /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) force: Force,
 }
 
 /// `fizz cordon` and `fizz uncordon`.
@@ -112,6 +117,8 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
         unmovable: BTreeSet::new(),
         stoppable_services: BTreeSet::new(),
         stop_unmovable: args.stop,
+        force: args.force,
+        stoppable_members: BTreeSet::new(),
         stopped_services: BTreeSet::new(),
     };
     let timeout = args.timeout.map_or(Duration::MAX, Duration::from_secs);
@@ -178,6 +185,10 @@ struct Drain<'a> {
     stoppable_services: BTreeSet<(String, String)>,
     /// Whether these services are to be stopped (`--stop`).
     stop_unmovable: bool,
+    /// Whether missing members of groups are waited for.
+    force: Force,
+    /// The members of groups that `--stop` would stop by themselves, as their services also run on other nodes.
+    stoppable_members: BTreeSet<((String, String), u32)>,
     /// The services that were stopped, each with its project.
     stopped_services: BTreeSet<(String, String)>,
 }
@@ -200,6 +211,7 @@ impl Drain<'_> {
             }
             // The queried node may not know of the drain yet.
             let is_draining = node.availability == NodeAvailability::Draining;
+            let has_just_started = is_draining && !has_started;
             has_started |= is_draining;
             if has_started && !is_draining {
                 return Err(CliError::Failed(format!(
@@ -218,6 +230,9 @@ impl Drain<'_> {
             let containers: Vec<Container> = client.get(&route).await?;
             let remaining: Vec<&Container> =
                 containers.iter().filter(|container| is_remaining(container, &node.id)).collect();
+            if has_just_started {
+                self.force_groups(&remaining).await?;
+            }
             self.show_rows(&remaining);
             // Containers that move with their data look unmovable until the data has moved.
             let may_end = has_started && !self.moves.are_pending(self.invocation).await?;
@@ -230,8 +245,7 @@ impl Drain<'_> {
             {
                 let previous = std::mem::take(&mut self.unmovable);
                 self.unmovable = self.find_unmovable(&remaining).await?;
-                self.stoppable_services =
-                    stoppable_services(&containers, &self.unmovable, &node.id);
+                self.find_stoppable(&containers).await?;
                 self.last_query = Some(Instant::now());
                 // The result must be the same twice in a row, as a container may be unable to move for a moment only.
                 let all_unmovable = remaining.iter().all(|container| {
@@ -277,18 +291,51 @@ impl Drain<'_> {
     /// Stops the services that `--stop` is for. Returns whether it stopped any.
     async fn stop_services(&mut self) -> Result<bool, CliError> {
         let mut has_stopped = false;
-        for service in &self.stoppable_services {
-            if self.stopped_services.insert(service.clone()) {
-                let action = ServiceAction {
-                    action: ServiceVerb::Stop,
-                    services: vec![service.1.clone()],
-                    ..ServiceAction::default()
-                };
-                actions::request_action(self.invocation, &service.0, &action).await?;
-                has_stopped = true;
-            }
+        let services = self.stoppable_services.iter().map(|service| (service, None));
+        let members = self.stoppable_members.iter().map(|(service, slot)| (service, Some(*slot)));
+        let stopped_before = self.stopped_services.clone();
+        for (service, index) in services.chain(members).filter(|it| !stopped_before.contains(it.0))
+        {
+            let action = ServiceAction {
+                action: ServiceVerb::Stop,
+                services: vec![service.1.clone()],
+                index,
+                ..ServiceAction::default()
+            };
+            actions::request_action(self.invocation, &service.0, &action).await?;
+            self.force.apply(self.invocation, &service.0, &action.services).await?;
+            self.stopped_services.insert(service.clone());
+            has_stopped = true;
         }
         Ok(has_stopped)
+    }
+
+    /// Finds what `--stop` would stop among the containers that cannot move.
+    async fn find_stoppable(&mut self, containers: &[Container]) -> Result<(), CliError> {
+        self.stoppable_services = stoppable_services(containers, &self.unmovable, &self.node.id);
+        self.stoppable_members.clear();
+        for container in
+            containers.iter().filter(|it| self.unmovable.contains(&it.id) && !it.one_off)
+        {
+            let key = service_key(container);
+            if self.stoppable_services.contains(&key) {
+                continue;
+            }
+            let services = deployments::get(&self.invocation.client, &key.0).await?.services;
+            if services.iter().any(|service| service.name == key.1 && is_in_group(service)) {
+                self.stoppable_members.insert((key, container.slot));
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies `--force` to the groups that have members on the node.
+    async fn force_groups(&self, remaining: &[&Container]) -> Result<(), CliError> {
+        let services: BTreeSet<_> = remaining.iter().map(|it| service_key(it)).collect();
+        for (project, service) in services {
+            self.force.apply(self.invocation, &project, &[service]).await?;
+        }
+        Ok(())
     }
 
     /// The message about containers that cannot move.
@@ -297,7 +344,8 @@ impl Drain<'_> {
         let names: Vec<&str> = names.map(|row| row.name.as_str()).collect();
         let names = names.join(", ");
         let node = &self.node.name;
-        let stop_hint = match self.stop_unmovable || self.stoppable_services.is_empty() {
+        let has_none = self.stoppable_services.is_empty() && self.stoppable_members.is_empty();
+        let stop_hint = match self.stop_unmovable || has_none {
             true => String::new(),
             false => format!("run `fizz drain --stop {node}` to stop them for maintenance, or "),
         };
@@ -339,13 +387,25 @@ impl Drain<'_> {
             match reason {
                 Some(reason) => {
                     unmovable.insert(container.id.clone());
-                    self.set_row(container, format!("Stays: {reason}"), Severity::Warning);
+                    let status =
+                        waiting_text(container).unwrap_or_else(|| format!("Stays: {reason}"));
+                    self.set_row(container, status, Severity::Warning);
                 }
-                None => self.set_row(container, "Leaving".into(), Severity::Working),
+                None => {
+                    let status = waiting_text(container).unwrap_or_else(|| "Leaving".into());
+                    self.set_row(container, status, Severity::Working);
+                }
             }
         }
         Ok(unmovable)
     }
+}
+
+/// For whom a running container waits, as a member of a group does.
+fn waiting_text(container: &Container) -> Option<String> {
+    let operation =
+        operation::from_container(container).filter(|_| containers::is_running(container));
+    Some(format!("Waiting for {}", operation?.waits_for?))
 }
 
 /// The project and the service of a container.

@@ -17,7 +17,10 @@ use super::{
     readiness::{self, ServiceFilter, Snapshot},
     watch::ProjectWatcher,
 };
-use crate::{error::CliError, invocation::Invocation, networking::ingress, output::format::now};
+use crate::{
+    error::CliError, invocation::Invocation, networking::ingress, output::format::now,
+    projects::force::Force,
+};
 
 /// `fizz up`.
 #[derive(Args, Debug)]
@@ -39,6 +42,8 @@ pub(crate) struct UpArgs {
     /// Don't start linked services
     #[arg(long)]
     pub(crate) no_deps: bool,
+    #[command(flatten)]
+    pub(crate) force: Force,
     /// Recreate dependent containers. Incompatible with --no-recreate
     #[arg(long, conflicts_with = "no_recreate")]
     pub(crate) always_recreate_deps: bool,
@@ -136,6 +141,7 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
         }
     };
     let Some(deployed) = deployed else { return Ok(()) };
+    args.force.apply(invocation, &project.name, &[]).await?;
     rollout_wait.expect_changes(&deployed.plan);
     let filter = services_to_wait_for(&project, &options)?;
     watch.filter.clone_from(&filter);

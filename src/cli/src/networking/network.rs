@@ -43,6 +43,11 @@ pub(crate) async fn network(
     };
     let route = Route::new(&["deployments", &project, "migrate"]);
     let request = |dry_run, if_version| Migrate { if_version, dry_run };
-    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: false };
+    let options = PlanOptions {
+        dry_run: args.dry_run,
+        detach: args.detach,
+        yes: false,
+        force: <_>::default(),
+    };
     plan_and_apply(invocation, &project, &route, request, options).await
 }

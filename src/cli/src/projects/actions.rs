@@ -12,7 +12,12 @@ use fizz_wire::{
     ServiceVerb,
 };
 
-use super::{deployments, edited_files, replica_counts::parse_scale, selected::Selected};
+use super::{
+    deployments, edited_files,
+    force::{Force, is_in_group},
+    replica_counts::parse_scale,
+    selected::Selected,
+};
 use crate::{
     containers::{self, operation},
     data::standby_waits::wait_for_last_copies,
@@ -49,6 +54,11 @@ pub(crate) struct StopArgs {
     /// Specify a shutdown timeout in seconds
     #[arg(short, long, value_name = "SECONDS")]
     pub(crate) timeout: Option<u64>,
+    /// Stop only the replica with this number; `fizz start` starts it again
+    #[arg(long, requires = "services", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) index: Option<u32>,
+    #[command(flatten)]
+    pub(crate) force: Force,
     #[command(flatten)]
     pub(crate) dry_run: DryRun,
 }
@@ -64,6 +74,14 @@ pub(crate) struct RestartArgs {
     /// Don't restart dependent services
     #[arg(long)]
     pub(crate) no_deps: bool,
+    /// Restart only the replica with this number, and no dependent services
+    #[arg(long, requires = "services", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) index: Option<u32>,
+    /// Restart as many replicas at a time as an update replaces, and wait until they are healthy
+    #[arg(long, conflicts_with = "index")]
+    pub(crate) rolling: bool,
+    #[command(flatten)]
+    pub(crate) force: Force,
     #[command(flatten)]
     pub(crate) dry_run: DryRun,
 }
@@ -154,13 +172,25 @@ fn to_millis(seconds: Option<u64>) -> Option<u64> {
 /// Requests an action, and waits until `condition` is met.
 async fn request_and_wait(
     invocation: &Invocation,
-    Selected { deployment, .. }: &Selected,
+    selected: &Selected,
     action: &ServiceAction,
+    timeout: Option<Duration>,
+    condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
+) -> Result<(), CliError> {
+    force_and_wait(invocation, selected, (action, Force::default()), timeout, condition).await
+}
+
+/// The same for a command that has `--force`.
+async fn force_and_wait(
+    invocation: &Invocation,
+    Selected { deployment, .. }: &Selected,
+    (action, force): (&ServiceAction, Force),
     timeout: Option<Duration>,
     condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
 ) -> Result<(), CliError> {
     let mut watch = ProjectWatcher::begin(invocation, &deployment.name).await?;
     let event = request_action(invocation, &deployment.name, action).await?;
+    force.apply(invocation, &deployment.name, &action.services).await?;
     let filter: ServiceFilter = action.services.iter().cloned().collect();
     watch.filter.clone_from(&filter);
     let snapshot =
@@ -213,12 +243,24 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
 /// `fizz stop`.
 pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
     let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
+    let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
     if args.dry_run.is_set {
-        return show_dry_run(invocation, &selected, "stopped", containers::is_running).await;
+        let is_changed = |it: &Container| is_chosen(it) && containers::is_running(it);
+        return show_dry_run(invocation, &selected, "stopped", is_changed).await;
     }
-    let action =
-        ServiceAction { timeout_ms: to_millis(args.timeout), ..selected.action(ServiceVerb::Stop) };
-    request_and_wait(invocation, &selected, &action, None, stopped).await?;
+    let action = ServiceAction {
+        timeout_ms: to_millis(args.timeout),
+        index: args.index,
+        ..selected.action(ServiceVerb::Stop)
+    };
+    force_and_wait(invocation, &selected, (&action, args.force), None, |snapshot, filter| {
+        let containers = snapshot.containers.iter().filter(|it| is_chosen(it)).cloned().collect();
+        stopped(&Snapshot { containers, ..Snapshot::default() }, filter)
+    })
+    .await?;
+    if args.index.is_some() {
+        return Ok(());
+    }
     wait_for_last_copies(invocation, &selected.deployment.name, &action.services).await
 }
 
@@ -228,14 +270,19 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
     let Some(selected) = selected.and_then(|it| it.without_removed(invocation)) else {
         return Ok(());
     };
+    let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
     if args.dry_run.is_set {
-        return show_dry_run(invocation, &selected, "restarted", |_| true).await;
+        return show_dry_run(invocation, &selected, "restarted", is_chosen).await;
     }
-    let previous = containers::list(&invocation.client, &selected.deployment.name, false).await?;
+    let mut previous =
+        containers::list(&invocation.client, &selected.deployment.name, false).await?;
+    previous.retain(is_chosen);
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
         // Without names, every dependent that the Compose files select restarts anyway, and no other one may.
         no_deps: args.no_deps || args.services.is_empty(),
+        index: args.index,
+        rolling: args.rolling,
         ..selected.action(ServiceVerb::Restart)
     };
     let is_restarting = |snapshot: &Snapshot, filter: &ServiceFilter| {
@@ -254,25 +301,62 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
                 .any(|container| container.id == old.id && !has_restarted(old, container))
         })
     };
-    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
+    force_and_wait(invocation, &selected, (&action, args.force), None, |snapshot, filter| {
         if is_restarting(snapshot, filter) {
             ConditionStatus::Waiting
         } else {
-            started(snapshot, filter)
+            restarted(snapshot, filter, &args)
         }
     })
     .await
 }
 
+/// Whether a restart is complete, once each container that ran has restarted. One that goes through the replicas in
+/// turns ends when the last is healthy, so that the next command finds none missing.
+fn restarted(snapshot: &Snapshot, filter: &ServiceFilter, args: &RestartArgs) -> ConditionStatus {
+    let in_turns = snapshot.services(filter).filter(|it| args.rolling || is_in_group(it));
+    let in_turns: ServiceFilter = in_turns.map(|service| service.name.clone()).collect();
+    if let Some(index) = args.index {
+        let chosen = snapshot.containers.iter().filter(|it| it.slot == index && !it.one_off);
+        let running = chosen.filter(|it| containers::is_running(it)).map(|it| &it.service);
+        let running: ServiceFilter = running.cloned().collect();
+        let missing = filter - &running;
+        // The state of the other replicas matters only if it may be why this one does not start.
+        return match missing.is_empty() {
+            true => ConditionStatus::Done,
+            false => match ready(snapshot, &missing) {
+                ConditionStatus::Done => started_once(snapshot, &missing, index),
+                status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
+            },
+        };
+    }
+    if args.force.is_set() && !in_turns.is_empty() {
+        // The missing members keep their services from becoming ready.
+        return ConditionStatus::Done;
+    }
+    match started(snapshot, filter) {
+        ConditionStatus::Done if !in_turns.is_empty() => ready(snapshot, &in_turns),
+        status @ (ConditionStatus::Done
+        | ConditionStatus::Waiting
+        | ConditionStatus::Failed { .. }) => status,
+    }
+}
+
+/// Whether the replicas with a number have run since the command began, although they do not run now.
+fn started_once(snapshot: &Snapshot, filter: &ServiceFilter, index: u32) -> ConditionStatus {
+    let mut chosen =
+        snapshot.containers.iter().filter(|it| it.slot == index && filter.contains(&it.service));
+    ConditionStatus::waiting_if(chosen.any(|it| snapshot.ended_before.contains(&it.id)))
+}
+
 /// Whether a container that ran has started again, even if it has failed since.
 fn has_restarted(old: &Container, new: &Container) -> bool {
-    let became_healthy = old.state == ContainerState::Running
-        && new.state != ContainerState::Running
-        && old.restarts == new.restarts;
     let has_more_restarts = new.restarts > old.restarts && new.state != ContainerState::Pending;
+    // A replica that waits for its turn may change its health meanwhile.
+    let has_changed_health = old.restarts == new.restarts && new.state != ContainerState::Running;
     let has_later_start = containers::is_running(new)
+        && !has_changed_health
         && operation::from_container(new).is_none()
-        && !became_healthy
         && new.since_ms > old.since_ms;
     has_more_restarts || has_later_start
 }

@@ -6,6 +6,7 @@ pub(crate) mod deployments;
 pub(crate) mod down;
 pub(crate) mod events;
 pub(crate) mod explain;
+pub(crate) mod force;
 pub(crate) mod history;
 pub(crate) mod edited_files;
 pub(crate) mod pause;

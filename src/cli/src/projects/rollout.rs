@@ -8,7 +8,11 @@ use fizz_wire::{
 };
 use serde::Serialize;
 
-use super::{deployments, target::Target};
+use super::{
+    deployments,
+    force::{self, Force},
+    target::Target,
+};
 use crate::{
     containers,
     deployment::{
@@ -35,6 +39,8 @@ pub(crate) enum RolloutCommand {
     Promote(ServicesArgs),
     /// Abort a rollout and roll back to the previous version
     Abort(ServicesArgs),
+    /// Let the waiting changes of groups continue without their missing members
+    Force(ServicesArgs),
 }
 
 /// `fizz rollout status`.
@@ -46,7 +52,7 @@ pub(crate) struct StatusArgs {
     pub(crate) listing: Listing,
 }
 
-/// `fizz rollout pause`, `resume`, `promote` and `abort`.
+/// `fizz rollout pause`, `resume`, `promote`, `abort` and `force`.
 #[derive(Args, Debug)]
 pub(crate) struct ServicesArgs {
     /// Services; all by default
@@ -74,6 +80,8 @@ pub(crate) struct RollbackArgs {
     /// Do not ask for confirmation of changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) force: Force,
 }
 
 /// `fizz watch`.
@@ -118,6 +126,7 @@ pub(crate) async fn rollout(
         RolloutCommand::Resume(args) => control(invocation, RolloutVerb::Resume, args).await,
         RolloutCommand::Promote(args) => control(invocation, RolloutVerb::Promote, args).await,
         RolloutCommand::Abort(args) => control(invocation, RolloutVerb::Abort, args).await,
+        RolloutCommand::Force(args) => force_groups(invocation, &args).await,
     }
 }
 
@@ -191,6 +200,19 @@ async fn control(
     Ok(())
 }
 
+/// `fizz rollout force`.
+async fn force_groups(invocation: &Invocation, args: &ServicesArgs) -> Result<(), CliError> {
+    let project = invocation.project_name()?;
+    if !read_services(invocation, &project, &args.services).await?.iter().any(force::is_in_group) {
+        return Err(CliError::Failed(
+            "none of these services is in a group (x-fizz.group), so none waits for a missing member".into(),
+        ));
+    }
+    force::force(invocation, &project, &args.services).await?;
+    invocation.output.note(&format!("Follow the progress with `fizz watch {project}`."));
+    Ok(())
+}
+
 /// `fizz rollback`.
 pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Result<(), CliError> {
     let target = Target::find(invocation, args.target.as_deref()).await?;
@@ -204,7 +226,12 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         ..Rollback::default()
     };
     let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };
-    let options = PlanOptions { dry_run: args.dry_run, detach: args.detach, yes: args.yes };
+    let options = PlanOptions {
+        dry_run: args.dry_run,
+        detach: args.detach,
+        yes: args.yes,
+        force: args.force,
+    };
     plan_and_apply(invocation, project, &route, request_for, options).await
 }
 
@@ -217,6 +244,8 @@ pub(crate) struct PlanOptions {
     pub(crate) detach: bool,
     /// Do not ask for confirmation of changes to data.
     pub(crate) yes: bool,
+    /// Whether missing members of groups are waited for.
+    pub(crate) force: Force,
 }
 
 /// Shows the plan of a request, applies it and waits until it is complete, as far as the options allow. `request` makes
@@ -240,6 +269,7 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     let watch = ProjectWatcher::begin(invocation, project).await?;
     let result = invocation.client.post(route, &request(false, Some(plan.version))).await;
     let deployed: Deployed = deploy::explain_conflict(invocation, project, &plan, result).await?;
+    options.force.apply(invocation, project, &[]).await?;
     if options.detach {
         output.note(&format!("Follow the progress with `fizz watch {project}`."));
         return Ok(());

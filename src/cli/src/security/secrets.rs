@@ -100,6 +100,8 @@ pub(crate) struct RotateArgs {
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
     detach: bool,
+    #[command(flatten)]
+    force: crate::projects::force::Force,
 }
 
 /// `fizz secret ls`.
@@ -257,6 +259,9 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
     }
     request.dry_run = false;
     let rotated: SecretRotated = client.post(&route, &request).await?;
+    for plan in &rotated.plans {
+        args.force.apply(invocation, &plan.project, &[]).await?;
+    }
     if args.detach {
         for plan in &rotated.plans {
             output.note(&format!("Follow the progress with `fizz watch {}`.", plan.project));

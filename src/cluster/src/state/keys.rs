@@ -59,6 +59,8 @@ pub(super) enum RecordKeyEncoding {
     Snapshot(String, u128, u64),
     Revert(String),
     Binding(String, u128, u32, String, String),
+    Turn(String, String, u128),
+    Replicas(String, String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -142,6 +144,12 @@ impl From<&RecordKey> for RecordKeyEncoding {
                 service.project.to_string(),
                 service.service.to_string(),
             ),
+            RecordKey::Turn(TurnKey { project, group, node }) => {
+                Self::Turn(project.to_string(), group.to_string(), node.0)
+            }
+            RecordKey::Replicas(key) => {
+                Self::Replicas(key.project.to_string(), key.service.to_string())
+            }
         }
     }
 }
@@ -150,10 +158,7 @@ impl RecordKeyEncoding {
     pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
         Ok(match self {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
-            Self::Service(project, service) => RecordKey::Service(ServiceKey {
-                project: project.parse()?,
-                service: service.parse()?,
-            }),
+            Self::Service(project, service) => RecordKey::Service(service_key(&project, &service)?),
             Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
             Self::Revision(project, version, content) => {
                 let (project, content) = (project.parse()?, ContentHash(content));
@@ -213,10 +218,20 @@ impl RecordKeyEncoding {
             Self::Binding(name, node, slot, project, service) => RecordKey::Binding(BindingKey {
                 data: data_key(name, node),
                 slot: Slot(slot),
-                service: ServiceKey { project: project.parse()?, service: service.parse()? },
+                service: service_key(&project, &service)?,
             }),
+            Self::Turn(project, group, node) => RecordKey::Turn(turn_key(&project, &group, node)?),
+            Self::Replicas(project, name) => RecordKey::Replicas(service_key(&project, &name)?),
         })
     }
+}
+
+fn service_key(project: &str, service: &str) -> Result<ServiceKey, CodecError> {
+    Ok(ServiceKey { project: project.parse()?, service: service.parse()? })
+}
+
+fn turn_key(project: &str, group: &str, node: u128) -> Result<TurnKey, CodecError> {
+    Ok(TurnKey { project: project.parse()?, group: group.parse()?, node: NodeId(node) })
 }
 
 fn data_key(name: String, node: u128) -> DataKey {

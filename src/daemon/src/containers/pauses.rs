@@ -1,17 +1,25 @@
 //! Pauses and unpauses containers. Their ids are written to the disk first, so that the next daemon unpauses them if
 //! this one dies.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use fizz_io::atomic_file;
 use fizz_model::RuntimeId;
+use fizz_node::Request;
 use fizz_runtime::{Runtime, RuntimeError};
 use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
 
 use crate::{
+    node_handle::NodeHandle,
     persistence::disk::{self, DiskError},
     tasks,
 };
+
+/// How long a pause waits for the turn of a member of a group. Other copies and backups of this node wait meanwhile.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(120);
+
+const TURN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why containers were not paused or unpaused.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +34,22 @@ pub(crate) enum PauseError {
     Remove(io::Error),
 }
 
+/// Waits until the node allows containers to be paused. The error says for whom a member of a group still waits.
+pub(crate) async fn wait_for_turn(node: &NodeHandle, ids: &[RuntimeId]) -> Result<(), String> {
+    let has_groups = node.view().projects.values().any(|project| !project.groups().is_empty());
+    if !has_groups {
+        return Ok(());
+    }
+    let deadline = Instant::now() + TURN_WAIT_MAX;
+    while let Err(refusal) = node.request(Request::Pause(ids.to_vec())).await {
+        if deadline <= Instant::now() {
+            return Err(refusal.to_string());
+        }
+        sleep(TURN_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// The containers that one component of the daemon has paused.
 pub(crate) struct Pauses {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -34,7 +58,7 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    /// Pauses containers. [`Self::release`] must follow, also after an error.
+    /// Pauses containers, after [`wait_for_turn`]. [`Self::release`] must follow, also after an error.
     pub(crate) async fn pause(&self, ids: &[RuntimeId]) -> Result<(), PauseError> {
         if ids.is_empty() {
             return Ok(());

@@ -54,7 +54,9 @@ pub use x_fizz::{
     VolumeFizzSettings, VolumeSharing,
 };
 
-use super::{ContainerName, ProjectName, ServiceKey, ServiceName, federation::ImportSource};
+use super::{
+    ContainerName, GroupName, ProjectName, ServiceKey, ServiceName, federation::ImportSource,
+};
 
 /// The spec of a project, from one Compose file or several merged ones.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,6 +78,18 @@ pub struct ProjectSpec {
 }
 
 impl ProjectSpec {
+    /// The services of each `x-fizz.group`.
+    #[must_use]
+    pub fn groups(&self) -> BTreeMap<GroupName, BTreeSet<ServiceName>> {
+        let mut groups: BTreeMap<GroupName, BTreeSet<ServiceName>> = BTreeMap::new();
+        for (name, service) in &self.services {
+            if let Some(group) = &service.x_fizz.group {
+                groups.entry(group.clone()).or_default().insert(name.clone());
+            }
+        }
+        groups
+    }
+
     /// The volume that has a name in the runtime, for one replica or for all.
     #[must_use]
     pub fn volume_named(&self, name: &str) -> Option<&VolumeSpec> {

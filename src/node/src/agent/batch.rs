@@ -14,9 +14,10 @@ use fizz_reconcile::{
 };
 use fizz_scheduler::PlacementRules;
 
-use super::{ContainerAgent, undo_gate::hold_back_for_snapshots};
+use super::{ContainerAgent, replica_gate::is_held, undo_gate::hold_back_for_snapshots};
 use crate::{
     Now, Placements,
+    deployments::replica_requests::is_stopped_replica,
     placement::{
         inputs::has_completed_on_dead_node,
         services::{place, place_services},
@@ -48,7 +49,7 @@ impl Batch {
 impl ContainerAgent {
     /// This node's next actions on the containers of a batch, and the status of its services.
     pub(super) fn plan_batch(
-        &self,
+        &mut self,
         store: &mut Store,
         name: &ProjectName,
         batch: &Batch,
@@ -57,9 +58,10 @@ impl ContainerAgent {
     ) -> Plan {
         if batch.is_whole() {
             let placements = place(store, name, now);
-            let plan =
+            let mut plan =
                 self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
             store.projects.set_placements(name, placements);
+            self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
             return plan;
         }
         let Some(parsed) = store.projects.get(name) else { return Plan::default() };
@@ -80,8 +82,9 @@ impl ContainerAgent {
             &mut placements,
             now,
         );
-        let plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
+        let mut plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
         store.projects.set_placements(name, placements);
+        self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
         plan
     }
 
@@ -114,8 +117,11 @@ impl ContainerAgent {
                         || has_completed_on_dead_node(store, container))
                         && assignments.binary_search(&assignment).is_ok())
             };
-            let containers =
-                store.containers.of_service(&key).filter(|container| is_relevant(container));
+            let containers = store
+                .containers
+                .of_service(&key)
+                .filter(|it| is_relevant(it) && !is_held(store, it));
+            let runs = |slot| !is_stopped_replica(store, &key, slot);
             let service_view = ServiceView {
                 record,
                 spec,
@@ -125,8 +131,13 @@ impl ContainerAgent {
                     .rules
                     .get(service)
                     .is_some_and(PlacementRules::writes_local_volumes),
-                assignments: assignments.to_vec(),
-                unplaced: placements.unplaced(service).to_vec(),
+                assignments: assignments.iter().filter(|it| runs(it.slot)).copied().collect(),
+                unplaced: placements
+                    .unplaced(service)
+                    .iter()
+                    .filter(|it| runs(it.slot))
+                    .cloned()
+                    .collect(),
                 singleton_gate: self.singleton_gate(store, &key, now),
                 containers: containers
                     .map(|container| self.container_view(store, container, now))
@@ -136,6 +147,7 @@ impl ContainerAgent {
         }
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
+        self.plan_replica_requests(store, (name, &project), services, &mut plan, now);
         hold_back_for_unreadable_dependencies(store, name, &project, &mut plan);
         hold_back_for_snapshots(store, name, services, &mut plan);
         self.hold_back_for_reverts(store, name, services, &mut plan, now);

@@ -8,6 +8,7 @@ mod apply_steps;
 mod batch;
 mod container_links;
 mod container_removal;
+mod group_gate;
 mod health_checks;
 mod interruptions;
 mod job;
@@ -20,6 +21,7 @@ mod operations;
 mod project_removal;
 mod reconciliation;
 mod records;
+mod replica_gate;
 mod runtime_outage;
 mod singleton;
 mod teardown;
@@ -32,6 +34,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_model::{ContainerId, MonotonicTime, ProjectName, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use group_gate::GroupGate;
 use local_containers::LocalContainers;
 use teardown::Teardowns;
 
@@ -40,6 +43,7 @@ use teardown::Teardowns;
 pub(super) struct ContainerAgent {
     containers: LocalContainers,
     teardowns: Teardowns,
+    groups: GroupGate,
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons.
     quorum: Quorum,
     /// Why containers may have ended without this node seeing it.
@@ -121,7 +125,11 @@ impl ContainerAgent {
 
     /// What is being done with each container, if anything: pulling, starting, waiting.
     pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
-        self.containers.activities()
+        let mut activities = self.containers.activities();
+        for wait in self.groups.waits() {
+            activities.entry(wait.container).or_insert(Activity::Waiting(wait.awaited.clone()));
+        }
+        activities
     }
 
     /// The last results of each container's health check.

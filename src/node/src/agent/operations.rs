@@ -10,11 +10,12 @@ use fizz_scheduler::local_image_key;
 use super::{
     ContainerAgent,
     local_container::{LocalContainer, Operation},
+    replica_gate::is_held,
 };
 use crate::{
     Activity, Effect, Launch, Now,
     data::replica_volumes::project_for_replica,
-    deployments::lookup::removal_of,
+    deployments::{lookup::removal_of, replica_requests::is_restart_requested},
     store::{RESTARTED, Store},
     trial_launch::image_policy,
 };
@@ -78,7 +79,13 @@ impl ContainerAgent {
             .projects
             .spec_of_template(&record.service, record.template_hash)
             .map(|service| &service.container);
-        let grace = service_grace.or(removal_grace).or_else(|| spec?.stop_grace);
+        let is_requested = is_held(store, record) || is_restart_requested(store, record);
+        let requests = store.state.replica_requests().get(&record.service).filter(|_| is_requested);
+        let grace = requests
+            .and_then(|requests| requests.grace)
+            .or(service_grace)
+            .or(removal_grace)
+            .or_else(|| spec?.stop_grace);
         let hooks = spec.map(|spec| spec.pre_stop.clone()).unwrap_or_default();
         let drain = drain_time(store, container);
         let effect = Effect::Stop { container, runtime_id, hooks, grace, drain };

@@ -15,6 +15,7 @@ use super::{
     apply_steps::mark_starts_applied,
     batch::{Batch, next_batch, report_services},
     local_container::LocalContainer,
+    replica_gate::withdraw_for_restart,
 };
 use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
@@ -113,6 +114,7 @@ impl ContainerAgent {
         }
         self.update_health_monitors(store, project, &batch.services, now);
         self.mark_running_starts_applied(store, project, &batch.services, now);
+        withdraw_for_restart(store, project, &batch.services, now);
         self.stop_timed_out_jobs(store, project, &batch.services, now);
         self.reconnect_networks(store, project, &batch.services, now);
         let (plan, held_back, all_applied) = self.apply_steps(store, project, batch, pass, now);

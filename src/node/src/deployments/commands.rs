@@ -15,11 +15,16 @@ use super::{
     lookup::{in_dependency_order, refuse_during_removal, service_keys},
     new_replicas::{ReplicaPlan, plan_new_replicas},
     ports::{refuse_conflicts, refuse_to_start},
+    replica_requests::{
+        check_support, is_member, restart_each, restart_replica, start_stopped_replicas,
+        stop_replica,
+    },
     writer_refusals::refuse_old_writers,
 };
 use crate::{
     DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
     data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
+    groups::force::force,
     projects::definition,
     store::Store,
     volumes::revert::abandon_stuck_reverts,
@@ -96,6 +101,17 @@ fn deployment_removal(
     Some(Change::Deployment(name.clone(), Some(Arc::new(record))))
 }
 
+/// How a restart goes through the replicas of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// All stop at once, before their dependencies, as with Docker Compose. The members of a group take turns.
+    AtOnce,
+    /// They keep running until their dependencies have restarted, which may take long.
+    AfterDependencies,
+    /// The same, and then `update_config.parallelism` of them restart at a time.
+    Rolling,
+}
+
 /// Applies a verb (a command such as start or stop) to the named services of a project, or to all.
 pub(crate) fn apply_verb(
     store: &mut Store,
@@ -104,77 +120,136 @@ pub(crate) fn apply_verb(
     verb: ServiceVerb,
     now: Now,
 ) -> Result<Response, Refusal> {
-    if let ServiceVerb::Kill(signal) = &verb {
-        for key in keys_with_init_containers(store, project, services)? {
-            kill(store, &key, signal, now);
+    if !matches!(verb, ServiceVerb::Kill(_)) {
+        refuse_during_removal(store, project)?;
+    }
+    match verb {
+        ServiceVerb::Kill(signal) => {
+            for key in keys_with_init_containers(store, project, services)? {
+                kill(store, &key, &signal, now);
+            }
+            Ok(Response::Done)
         }
-        return Ok(Response::Done);
+        ServiceVerb::Scale(scale) => {
+            let names: Vec<ServiceName> = scale.keys().cloned().collect();
+            scale_services(store, project, &names, &scale, now)
+        }
+        ServiceVerb::StopReplica(slot, grace) => {
+            stop_replica(store, (project, services, slot), grace, now)
+        }
+        ServiceVerb::RestartReplica(slot, grace) => {
+            restart_replica(store, (project, services, slot), grace, now)
+        }
+        ServiceVerb::Force => force(store, project, services, now),
+        ServiceVerb::RollingRestart { grace, no_deps } => {
+            check_support(store)?;
+            let verb = ServiceVerb::Restart { grace, no_deps };
+            change_services(store, (project, services), &verb, Pace::Rolling, now)
+        }
+        ServiceVerb::Start
+        | ServiceVerb::Stop(_)
+        | ServiceVerb::Restart { .. }
+        | ServiceVerb::Remove { .. } => {
+            change_services(store, (project, services), &verb, Pace::AtOnce, now)
+        }
     }
-    refuse_during_removal(store, project)?;
-    if let ServiceVerb::Scale(scale) = &verb {
-        let names: Vec<ServiceName> = scale.keys().cloned().collect();
-        return scale_services(store, project, &names, scale, now);
-    }
-    let time = store.cluster.skew_corrected_time(now);
-    let keys = checked_keys(store, &verb, project, services)?;
+}
+
+/// Starts, stops, restarts or removes all replicas of these services.
+fn change_services(
+    store: &mut Store,
+    (project, services): (&ProjectName, &[ServiceName]),
+    verb: &ServiceVerb,
+    pace: Pace,
+    now: Now,
+) -> Result<Response, Refusal> {
+    let keys = checked_keys(store, verb, project, services)?;
     if matches!(verb, ServiceVerb::Start) {
         abandon_stuck_reverts(store, project, now);
     }
+    let members = keys.iter().filter(|key| is_member(store, key)).map(|key| key.service.clone());
+    let after_members = store.projects.restarting_dependents(project, &members.collect());
+    let pace_of = |service: &ServiceName| match pace {
+        Pace::AtOnce if after_members.contains(service) => Pace::AfterDependencies,
+        Pace::AtOnce | Pace::AfterDependencies | Pace::Rolling => pace,
+    };
     for key in keys {
-        let desired_state = store.state.services().get(&key).map(|service| service.desired_state);
-        if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
-            continue;
-        }
-        place_removed_replicas(store, &key, &verb, now);
-        match &verb {
-            ServiceVerb::Start => store.update_service(&key, now, |record| {
-                resume_cron_schedule(time, record);
-                record.desired_state = DesiredState::Run;
-                record.start_requests += 1;
-            }),
-            // Removed containers stay removed.
-            ServiceVerb::Stop(_)
-                if matches!(desired_state, Some(DesiredState::RemoveContainers { .. })) => {}
-            ServiceVerb::Stop(grace) => store.update_service(&key, now, |record| {
-                (record.desired_state, record.grace) = (DesiredState::Stop, *grace);
-            }),
-            // The restart of a service does not run its completed init containers again, but continues stopped
-            // ones.
-            ServiceVerb::Restart { .. }
-                if init_container_of(store, &key).is_some() && !services.contains(&key.service) =>
-            {
-                store.update_service(&key, now, |record| {
-                    record.desired_state = DesiredState::Run;
-                    record.start_requests += 1;
-                });
-            }
-            ServiceVerb::Restart { grace, .. } => store.update_service(&key, now, |record| {
-                resume_cron_schedule(time, record);
-                (record.desired_state, record.grace) = (DesiredState::Run, *grace);
-                record.restart_requests += 1;
-                record.completed_job_slots.clear();
-            }),
-            ServiceVerb::Remove { force, volumes } => {
-                if *force || !is_running(store, &key) {
-                    let desired_state = DesiredState::RemoveContainers { volumes: *volumes };
-                    store.update_service(&key, now, |record| {
-                        record.desired_state = desired_state;
-                        record.completed_job_slots.clear();
-                    });
-                    let released = release_anonymous_volumes(store, &key, |_| true, now);
-                    store.write_batch(released, now);
-                }
-            }
-            ServiceVerb::Scale(_) | ServiceVerb::Kill(_) => {}
-        }
+        // The restart of a service does not run its completed init containers again, but continues stopped ones.
+        let only_starts = matches!(verb, ServiceVerb::Restart { .. })
+            && init_container_of(store, &key).is_some()
+            && !services.contains(&key.service);
+        let verb = if only_starts { &ServiceVerb::Start } else { verb };
+        change_service(store, &key, verb, pace_of(&key.service), now);
     }
-    if let ServiceVerb::Restart { grace, no_deps: false } = verb {
+    if let ServiceVerb::Restart { grace, no_deps: false } = *verb {
         let restarted: BTreeSet<ServiceName> = services.iter().cloned().collect();
-        let mut dependents = store.projects.restarting_dependents(project, &restarted);
-        dependents.retain(|service| !restarted.contains(service));
-        restart_services(store, project, dependents, grace, now);
+        for service in &store.projects.restarting_dependents(project, &restarted) - &restarted {
+            let pace = pace_of(&service);
+            restart_services(store, (project, [service].into()), grace, pace, now);
+        }
     }
     Ok(Response::Done)
+}
+
+fn change_service(store: &mut Store, key: &ServiceKey, verb: &ServiceVerb, pace: Pace, now: Now) {
+    let desired_state = store.state.services().get(key).map(|service| service.desired_state);
+    if matches!(desired_state, Some(DesiredState::DeleteService { .. })) {
+        return;
+    }
+    place_removed_replicas(store, key, verb, now);
+    let time = store.cluster.skew_corrected_time(now);
+    let start = |record: &mut ServiceRecord| {
+        resume_cron_schedule(time, record);
+        record.desired_state = DesiredState::Run;
+        record.start_requests += 1;
+    };
+    if matches!(verb, ServiceVerb::Start | ServiceVerb::Restart { .. }) {
+        start_stopped_replicas(store, key, now);
+    }
+    match verb {
+        ServiceVerb::Start => store.update_service(key, now, start),
+        // Removed containers stay removed.
+        ServiceVerb::Stop(_)
+            if matches!(desired_state, Some(DesiredState::RemoveContainers { .. })) => {}
+        ServiceVerb::Stop(grace) => store.update_service(key, now, |record| {
+            (record.desired_state, record.grace) = (DesiredState::Stop, *grace);
+        }),
+        ServiceVerb::Restart { grace, .. } if restarts_each(store, key, pace) => {
+            store.update_service(key, now, start);
+            restart_each(store, key, *grace, pace == Pace::Rolling, now);
+        }
+        ServiceVerb::Restart { grace, .. } => store.update_service(key, now, |record| {
+            resume_cron_schedule(time, record);
+            (record.desired_state, record.grace) = (DesiredState::Run, *grace);
+            record.restart_requests += 1;
+            record.completed_job_slots.clear();
+        }),
+        ServiceVerb::Remove { force, volumes } => {
+            if *force || !is_running(store, key) {
+                let desired_state = DesiredState::RemoveContainers { volumes: *volumes };
+                store.update_service(key, now, |record| {
+                    record.desired_state = desired_state;
+                    record.completed_job_slots.clear();
+                });
+                let released = release_anonymous_volumes(store, key, |_| true, now);
+                store.write_batch(released, now);
+            }
+        }
+        ServiceVerb::Scale(_)
+        | ServiceVerb::Kill(_)
+        | ServiceVerb::RollingRestart { .. }
+        | ServiceVerb::StopReplica(..)
+        | ServiceVerb::RestartReplica(..)
+        | ServiceVerb::Force => {}
+    }
+}
+
+/// Whether the containers of a service restart each by itself. A job, and a service of which nothing runs, have no
+/// replica to keep serving.
+fn restarts_each(store: &Store, key: &ServiceKey, pace: Pace) -> bool {
+    let is_job = store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_job());
+    let is_up = store.containers.of_service(key).any(|it| it.state.is_up() && it.one_off.is_none());
+    is_member(store, key) || (pace != Pace::AtOnce && is_up && !is_job)
 }
 
 /// Whether a service has a running container. An init container counts as running while its service does. A container
@@ -237,6 +312,7 @@ fn scale_services(
         }
         let (planned, plan) = plan_replicas(store, &key, Some(replicas), now).unzip();
         store.write_batch(plan.unwrap_or_default().bindings, now);
+        start_stopped_replicas(store, &key, now);
         store.update_service(&key, now, |record| {
             if let Some(planned) = planned {
                 record.target_nodes = planned.target_nodes;
@@ -326,13 +402,17 @@ fn kill(store: &mut Store, key: &ServiceKey, signal: &str, now: Now) {
 /// Restarts these services of a project.
 pub(super) fn restart_services(
     store: &mut Store,
-    project: &ProjectName,
-    services: BTreeSet<ServiceName>,
+    (project, services): (&ProjectName, BTreeSet<ServiceName>),
     grace: Option<Millis>,
+    pace: Pace,
     now: Now,
 ) {
     for service in services {
         let key = ServiceKey { project: project.clone(), service };
+        if restarts_each(store, &key, pace) {
+            restart_each(store, &key, grace, pace == Pace::Rolling, now);
+            continue;
+        }
         store.update_service(&key, now, |record| {
             record.restart_requests += 1;
             record.completed_job_slots.clear();

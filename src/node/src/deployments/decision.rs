@@ -15,7 +15,7 @@ use fizz_reconcile as reconcile;
 use serde_json::Value;
 
 use super::{
-    commands::restart_services,
+    commands::{Pace, restart_services},
     init::{init_container_of, is_init_container_of},
 };
 use crate::{
@@ -181,8 +181,19 @@ pub(crate) fn apply(
             store.projects.restarting_dependents(name, &replaced)
         }
     };
-    restart_services(store, name, dependents, deployment.grace, now);
+    let pace = pace_of_dependents(deployment.spec, &replaced);
+    restart_services(store, (name, dependents), deployment.grace, pace, now);
     record_revision(store, name, deployment.rollback_to, now);
+}
+
+/// How the dependents of replaced services restart. The update of a group may wait for long, so they keep running until
+/// it is done. `spec` is the new project, which may not be decoded yet.
+fn pace_of_dependents(spec: Option<&ProjectSpec>, replaced: &BTreeSet<ServiceName>) -> Pace {
+    let groups = spec.map(ProjectSpec::groups).unwrap_or_default();
+    match groups.values().all(|services| services.is_disjoint(replaced)) {
+        true => Pace::AtOnce,
+        false => Pace::AfterDependencies,
+    }
 }
 
 /// Requests the snapshots that a new version waits for. A rollback never waits.

@@ -32,9 +32,11 @@ use super::{
     new_replicas::plan_new_replicas,
     overlay::can_use_overlay,
     placement_checks::check_placement,
+    planned_members::{choose_nodes_for_members, group_warnings},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
+    replica_requests::start_stopped_replicas,
     second_writers::NextVersion,
 };
 use crate::{
@@ -124,8 +126,8 @@ pub(crate) fn deploy(
         node_bound_services,
         data,
         errors,
-        unplaced: vec![],
         imports: import_changes(store, Some(project)),
+        ..DeploymentPlan::default()
     };
     if !changed_services(store, &name, &decisions).is_empty() {
         planned.data.extend(planned_snapshots(store, project));
@@ -161,12 +163,13 @@ fn choose_nodes(
     request: &DeployRequest,
     now: Now,
 ) {
+    choose_nodes_for_members(store, parsed, decisions, now);
     if !request.dry_run {
         choose_nodes_for_new_volumes(store, parsed, decisions, &request.external_volumes, now);
         advertise_local_resources(store, &plan.node_bound_services, request, now);
     }
     set_target_nodes(&plan.node_bound_services, decisions);
-    for ServiceDecision { plan: PlannedService { service, .. }, record } in decisions {
+    for ServiceDecision { plan: PlannedService { service, .. }, record } in &mut *decisions {
         let key = ServiceKey { project: parsed.spec.name.clone(), service: service.clone() };
         let is_scaled = request.scale.contains_key(service);
         let replicas = plan_new_replicas(store, parsed, &key, record, is_scaled, now);
@@ -174,7 +177,11 @@ fn choose_nodes(
         if !request.dry_run {
             store.write_batch(replicas.bindings, now);
         }
+        if !(request.dry_run || request.only_secrets || request.no_start) {
+            start_stopped_replicas(store, &key, now);
+        }
     }
+    plan.warnings = group_warnings(store, parsed, decisions, now);
 }
 
 /// The current version of a project's deployment, if a request may change it. It is 0 if there is none.

@@ -1,11 +1,19 @@
 //! Groups (`x-fizz.group`): replicas of which at most one is taken away at a time.
+//!
+//! [`fizz_reconcile::Group`] has the rule, [`members`] its input, and `agent::group_gate` applies it.
+
+pub(crate) mod force;
+pub(crate) mod lost_members;
+pub(crate) mod members;
+pub(crate) mod separation;
+pub(crate) mod status;
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{EncodingVersion, Feature};
+use fizz_cluster::state::{Change, EncodingVersion, Feature, TurnKey};
 use fizz_model::{ServiceName, spec::ProjectSpec};
 
-use crate::{FieldError, store::Store};
+use crate::{FieldError, Now, store::Store};
 
 /// Older releases refuse a project with `x-fizz.group`.
 pub(crate) const GROUPS: Feature =
@@ -23,4 +31,23 @@ pub(crate) fn group_errors(
         FieldError::new(&["services", spec.name.as_str(), "x-fizz", "group"], error.to_string())
     });
     errors.collect()
+}
+
+/// Removes the records of groups and services that no longer exist. Each node removes its own turns, and one node the
+/// other records.
+pub(crate) fn remove_obsolete_records(store: &mut Store, now: Now) {
+    let is_first = !store.cluster.is_joined() || store.cluster.has_lowest_live_id();
+    let is_obsolete = |key: &&TurnKey| match key.node == store.me {
+        true => match store.projects.get(&key.project) {
+            Some(parsed) => !parsed.groups.contains_key(&key.group),
+            None => store.state.deployments().get(&key.project).is_none(),
+        },
+        false => is_first && store.state.has_left(key.node),
+    };
+    let turns = store.state.turns().iter().map(|(key, _)| key).filter(is_obsolete);
+    let requests = store.state.replica_requests().iter().map(|(key, _)| key);
+    let requests = requests.filter(|key| is_first && store.state.services().get(key).is_none());
+    let removals = turns.map(|key| Change::Turn(key.clone(), None));
+    let removals = removals.chain(requests.map(|key| Change::Replicas(key.clone(), None)));
+    store.write_batch(removals.collect(), now);
 }

@@ -10,7 +10,7 @@ const CHECK_INTERVAL: Millis = Millis(1_000);
 
 /// Whether a node has reported its containers since its last start or failure, and this node has received the
 /// report.
-pub(super) fn has_synced(store: &Store, id: NodeId, now: MonotonicTime) -> bool {
+pub(crate) fn has_synced(store: &Store, id: NodeId, now: MonotonicTime) -> bool {
     if id == store.me || !store.cluster.is_joined() {
         return true;
     }

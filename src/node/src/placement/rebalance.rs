@@ -10,7 +10,10 @@ use super::{
     inputs::{PlacementInput, placement_group, placement_inputs},
     services::colocation_groups,
 };
-use crate::{Now, Response, projects::parsed_project::ParsedProject, store::Store};
+use crate::{
+    Now, Response, groups::separation::separating_moves, projects::parsed_project::ParsedProject,
+    store::Store,
+};
 
 /// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
 /// unless it is a dry run.
@@ -47,6 +50,18 @@ pub(super) fn balancing_moves(
     let groups: Vec<PlacementGroup<'_>> = groups.collect();
     let mut moves =
         scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());
+    // The members of a group, and the services on their nodes, move only to get away from each other.
+    for (parsed, inputs) in &inputs_by_project {
+        if inputs
+            .iter()
+            .any(|input| parsed.groups.values().any(|it| it.contains(&input.key.service)))
+        {
+            let is_own = |replica: &Move| inputs.iter().any(|input| input.key == replica.service);
+            moves.retain(|replica| !is_own(replica));
+            moves.extend(separating_moves(store, parsed).into_iter().filter(is_own));
+        }
+    }
+    moves.sort_unstable();
     // Anonymous volumes do not move, so neither do their replicas, nor the services that share a node with these.
     for (_, inputs) in &inputs_by_project {
         for (slot, _) in inputs.iter().flat_map(|input| used_anonymous_volumes(store, &input.key)) {

@@ -13,7 +13,7 @@ use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{Assignment, Unplaced};
 use fizz_scheduler::{
     self as scheduler, NodeTable, Placement, PlacementGroup, PlacementRules, Rejection,
-    RuntimeAvailability, UnplacedSlot,
+    RuntimeAvailability, UnplacedSlot, Usage,
 };
 
 use super::{
@@ -221,6 +221,18 @@ pub(crate) fn simulate_placement_with(
     new: NewReplicas,
     now: Now,
 ) -> Placement {
+    simulate_placement_on(store, next, services, (node_table, store.containers.usage()), new, now)
+}
+
+/// The same, with other resources in use than there are now.
+pub(crate) fn simulate_placement_on(
+    store: &Store,
+    next: &ParsedProject,
+    services: Vec<(ServiceKey, Arc<ServiceRecord>)>,
+    (node_table, usage): (&NodeTable, &Usage),
+    new: NewReplicas,
+    now: Now,
+) -> Placement {
     let is_colocated = 1 < services.len();
     let exclusive_resources = |rules: &PlacementRules| {
         (rules.resource_claim().ports.clone(), rules.resource_claim().name.clone())
@@ -241,11 +253,7 @@ pub(crate) fn simulate_placement_with(
         )
     });
     let inputs: Vec<PlacementInput> = inputs.collect();
-    scheduler::place(
-        &placement_group(next, &inputs, 1 < inputs.len()),
-        node_table,
-        store.containers.usage(),
-    )
+    scheduler::place(&placement_group(next, &inputs, 1 < inputs.len()), node_table, usage)
 }
 
 /// Explains why a service's replicas are assigned to their nodes.

@@ -10,7 +10,7 @@ use std::{
 
 use fizz_cluster::state::{ClusterState, DeploymentRecord, Template};
 use fizz_model::{
-    ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
+    ClusterImage, GroupName, ImageId, ProjectName, ServiceKey, ServiceName, TemplateHash,
     spec::{NetworkMode, NetworkPartitionMode, ProjectSpec, ServiceSpec},
 };
 use fizz_reconcile as reconcile;
@@ -33,6 +33,8 @@ pub(crate) struct ParsedProject {
     other_templates: BTreeMap<(ServiceName, TemplateHash), OtherTemplate>,
     /// Where the containers of each service may run.
     pub(crate) rules: Arc<BTreeMap<ServiceName, PlacementRules>>,
+    /// The services of each `x-fizz.group`.
+    pub(crate) groups: Arc<BTreeMap<GroupName, BTreeSet<ServiceName>>>,
     /// Groups of services that must share a node. Shared paths are not considered.
     colocation_groups: Arc<Vec<Vec<ServiceName>>>,
     /// The data paths that several services mount, each with these services.
@@ -167,6 +169,7 @@ impl ParsedProject {
             colocation_groups: Arc::new(colocation_groups(&spec, &rules, overlay)),
             services_by_path: Arc::new(services_by_path(&rules)),
             local_image_services: Arc::new(local_image_services),
+            groups: Arc::new(spec.groups()),
             dependents: Arc::new(dependents(&spec)),
             inputs: ParseInputs::default(),
             rules: Arc::new(rules),

@@ -102,6 +102,9 @@ requests! {
     Run(request: Box<RunRequest>) => USER_CHANGE,
     /// Start a one-off container that has waited for a client to attach ([`RunRequest::waits_for_attach`]).
     StartAttached(container: ContainerId) => NO_WRITE,
+    /// Ask whether these containers of this node may be paused now. The members of a group wait for their turn, so the
+    /// request is refused until it has come.
+    Pause(containers: Vec<fizz_model::RuntimeId>) => NO_WRITE,
     /// Remove a one-off container, or one that has exited.
     Remove {
         /// The container's id.

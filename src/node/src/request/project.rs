@@ -148,14 +148,35 @@ pub enum ServiceVerb {
     },
     /// Set the number of replicas, by service.
     Scale(BTreeMap<ServiceName, u32>),
+    /// Restart `update_config.parallelism` of their replicas at a time.
+    RollingRestart {
+        /// The grace period of the containers.
+        grace: Option<Millis>,
+        /// Do not restart their dependents after them.
+        no_deps: bool,
+    },
+    /// Stop their replicas with this number, with this grace period.
+    StopReplica(Slot, Option<Millis>),
+    /// Restart their replicas with this number, with this grace period.
+    RestartReplica(Slot, Option<Millis>),
+    /// Let the pending changes of their groups continue without the members that are missing.
+    Force,
 }
 
 impl ServiceVerb {
     /// Whether it only stops or removes containers.
     pub(super) fn is_removal(&self) -> bool {
         match self {
-            Self::Stop(_) | Self::Kill(_) | Self::Remove { .. } => true,
-            Self::Start | Self::Restart { .. } | Self::Scale(_) => false,
+            Self::Stop(_)
+            | Self::StopReplica(..)
+            | Self::Kill(_)
+            | Self::Remove { .. }
+            | Self::Force => true,
+            Self::Start
+            | Self::Restart { .. }
+            | Self::RollingRestart { .. }
+            | Self::RestartReplica(..)
+            | Self::Scale(_) => false,
         }
     }
 }

@@ -221,7 +221,7 @@ impl<'a> ConfiguredBackup<'a> {
     pub fn is_overdue(&self, view: &NodeView, data: &DataRecord, now: WallTime) -> bool {
         const GRACE_PERIOD_MS: u64 = 6 * 60 * 60 * 1000;
         let deployment = view.state.deployments().get(&self.project.name);
-        let since = data.backup.last_success.or(deployment.map(|record| record.updated));
+        let since = self.last_success(view, data).or(deployment.map(|record| record.updated));
         data.is_needed()
             && self.is_due(since.unwrap_or(now), WallTime(now.0.saturating_sub(GRACE_PERIOD_MS)))
     }

@@ -5,6 +5,7 @@ pub(super) mod backups;
 mod drain;
 mod failover;
 pub(super) mod group;
+mod group_backups;
 mod lost_writes;
 mod moves;
 pub(super) mod removed_copies;

@@ -29,10 +29,11 @@ impl Service<'_> {
             }
             Stage::RollingBack => "rolling back",
             Stage::Progressing | Stage::Canary if is_update => "updating",
+            Stage::Done if self.is_restarting_in_turns() => "restarting",
             Stage::Done if self.live.iter().any(|it| it.is_healthy()) => "rescheduling",
             Stage::Progressing | Stage::Canary | Stage::Done => "starting",
         };
-        let summary = match self.obstacle() {
+        let summary = match self.wait_for_group().or_else(|| self.obstacle()) {
             Some(obstacle) => format!("{change}: {obstacle}"),
             None => change.to_owned(),
         };
@@ -104,6 +105,24 @@ impl Service<'_> {
             .iter()
             .copied()
             .filter(|it| it.state == ContainerState::Pending || it.is_starting())
+    }
+
+    /// Whether a running replica is yet to be restarted by itself.
+    fn is_restarting_in_turns(&self) -> bool {
+        let requests = self.view.state.replica_requests().get(self.key);
+        requests.is_some_and(|it| self.live.iter().any(|own| it.restarts.contains_key(&own.run())))
+    }
+
+    /// For whom a replica waits as a member of a group. A replica that is starting says more about the cause.
+    fn wait_for_group(&self) -> Option<String> {
+        if self.unready().any(ContainerRecord::is_starting) {
+            return None;
+        }
+        let mut waits = self.view.groups.iter().flat_map(|group| &group.waits);
+        waits.find_map(|wait| {
+            let container = self.live.iter().find(|it| it.id == wait.container)?;
+            Some(format!("{} waits for {}", self.name_and_node(container), wait.awaited))
+        })
     }
 
     /// What the change waits for now.

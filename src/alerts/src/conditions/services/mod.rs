@@ -139,6 +139,9 @@ impl Service<'_> {
             None if cron.is_none() && self.live.iter().any(is_killed) => {
                 Verdict::Stopped("it was killed")
             }
+            None if has_converged && self.has_stopped_replica() => {
+                Verdict::Stopped("a replica was stopped")
+            }
             None if has_converged && !self.is_moving() => Verdict::Ok,
             None => self.changing(),
         }
@@ -158,6 +161,12 @@ impl Service<'_> {
 
     fn should_run(&self) -> bool {
         self.record.desired_state == DesiredState::Run && self.record.replicas != 0
+    }
+
+    /// Whether a user has stopped a replica with `fizz stop --index`.
+    fn has_stopped_replica(&self) -> bool {
+        let requests = self.view.state.replica_requests().get(self.key);
+        requests.is_some_and(|it| it.stopped.iter().any(|slot| slot.0 <= self.record.replicas))
     }
 
     fn is_job(&self) -> bool {

@@ -13,6 +13,10 @@ use crate::{
 impl Service<'_> {
     pub(super) fn assess_redundancy(&self, assessment: &mut Assessment) {
         let Some(spreading) = self.view.services_on_one_node.get(self.key) else { return };
+        // The problem of its group says more.
+        if self.spec.is_some_and(|spec| spec.x_fizz.group.is_some()) {
+            return;
+        }
         // The node's survey is some seconds old.
         let [first, others @ ..] = self.live.as_slice() else { return };
         if others.is_empty() || others.iter().any(|it| it.node != first.node) {

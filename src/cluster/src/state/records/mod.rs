@@ -17,9 +17,11 @@ mod grant;
 mod node;
 mod notice;
 mod notification;
+mod replica_requests;
 mod secret;
 mod service;
 mod standby;
+mod turn;
 mod undo;
 mod upgrade;
 mod volume;
@@ -48,9 +50,11 @@ pub use notice::{NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
 };
+pub use replica_requests::{ContainerRun, Forced, ReplicaRequests};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
 pub use standby::StandbyRecord;
+pub use turn::{Disruption, MemberId, Ticket, TurnKey, TurnRecord};
 pub use undo::{RevertRecord, RevertStage, SnapshotKey, SnapshotRecord, SnapshotStage};
 pub use upgrade::{NodeUpgrade, UpgradeRecord, UpgradeStage};
 pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
@@ -68,9 +72,11 @@ pub(super) use {
     node::NodeEncoding,
     notice::NoticeEncoding,
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
+    replica_requests::ReplicaRequestsEncoding,
     secret::SecretEncoding,
     service::ServiceEncoding,
     standby::StandbyEncoding,
+    turn::TurnEncoding,
     undo::{RevertEncoding, SnapshotEncoding},
     upgrade::UpgradeEncoding,
     volume::VolumeEncoding,
@@ -248,6 +254,18 @@ macro_rules! record_kinds {
                 collection: pub bindings as LwwMap, encoding: BindingEncoding,
                 tag: 24, since: EncodingVersion(11), in_backups: false,
                 changed: Some(ChangedRecord::Data(&key.data)),
+            }
+            /// Sets a node's part in the turns of a group, or removes it.
+            Turn(key: TurnKey) => TurnRecord {
+                collection: pub turns as LwwMap, encoding: TurnEncoding,
+                tag: 25, since: EncodingVersion(12), in_backups: false,
+                changed: Some(ChangedRecord::Project(&key.project)),
+            }
+            /// Sets the requests for single replicas of a service, or removes them.
+            Replicas(key: fizz_model::ServiceKey) => ReplicaRequests {
+                collection: pub replica_requests as LwwMap, encoding: ReplicaRequestsEncoding,
+                tag: 26, since: EncodingVersion(12), in_backups: false,
+                changed: Some(ChangedRecord::Project(&key.project)),
             }
         }
     };

@@ -235,6 +235,7 @@ fn sample_writes() -> Vec<Write> {
     .chain(notices())
     .chain(standby_and_undo())
     .chain([binding()])
+    .chain(super::group_samples::changes())
     .map(write)
     .collect()
 }

@@ -5,6 +5,7 @@
 
 mod tombstones;
 mod encodings;
+mod group_samples;
 mod laws;
 mod oracle;
 mod encoding_versions;

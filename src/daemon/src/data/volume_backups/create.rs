@@ -24,7 +24,7 @@ use super::{
     selection,
 };
 use crate::{
-    containers::{commands, paused_pass::PausedPass},
+    containers::{commands, paused_pass::PausedPass, pauses::wait_for_turn},
     redaction::Redactors,
     tasks,
 };
@@ -267,6 +267,7 @@ impl Backup<'_> {
         let guard = self.context.volumes.acquire_pause_mutex().await;
         let writers = self.writers(None).await?.into_iter().filter(|writer| !writer.is_paused());
         let ids: Vec<_> = writers.map(|writer| writer.runtime_id).collect();
+        wait_for_turn(&self.context.node, &ids).await.map_err(BackupError::Other)?;
         let paused = PausedPass::begin(self.pause_timeout);
         let while_paused = async {
             self.context.pauses.pause(&ids).await?;

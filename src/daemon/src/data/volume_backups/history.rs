@@ -189,7 +189,9 @@ impl History {
 
     /// Updates the entries from the deployed projects, and returns the backup that has been due for longest.
     pub(super) fn next_due(&mut self, view: &NodeView, now: WallTime) -> Option<BackupSource> {
-        let own = ConfiguredBackup::all(view).filter(|b| b.source.holders(view).contains(&view.me));
+        let own = ConfiguredBackup::all(view).filter(|b| {
+            b.source.holders(view).contains(&view.me) && !b.is_left_to_other_member(view, view.me)
+        });
         let (mut entries, mut due) = (BTreeMap::new(), Vec::new());
         for backup in own {
             let mut entry = self.entry(view, &backup.source).clone();

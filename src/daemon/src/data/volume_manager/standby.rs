@@ -11,7 +11,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Refresh, VolumeManager};
-use crate::{containers::paused_pass::PausedPass, data::volume_pass::PassKind};
+use crate::{
+    containers::{paused_pass::PausedPass, pauses::wait_for_turn},
+    data::volume_pass::PassKind,
+};
 
 /// The longest time for which containers are paused.
 const PAUSE_MAX: Millis = Millis::from_secs(30);
@@ -141,6 +144,10 @@ impl VolumeManager {
         };
         let running = self.states_of(services).await?.into_iter().filter(is_running);
         let running: Vec<RuntimeId> = running.map(|(id, _)| id).collect();
+        match unlisted.run_until_cancelled(wait_for_turn(&self.node, &running)).await {
+            Some(turn) => turn?,
+            None => return Ok(None),
+        }
         let pass = PausedPass::begin(PAUSE_MAX);
         self.pauses.pause(&running).await.map_err(|error| error.to_string())?;
         let copy = async {

@@ -7,6 +7,7 @@ mod certificates;
 mod health_checks;
 mod cluster;
 mod data_affinity;
+mod groups;
 mod image_copies;
 mod jobs;
 mod keys;

@@ -1,0 +1,279 @@
+//! Lets this node stop or pause a member of a group only if the group's rule allows it.
+//!
+//! The gate sees the final steps of a plan, so it covers every cause that stops a container. The daemon asks before it
+//! pauses one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use fizz_cluster::state::{Change, ContainerRecord, Disruption, MemberId, TurnKey, TurnRecord};
+use fizz_model::{
+    ContainerId, GroupName, Millis, MonotonicTime, ProjectName, RuntimeId, ServiceName,
+};
+use fizz_reconcile::{Group, Obstacle, Plan, Step, Taking};
+
+use super::ContainerAgent;
+use crate::{
+    GroupStatus, GroupWait, Now, Refusal, Response,
+    data::replica_volumes::volumes_of_replica,
+    groups::{
+        GROUPS,
+        members::{cause_of, group_of, member_of, responds, settling_time, taking_of},
+        separation::{places_of, shared_fate},
+        status::{describe_obstacle, needs_help},
+    },
+    placement::{inputs::node_bound_volumes, services::colocation_group_of},
+    store::Store,
+};
+
+/// How often a node looks again while its containers wait. Not everything that ends a wait changes the project.
+const RECHECK_INTERVAL: Millis = Millis::from_secs(1);
+
+/// How long the request for a pause lasts unless the daemon repeats it.
+const PAUSE_REQUEST_TIME: Millis = Millis::from_secs(5);
+
+/// How long the turn for a pause lasts if the container is never seen paused.
+const PAUSE_TURN_TIME: Millis = Millis::from_secs(30);
+
+/// What this node keeps in memory about groups.
+#[derive(Debug, Default)]
+pub(super) struct GroupGate {
+    statuses: BTreeMap<(ProjectName, GroupName), GroupStatus>,
+    pauses: BTreeMap<ContainerId, PauseRequest>,
+}
+
+impl GroupGate {
+    /// The members of all nodes that wait to be stopped or paused.
+    pub(super) fn waits(&self) -> impl Iterator<Item = &GroupWait> {
+        self.statuses.values().flat_map(|status| &status.waits)
+    }
+}
+
+/// The daemon's request to pause a container.
+#[derive(Debug)]
+struct PauseRequest {
+    expires: MonotonicTime,
+    /// What it waits for. `None` while it may be paused.
+    awaited: Option<Arc<str>>,
+    /// Whether the daemon was told that it may.
+    is_granted: bool,
+}
+
+impl ContainerAgent {
+    /// The status of each group, from the last reconcile pass.
+    pub(crate) fn group_statuses(&self, store: &Store) -> Vec<GroupStatus> {
+        let statuses = self.groups.statuses.values();
+        statuses.filter(|status| exists(store, status)).cloned().collect()
+    }
+
+    /// Answers whether the daemon may pause these containers now. If not, it asks again.
+    pub(crate) fn request_pause(
+        &mut self,
+        store: &mut Store,
+        ids: &[RuntimeId],
+        now: Now,
+    ) -> Result<Response, Refusal> {
+        let asked = store.state.containers().filter(|it| {
+            it.node == store.me && it.runtime_id.as_ref().is_some_and(|id| ids.contains(id))
+        });
+        let members: Vec<_> = asked.filter(|it| group_name(store, it).is_some()).cloned().collect();
+        let mut awaited = None;
+        for container in &members {
+            let new = || PauseRequest {
+                expires: now.monotonic,
+                awaited: Some("its turn".into()),
+                is_granted: false,
+            };
+            let request = self.groups.pauses.entry(container.id).or_insert_with(new);
+            request.is_granted = request.awaited.is_none();
+            let time = if request.is_granted { PAUSE_TURN_TIME } else { PAUSE_REQUEST_TIME };
+            request.expires = now.monotonic + time;
+            let text = |it| format!("{} can't be paused, as it waits for {it}", container.name);
+            awaited = awaited.or(request.awaited.as_ref().map(text));
+            store.work_queue.enqueue(&container.service.project);
+        }
+        awaited.map_or(Ok(Response::Done), |reason| Err(Refusal::Conflict(reason)))
+    }
+
+    /// Replaces the stops of members that must wait, and writes this node's part in the turns of their groups.
+    pub(super) fn hold_back_for_groups(
+        &mut self,
+        store: &mut Store,
+        project: &ProjectName,
+        services: &BTreeSet<ServiceName>,
+        plan: &mut Plan,
+        now: Now,
+    ) {
+        self.groups.statuses.retain(|_, status| exists(store, status));
+        // A paused member counts as missing, so it needs the turn no longer.
+        self.groups.pauses.retain(|id, request| {
+            let container = store.state.container(*id);
+            now.monotonic < request.expires && container.is_some_and(|it| !it.is_paused())
+        });
+        let Some(groups) = store.projects.get(project).map(|it| Arc::clone(&it.groups)) else {
+            return;
+        };
+        for (name, members) in groups.iter().filter(|(_, it)| !it.is_disjoint(services)) {
+            let key = TurnKey { project: project.clone(), group: name.clone(), node: store.me };
+            let mut group = group_of(store, project, name, now);
+            if store.host.runtime.is_up() && store.can_write(GROUPS) {
+                let turn = self.next_turn(store, &key, &group, services, plan);
+                if group.turns.get(&store.me).cloned().unwrap_or_default() != turn {
+                    store.write(Change::Turn(key.clone(), Some(Arc::new(turn.clone()))), now);
+                    group.turns.insert(store.me, turn);
+                }
+            }
+            self.apply_rule(store, &key, &group, plan);
+            let status = report(store, &key, &group, plan);
+            self.groups.statuses.insert((project.clone(), name.clone()), status);
+            let own = group.turns.get(&store.me);
+            let is_active = own.is_some_and(|it| it.ticket.is_some() || !it.waiting.is_empty());
+            let settling = store.containers.of_services(project, members);
+            let settling =
+                settling.map(|it| settling_time(store, it, now)).filter(|it| *it != Millis(0));
+            plan.wake =
+                settling.chain(is_active.then_some(RECHECK_INTERVAL)).chain(plan.wake).min();
+        }
+    }
+
+    /// This node's next record for a group. `services` are those that the plan covers.
+    fn next_turn(
+        &self,
+        store: &Store,
+        key: &TurnKey,
+        group: &Group,
+        services: &BTreeSet<ServiceName>,
+        plan: &Plan,
+    ) -> TurnRecord {
+        let before = group.turns.get(&store.me).map(|turn| &turn.waiting);
+        let mut waiting = BTreeMap::new();
+        let mut takings: Vec<Taking> = vec![];
+        let mut busy: BTreeSet<MemberId> = BTreeSet::new();
+        for container in own_members(store, key) {
+            let id = container.id;
+            let step =
+                plan.steps.iter().map(|(_, step)| step).find(|it| it.container() == Some(id));
+            let pause = self.groups.pauses.get(&id);
+            let is_stopped = match services.contains(&container.service.service) {
+                true => matches!(step, Some(Step::Stop(_))) && !must_stop_now(store, container),
+                false => {
+                    before.and_then(|it| it.get(&id)).is_some_and(|it| *it != Disruption::Pause)
+                }
+            };
+            let stop = is_stopped.then(|| cause_of(store, container));
+            let causes = stop.into_iter().chain(pause.map(|_| Disruption::Pause));
+            for cause in causes {
+                waiting.entry(id).or_insert(cause);
+                takings.push(taking_of(store, container, cause));
+            }
+            if self.containers.get(&id).is_some_and(|local| local.operation.is_some())
+                || pause.is_some_and(|pause| pause.is_granted)
+                || matches!(step, Some(Step::Start(..) | Step::Launch { .. } | Step::Remove { .. }))
+            {
+                busy.insert(member_of(container));
+            }
+        }
+        TurnRecord { waiting, ..group.next_turn(store.me, &takings, &busy) }
+    }
+
+    /// Asks the rule for each stop and each pause of this node's members.
+    fn apply_rule(&mut self, store: &Store, key: &TurnKey, group: &Group, plan: &mut Plan) {
+        for container in own_members(store, key) {
+            let id = container.id;
+            let awaited = |cause| -> Option<Arc<str>> {
+                let obstacle = group.may_take(&taking_of(store, container, cause)).err()?;
+                Some(describe_obstacle(store, &obstacle).into())
+            };
+            let pause = self.groups.pauses.get_mut(&id);
+            if let Some(pause) = pause {
+                pause.awaited = awaited(Disruption::Pause);
+            }
+            let stop = plan.steps.iter_mut().find(|(_, step)| *step == Step::Stop(id));
+            if let Some((_, step)) = stop.filter(|_| !must_stop_now(store, container))
+                && let Some(awaited) = awaited(cause_of(store, container))
+            {
+                *step = Step::Wait(id, awaited);
+            }
+        }
+    }
+}
+
+/// The status of a group. The services of members that wait for a user's help are stuck. Every node reports the same,
+/// as the records of the turns list the containers that wait.
+fn report(store: &Store, key: &TurnKey, group: &Group, plan: &mut Plan) -> GroupStatus {
+    let project = &key.project;
+    let mut waits = vec![];
+    let mut stuck = BTreeMap::new();
+    for (id, cause) in group.turns.values().flat_map(|turn| &turn.waiting) {
+        let Some(container) = store.state.container(*id) else { continue };
+        let Err(obstacle) = group.may_take(&taking_of(store, container, *cause)) else { continue };
+        let awaited = describe_obstacle(store, &obstacle);
+        let service = container.service.service.clone();
+        if *cause != Disruption::Pause {
+            plan.ready.retain(|ready| *ready != service);
+            if matches!(obstacle, Obstacle::Missing(_, absence) if needs_help(absence)) {
+                let text = format!(
+                    "{} waits for {awaited}; to continue without it, run `fizz -p {project} rollout force {service}`",
+                    member_of(container)
+                );
+                stuck.entry(service.clone()).or_insert(text);
+            }
+        }
+        waits.push(GroupWait { container: *id, service, awaited: awaited.into() });
+    }
+    plan.stuck.extend(stuck.into_iter().map(|(service, text)| (service, text.into())));
+    let placed = store.projects.get(project).zip(store.projects.placements(project));
+    let shared_fate = placed.and_then(|(parsed, placements)| {
+        shared_fate(
+            store,
+            parsed,
+            places_of(store, project, parsed.groups.get(&key.group)?, placements),
+        )
+    });
+    GroupStatus {
+        project: project.clone(),
+        name: key.group.clone(),
+        members: group.members.len(),
+        missing: group.members.iter().filter(|member| member.absence.is_some()).count(),
+        waits,
+        shared_fate,
+    }
+}
+
+/// Whether a container is no longer its member: another one serves in its place, or another node owns its data. It does
+/// harm for as long as it runs.
+fn must_stop_now(store: &Store, container: &ContainerRecord) -> bool {
+    let key = &container.service;
+    let is_replaced = store.containers.of_service(key).any(|other| {
+        other.id != container.id
+            && (other.slot, &other.one_off) == (container.slot, &None)
+            && other.is_serving()
+            && responds(store, other.node)
+    });
+    let colocated = store.projects.get(&key.project).map(|it| colocation_group_of(store, key, it));
+    let common = node_bound_volumes(store, &key.project, &colocated.unwrap_or_default());
+    let own = volumes_of_replica(store, key, container.slot);
+    let mut volumes = own.iter().filter_map(|name| store.state.volume(name)).chain(common);
+    is_replaced || volumes.any(|volume| volume.owner != store.me)
+}
+
+fn own_members<'a>(
+    store: &'a Store,
+    key: &'a TurnKey,
+) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
+    let containers = store.containers.of_project(&key.project);
+    containers.filter(|it| it.node == store.me && group_name(store, it) == Some(&key.group))
+}
+
+/// The group of which a container is a member.
+fn group_name<'a>(store: &'a Store, container: &ContainerRecord) -> Option<&'a GroupName> {
+    let spec =
+        store.projects.spec_of(&container.service).filter(|_| container.one_off.is_none())?;
+    spec.x_fizz.group.as_ref()
+}
+
+fn exists(store: &Store, status: &GroupStatus) -> bool {
+    store.projects.get(&status.project).is_some_and(|it| it.groups.contains_key(&status.name))
+}

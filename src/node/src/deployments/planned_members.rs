@@ -1,0 +1,144 @@
+//! Chooses the nodes of a deployment's new members of groups, and warns about what the groups can't have.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use fizz_cluster::state::MemberId;
+use fizz_model::{GroupName, ServiceKey, ServiceName};
+use fizz_scheduler::{PlacedContainer, PlacementRules};
+
+use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
+use crate::{
+    FieldError, Now, PlannedAction,
+    groups::{
+        members::group_of,
+        separation::{Places, shared_fate},
+        status::describe_absence,
+    },
+    placement::{inputs::NewReplicas, services::simulate_placement_on},
+    projects::parsed_project::ParsedProject,
+    store::Store,
+};
+
+/// Sets the target nodes of the new members of groups with several services. The nodes would place each service by
+/// itself, before any of the others has a container.
+pub(super) fn choose_nodes_for_members(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &mut [ServiceDecision],
+    now: Now,
+) {
+    for (name, places) in planned_places(store, parsed, decisions, now) {
+        if !store.cluster.is_joined() || parsed.groups.get(&name).is_none_or(|it| it.len() < 2) {
+            continue;
+        }
+        for (MemberId { service, slot }, node) in places {
+            let key = ServiceKey { project: parsed.spec.name.clone(), service };
+            let current = store.state.services().get(&key);
+            let is_new = current.is_none_or(|it| !it.wants_containers() || it.replicas < slot.0);
+            let decision = decisions.iter_mut().find(|it| it.plan.service == key.service);
+            if let Some(decision) = decision.filter(|_| is_new) {
+                decision.record.target_nodes.entry(slot).or_insert(node);
+            }
+        }
+    }
+}
+
+/// Warnings about members that will share a node or a zone, and about updates that will wait for a missing member.
+pub(super) fn group_warnings(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &[ServiceDecision],
+    now: Now,
+) -> Vec<FieldError> {
+    let mut places = planned_places(store, parsed, decisions, now);
+    let mut warnings = vec![];
+    for (name, services) in parsed.groups.iter() {
+        let applied = || decisions.iter().filter(|it| services.contains(&it.plan.service));
+        let Some(first) = applied().next() else { continue };
+        let path = ["services", first.plan.service.as_str(), "x-fizz", "group"];
+        if let Some(fate) = shared_fate(store, parsed, places.remove(name).unwrap_or_default()) {
+            let message = format!("{}, so they would fail together; {}", fate.cause, fate.hint);
+            warnings.push(FieldError::new(&path, message));
+        }
+        let group = group_of(store, &parsed.spec.name, name, now);
+        let has_working_member = group.members.iter().any(|member| member.absence.is_none());
+        // The deployment starts the members that are stopped.
+        let wanted = group.members.iter().filter(|member| member.is_wanted);
+        let missing = wanted.filter_map(|member| Some((member.absence?, &member.id))).max();
+        if let Some((absence, member)) =
+            missing.filter(|(it, _)| fizz_reconcile::Absence::Starting < *it)
+            && has_working_member
+            && applied().any(|it| it.plan.action == PlannedAction::Replace)
+        {
+            let awaited = describe_absence(store, member, absence);
+            let message = format!(
+                "the update of the other members waits for {awaited}, unless you use `--force`"
+            );
+            warnings.push(FieldError::new(&path, message));
+        }
+    }
+    warnings
+}
+
+/// The nodes of each group's members after a deployment, without those that wait for their data. Services that have
+/// data are placed first, and each of the others avoids those before it.
+fn planned_places(
+    store: &Store,
+    parsed: &ParsedProject,
+    decisions: &[ServiceDecision],
+    now: Now,
+) -> BTreeMap<GroupName, Places> {
+    let mut places: BTreeMap<GroupName, Places> = BTreeMap::new();
+    if parsed.groups.is_empty() {
+        return places;
+    }
+    let project = &parsed.spec.name;
+    let key =
+        |service: &ServiceName| ServiceKey { project: project.clone(), service: service.clone() };
+    let group_name =
+        |service: &ServiceName| parsed.spec.services.get(service)?.x_fizz.group.as_ref();
+    let mut colocated = planned_colocation_groups(store, parsed).into_owned();
+    colocated.retain(|services| services.iter().any(|service| group_name(service).is_some()));
+    colocated.sort_by_key(|services| {
+        let rules = services.iter().filter_map(|service| parsed.rules.get(service));
+        let mut data = rules.flat_map(PlacementRules::local_volumes_and_paths);
+        !data.any(|name| store.node_cache.nodes_with_data_or_image(name).next().is_some())
+    });
+    let mut usage = store.containers.usage().clone();
+    for services in colocated {
+        let records = services.iter().filter_map(|service| {
+            let decided = decisions.iter().find(|decision| decision.plan.service == *service);
+            let record = decided.map(|decision| Arc::new(decision.record.clone()));
+            Some((
+                key(service),
+                record.or_else(|| store.state.services().get(&key(service)).cloned())?,
+            ))
+        });
+        let cluster = (store.node_cache.nodes(), &usage);
+        let placement = simulate_placement_on(
+            store,
+            parsed,
+            records.collect(),
+            cluster,
+            NewReplicas::Separate,
+            now,
+        );
+        for replica in placement.assignments {
+            let slot = replica.slot;
+            let unplaced =
+                store.projects.placements(project).map(|it| it.unplaced(&replica.service));
+            let waits = unplaced.into_iter().flatten().any(|it| it.slot == slot);
+            let Some(name) = group_name(&replica.service).filter(|_| !waits) else { continue };
+            let service = &key(&replica.service);
+            let resource_claim = &Default::default();
+            usage.add(
+                replica.node,
+                PlacedContainer { service, slot, created: now.wall, resource_claim },
+            );
+            let member = MemberId { service: replica.service, slot };
+            places.entry(name.clone()).or_default().push((member, replica.node));
+        }
+    }
+    places.values_mut().for_each(|places| places.sort_unstable());
+    places
+}
