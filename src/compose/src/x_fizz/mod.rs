@@ -9,6 +9,7 @@ pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
 mod keys;
+mod primary;
 pub(super) mod volume;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,8 @@ pub(super) fn service(
         canary_weight: canary_weight(&update),
         snapshot: update.key("snapshot").flag().unwrap_or(false),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
+        primary: primary::decode(&cursor.key("primary")),
+        placeholders: cursor.key("placeholders").flag().unwrap_or(false),
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),
         pre_deploy: pre_deploy(&cursor.key("pre_deploy"), names, service_name),
@@ -72,7 +75,7 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 12] = [
+pub(super) const KEYS: [&str; 14] = [
     "cron",
     "disposable",
     "export",
@@ -82,8 +85,10 @@ pub(super) const KEYS: [&str; 12] = [
     "ingress",
     "job",
     "partition",
+    "placeholders",
     "placement",
     "pre_deploy",
+    "primary",
     "update",
 ];
 const PLACEMENT_KEYS: [&str; 4] = ["affinity", "anti_affinity", "labels", "nodes"];

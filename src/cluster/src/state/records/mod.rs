@@ -33,7 +33,7 @@ pub use certificate::{
     OrderProblem,
 };
 pub use console::{CONSOLE_SERVICE, ConsoleRecord, LoginRecord};
-pub use container::{AppliedStarts, ContainerRecord, OneOff};
+pub use container::{AppliedStarts, ContainerRecord, OneOff, PRIMARY_CHECKS};
 pub use data::{
     BackupRepository, BackupStatus, DataCondition, DataFinding, DataIdentity, DataKey, DataKind,
     DataLoss, DataRecord,
