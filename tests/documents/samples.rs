@@ -23,6 +23,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "primary") => json!({"tcp": {"port": 80}}),
         ("x-fizz", "pre_deploy") => json!({"service": "db"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
+        ("x-fizz", "group") => json!("db"),
         ("x-fizz", "partition") => json!("singleton"),
         ("x-fizz", "placement") => json!({"nodes": ["a"]}),
         ("deploy.placement", "constraints") => json!(["node.labels.disk == ssd"]),

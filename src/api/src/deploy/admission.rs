@@ -117,7 +117,7 @@ async fn admit(
     plan.routes = opened_routes;
     plan.data.extend(other_options.into_iter().flatten());
     let warnings = routes_warning.into_iter().chain(placeholders_warning).chain(warnings);
-    plan.warnings = warnings.map(render::plan_error).collect();
+    plan.warnings.extend(warnings.map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
 }
 
