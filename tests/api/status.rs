@@ -8,6 +8,7 @@ use fizz::{
     doctor::TaskState,
     model::{
         ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
+        spec::{HealthTest, PrimaryCheck},
     },
     node::{NodeView, Spreading},
     state::{Availability, Change, ContainerRecord, NodeRecord, Rollout, ServiceRecord, Stage},
@@ -310,6 +311,29 @@ async fn replicas_on_one_node_are_a_subject_of_their_own() {
     shop.view.services_on_one_node.insert(key("web"), Spreading::Manual);
     shop.expect(0, "redundancy:shop/web", SubjectState::Problem, &["warning replicas_on_one_node"]);
     shop.expect(0, "shop/web", SubjectState::Ok, &[]);
+}
+
+#[tokio::test]
+async fn a_service_with_a_primary_check_is_ok_only_with_exactly_one_primary() {
+    let mut shop = Shop::deploy(json!({"db": {"image": "db", "deploy": {"replicas": 2}}})).await;
+    // A node without a mesh refuses the check.
+    let project = Arc::make_mut(shop.view.projects.values_mut().next().unwrap());
+    let test = HealthTest::Shell("true".into());
+    Arc::make_mut(project.services.values_mut().next().unwrap()).x_fizz.primary =
+        Some(PrimaryCheck { test, interval: Millis(1), timeout: Millis(1), retries: 1 });
+    shop.expect(0, "shop/db", SubjectState::Changing, &["waiting for a primary"]);
+    shop.expect(30, "shop/db", SubjectState::Problem, &["has no primary", "critical no_primary"]);
+    shop.change("db", |container| container.passes_primary_check = true);
+    shop.expect(0, "shop/db", SubjectState::Ok, &[]);
+    let other = ContainerRecord::clone(shop.view.state.containers().last().unwrap());
+    let other = ContainerRecord { passes_primary_check: true, ..other };
+    shop.write(Change::Container(other.id, Some(Arc::new(other))));
+    shop.expect(
+        0,
+        "shop/db",
+        SubjectState::Problem,
+        &["several primaries", "shop-db-1", "shop-db-2"],
+    );
 }
 
 #[tokio::test]

@@ -75,7 +75,7 @@ fn zone_inputs() -> ZoneInputs {
         resolvers: vec![],
         search_domains: vec![],
         ports: vec![ServicePort { name: Some("http".into()), number: 80, protocol: "tcp" }],
-        has_primary: false,
+        primary_scope: None,
     });
     let replicas = (0..SERVICES).flat_map(|service| {
         (1..=REPLICAS).map(move |slot| {

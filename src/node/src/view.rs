@@ -6,7 +6,7 @@ use fizz_cluster::{
     gossip::{Epoch, Keyring, RejectReason},
     secrets::{self, LockKeys, VaultError, WrappingKeys},
     state::{ClusterState, ContainerRecord, SealedSecret},
-    topology::{AddressLayout, TemplateSpecs},
+    topology::{AddressLayout, Primaries, TemplateSpecs},
 };
 use fizz_model::{
     ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
@@ -132,6 +132,13 @@ impl NodeView {
             && *services_on_one_node == other.services_on_one_node
             && *groups == other.groups
             && members(self) == members(other)
+    }
+
+    /// The primaries among the replicas on reachable nodes.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn primaries(&self) -> Primaries<'_> {
+        Primaries::new(&self.state, &self.projects, |node| self.unreachable_state(node).is_none())
     }
 
     /// Whether a node is dead.

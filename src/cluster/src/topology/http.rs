@@ -106,6 +106,8 @@ fn services(
 /// deployed spec, as during a rollout.
 pub type TemplateSpecs = BTreeMap<(ServiceKey, TemplateHash), Arc<ServiceSpec>>;
 
+static NO_PROJECTS: BTreeMap<ProjectName, Arc<ProjectSpec>> = BTreeMap::new();
+
 /// The running replicas of all services, as the proxy of one node reaches them.
 pub struct HttpBackends<'a> {
     me: NodeId,
@@ -131,7 +133,8 @@ impl<'a> HttpBackends<'a> {
                 replicas.entry(&container.service).or_default().push(container);
             }
         }
-        let primaries = Primaries::new(state, |node| mesh.is_none_or(|mesh| mesh.reaches(node)));
+        let without_mesh = || Primaries::new(state, &NO_PROJECTS, |node| node == me);
+        let primaries = mesh.map_or_else(without_mesh, TopologyView::primaries);
         Self { me, state, templates, mesh, replicas, primaries }
     }
 

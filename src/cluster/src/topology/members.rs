@@ -40,19 +40,27 @@ pub(super) fn member(
         false => container.is_serving().then_some(Role::Replica),
     };
     Member {
-        host_name: spec.and_then(|spec| host_name(state, container, spec)),
+        host_names: spec.map(|spec| host_names(state, container, spec)).unwrap_or_default(),
         is_up: container.state.is_up(),
         role,
     }
 }
 
-/// The host name of a replica, if no other replica of its service has the same one.
-fn host_name(
+/// The names that no other replica has: a host name with a placeholder, and both names of a service that is one member
+/// of a group.
+fn host_names(
     state: &ClusterState,
     container: &ContainerRecord,
     spec: &ServiceSpec,
-) -> Option<String> {
-    let name = spec.container.hostname.as_deref().filter(|_| spec.x_fizz.placeholders)?;
-    let is_own = Placeholder::all_in(name).into_iter().any(Placeholder::identifies_replica);
-    is_own.then(|| identity_of(state, container, spec).expand(name))
+) -> Vec<String> {
+    let is_only_member = spec.x_fizz.group.is_some()
+        && state.services().get(&container.service).is_some_and(|service| service.replicas == 1);
+    let has_placeholder = |name: &str| {
+        spec.x_fizz.placeholders
+            && Placeholder::all_in(name).into_iter().any(Placeholder::identifies_replica)
+    };
+    let host =
+        spec.container.hostname.as_deref().filter(|it| is_only_member || has_placeholder(it));
+    let host = host.map(|name| identity_of(state, container, spec).expand(name));
+    host.into_iter().chain(is_only_member.then(|| spec.name.to_string())).collect()
 }

@@ -1,30 +1,38 @@
 //! Which replica of a service is its primary. Names, published ports, routes and the status all ask here.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use fizz_model::{NodeId, ServiceKey};
+use fizz_model::{NodeId, ProjectName, ServiceKey, spec::ProjectSpec};
 
 use crate::state::{ClusterState, ContainerRecord};
 
-/// The replicas that pass the primary checks of their services.
+type Projects = BTreeMap<ProjectName, Arc<ProjectSpec>>;
+
+/// The replicas that pass the primary checks of their services. The services of a group have one primary together.
 ///
 /// Those on unreachable nodes do not count. Nobody updates their records, and they must not keep the name from their
 /// successors.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Primaries<'a> {
-    passing: BTreeMap<&'a ServiceKey, Vec<&'a ContainerRecord>>,
+    projects: &'a Projects,
+    passing: BTreeMap<(&'a ProjectName, &'a str), Vec<&'a ContainerRecord>>,
     unreachable: Vec<&'a ContainerRecord>,
 }
 
 impl<'a> Primaries<'a> {
     /// The primaries for a node that reaches these nodes.
     #[must_use]
-    pub fn new(state: &'a ClusterState, reaches: impl Fn(NodeId) -> bool) -> Self {
-        let mut primaries = Self { passing: BTreeMap::new(), unreachable: vec![] };
+    pub fn new(
+        state: &'a ClusterState,
+        projects: &'a Projects,
+        reaches: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let mut primaries = Self { projects, passing: BTreeMap::new(), unreachable: vec![] };
         for container in state.containers().filter(|container| container.is_primary()) {
             if reaches(container.node) && !state.has_left(container.node) {
-                primaries.passing.entry(&container.service).or_default().push(container);
+                let scope = primaries.scope_of(&container.service);
+                primaries.passing.entry(scope).or_default().push(container);
             } else {
                 primaries.unreachable.push(container);
             }
@@ -32,29 +40,44 @@ impl<'a> Primaries<'a> {
         primaries
     }
 
-    /// The reachable replicas that pass a service's check.
+    /// The project of a service, and the name of its group or else its own.
     #[must_use]
-    pub fn passing(&self, key: &ServiceKey) -> &[&'a ContainerRecord] {
-        self.passing.get(key).map_or(&[], Vec::as_slice)
+    pub fn scope_of(&self, key: &'a ServiceKey) -> (&'a ProjectName, &'a str) {
+        let spec = self.projects.get(&key.project).and_then(|it| it.services.get(&key.service));
+        let group = spec.and_then(|spec| spec.x_fizz.group.as_ref());
+        (&key.project, group.map_or(key.service.as_str(), |group| group.as_str()))
     }
 
-    /// The primary of a service. There is none if several replicas pass the check, as a write to the wrong one is lost.
+    /// The reachable replicas that pass the check of a service or its group.
     #[must_use]
-    pub fn of(&self, key: &ServiceKey) -> Option<&'a ContainerRecord> {
+    pub fn passing(&self, key: &'a ServiceKey) -> &[&'a ContainerRecord] {
+        self.passing.get(&self.scope_of(key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The primary for a service. There is none if several replicas pass the check, as a write to the wrong one is lost.
+    fn of(&self, key: &'a ServiceKey) -> Option<&'a ContainerRecord> {
         match self.passing(key) {
             [primary] => Some(primary),
             [] | [_, _, ..] => None,
         }
     }
 
-    /// Whether a container is the primary of its service.
+    /// Whether a container is the primary.
     #[must_use]
-    pub fn contains(&self, container: &ContainerRecord) -> bool {
+    pub fn contains(&self, container: &'a ContainerRecord) -> bool {
         self.of(&container.service).is_some_and(|primary| primary.id == container.id)
     }
 
     /// The former primaries on unreachable nodes that have a successor.
     pub fn superseded(&self) -> impl Iterator<Item = &'a ContainerRecord> {
         self.unreachable.iter().copied().filter(|former| self.of(&former.service).is_some())
+    }
+
+    /// Whether two containers are replicas of the same service or group.
+    #[must_use]
+    pub fn are_peers(&self, one: &'a ContainerRecord, other: &'a ContainerRecord) -> bool {
+        self.scope_of(&one.service) == self.scope_of(&other.service)
+            && one.one_off.is_none()
+            && other.one_off.is_none()
     }
 }

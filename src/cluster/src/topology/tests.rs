@@ -268,7 +268,7 @@ fn names_ports_and_routes_lead_to_the_only_reachable_replica_that_passes_the_pri
             resolvers: vec![],
             search_domains: vec![],
             ports: vec![],
-            has_primary: true,
+            primary_scope: Some("web".into()),
         });
         let zone = Zone::new(&inputs);
         for (role, expected) in [("primary", primary), ("replicas", replicas)] {
@@ -281,6 +281,25 @@ fn names_ports_and_routes_lead_to_the_only_reachable_replica_that_passes_the_pri
             };
             assert_eq!(zone.answer(Ipv4Addr::LOCALHOST.into(), &question, 0), expected);
         }
+    }
+}
+
+#[test]
+fn the_services_of_a_group_have_no_primary_if_two_of_them_pass_the_check() {
+    let mut cluster = TestCluster::new(&json!({}), Stage::Done, &[NEW, NEW], false);
+    let mut other = ContainerRecord::clone(cluster.state.container(ContainerId(2)).unwrap());
+    other.service.service = "other".parse().unwrap();
+    other.passes_primary_check = true;
+    cluster.write(Change::Container(other.id, Some(Arc::new(other))));
+    cluster.update_record(|record| record.passes_primary_check = true);
+    for (group, primaries) in [("one", 0), ("two", 2)] {
+        let service =
+            |group| json!({"image": "a", "x-fizz": {"group": group, "primary": {"test": "a"}}});
+        let model =
+            json!({"name": "shop", "services": {"web": service("one"), "other": service(group)}});
+        let project = decode::project(&to_tree(&model), &mut Problems::default()).unwrap();
+        cluster.projects.insert(project.name.clone(), Arc::new(project));
+        assert_eq!(cluster.pool(1).active.len(), primaries);
     }
 }
 

@@ -302,7 +302,7 @@ impl<'a> TopologyView<'a> {
 
     /// The primaries among the replicas that this node reaches.
     pub(super) fn primaries(&self) -> Primaries<'a> {
-        Primaries::new(self.state, |node| self.reaches(node))
+        Primaries::new(self.state, self.projects, |node| self.reaches(node))
     }
 
     /// The inputs of this node's DNS zone.
@@ -354,7 +354,10 @@ impl<'a> TopologyView<'a> {
                     resolvers,
                     search_domains: search_domains_of(&service.container),
                     ports: ports_of(service),
-                    has_primary: service.x_fizz.primary.is_some(),
+                    primary_scope: service.x_fizz.primary.as_ref().map(|_| {
+                        let group = service.x_fizz.group.as_ref();
+                        group.map_or_else(|| name.to_string(), ToString::to_string)
+                    }),
                 });
             }
         }

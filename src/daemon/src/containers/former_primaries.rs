@@ -5,10 +5,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-use fizz_cluster::{
-    state::ContainerRecord,
-    topology::{Primaries, zone::TTL_SECONDS},
-};
+use fizz_cluster::{state::ContainerRecord, topology::zone::TTL_SECONDS};
 use fizz_model::ContainerId;
 use fizz_network::{
     Namespace,
@@ -48,7 +45,7 @@ impl Duty for FormerPrimaries {
     const RUN_TIME_MAX: Option<Duration> = None;
 
     fn list(&self, view: &NodeView) -> Option<Vec<Primary>> {
-        let primaries = Primaries::new(&view.state, |node| view.unreachable_state(node).is_none());
+        let primaries = view.primaries();
         let own = view.state.containers().filter(|it| it.node == view.me && it.is_primary());
         let superseded = primaries.superseded().map(|it| Primary::Superseded(it.id));
         Some(own.map(|it| Primary::Own(it.id)).chain(superseded).collect())
@@ -83,7 +80,8 @@ impl FormerPrimaries {
         if !has_check || !record.state.is_up() || record.is_primary() {
             return;
         }
-        let replicas = addresses(&view, |it| are_replicas(it, record));
+        let primaries = view.primaries();
+        let replicas = addresses(&view, |it| primaries.are_peers(it, record));
         let is_client = |it: Connection| {
             it.is_incoming && !it.peer.is_loopback() && !replicas.contains(&it.peer)
         };
@@ -95,10 +93,11 @@ impl FormerPrimaries {
         let view = Arc::clone(&self.views.borrow());
         let Some(former) = view.state.container(id) else { return };
         let targets = addresses(&view, |it| it.id == id);
+        let primaries = view.primaries();
         let in_mesh: BTreeSet<_> = view.state.ip_allocations().map(|it| it.container).collect();
         let clients = in_mesh.iter().filter_map(|id| view.state.container(*id));
         let clients: Vec<_> = clients
-            .filter(|it| it.node == view.me && it.state.is_up() && !are_replicas(it, former))
+            .filter(|it| it.node == view.me && it.state.is_up() && !primaries.are_peers(it, former))
             .collect();
         for client in clients {
             self.reset(client, |it| !it.is_incoming && targets.contains(&it.peer)).await;
@@ -119,11 +118,6 @@ impl FormerPrimaries {
             Err(error) => warn!(%container, error, "can't reset connections to a former primary"),
         }
     }
-}
-
-/// Whether two containers are replicas of the same service.
-fn are_replicas(one: &ContainerRecord, other: &ContainerRecord) -> bool {
-    one.service == other.service && one.one_off.is_none() && other.one_off.is_none()
 }
 
 /// The IPv4 and IPv6 addresses of the selected containers in the mesh.

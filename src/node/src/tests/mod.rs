@@ -8,6 +8,7 @@ mod commands;
 mod cron;
 mod deployments;
 mod federation;
+mod identity;
 mod init;
 mod jobs;
 mod keys;

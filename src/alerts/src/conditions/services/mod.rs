@@ -53,7 +53,7 @@ impl<'a> ClusterIndex<'a> {
             let routes = project.route_targets().flat_map(|spec| spec.x_fizz.forwarding_routes());
             routes.filter_map(|route| login_service(&project.name, route))
         });
-        let primaries = Primaries::new(&view.state, |node| view.unreachable_state(node).is_none());
+        let primaries = view.primaries();
         Self { containers, moving, login_services: login_services.collect(), primaries }
     }
 }

@@ -239,36 +239,48 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Adds the host names of replicas. The name of another service stays that service's.
+    /// Adds the host names of replicas. One may take the name of its own service, but not that of another.
     fn add_host_names(&mut self, inputs: &ZoneInputs) {
         for (index, replica) in inputs.replicas.iter().enumerate() {
-            let Some((host, _)) = replica.member.host_name.as_ref().zip(replica.slot) else {
-                continue;
-            };
-            let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
-            let networks = self.zone.replicas[index].addresses.iter().map(|it| it.0).collect();
-            if self.fqdn(&name).is_some() {
-                self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
+            for host in replica.member.host_names.iter().filter(|_| replica.slot.is_some()) {
+                let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
+                if let Some(entry) = self.zone.names.get_mut(name.as_str())
+                    && matches!(entry.target, NameTarget::Service(_))
+                    && host == replica.key.service.as_str()
+                {
+                    entry.target = NameTarget::Replicas(vec![]);
+                }
+                let networks = self.zone.replicas[index].addresses.iter().map(|it| it.0).collect();
+                if self.fqdn(&name).is_some() {
+                    self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
+                }
             }
         }
     }
 
     /// Adds the names of roles. They exist even if no replica has the role, so that no other server is asked.
     fn add_roles(&mut self, inputs: &ZoneInputs) {
-        for service in inputs.services.iter().filter(|service| service.has_primary) {
-            let Some(index) = self.services.get(&service.key) else { continue };
-            let networks = self.zone.services[*index].networks.clone();
+        let mut scopes: BTreeMap<_, Vec<&ServiceKey>> = BTreeMap::new();
+        for Service { key, primary_scope, .. } in &inputs.services {
+            if let Some(scope) = primary_scope {
+                scopes.entry((&key.project, scope.as_str())).or_default().push(key);
+            }
+        }
+        for ((project, scope), keys) in scopes {
+            let services = keys.iter().filter_map(|key| self.services.get(key));
+            let networks = services.flat_map(|index| &self.zone.services[*index].networks);
+            let networks: BTreeSet<NetworkIndex> = networks.copied().collect();
             for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
-                let has_role = |(_, replica): &(usize, &Replica)| {
-                    (&replica.key, replica.member.role) == (&service.key, Some(role))
-                        && replica.reachable
-                        && replica.slot.is_some()
+                let has_role = |index: &usize| {
+                    let Replica { key, slot, reachable, member, .. } = &inputs.replicas[*index];
+                    member.role == Some(role) && *reachable && slot.is_some() && keys.contains(&key)
                 };
-                let replicas = inputs.replicas.iter().enumerate().filter(has_role);
-                let target = NameTarget::Role(replicas.map(|(index, _)| index).collect());
-                let name = format!("{label}.{}", name_in_domain(&service.key));
-                if self.fqdn(&name).is_some() {
-                    self.insert_name(&name, &networks, target);
+                let replicas: Vec<usize> = (0..inputs.replicas.len()).filter(has_role).collect();
+                for parent in keys.iter().map(|key| key.service.as_str()).chain([scope]) {
+                    let name = format!("{label}.{parent}.{project}").to_ascii_lowercase();
+                    if self.fqdn(&name).is_some() {
+                        self.insert_name(&name, &networks, NameTarget::Role(replicas.clone()));
+                    }
                 }
             }
         }

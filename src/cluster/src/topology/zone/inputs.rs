@@ -85,8 +85,8 @@ pub struct Service {
     pub search_domains: Vec<String>,
     /// The published and exposed ports.
     pub ports: Vec<ServicePort>,
-    /// Whether it has a primary check, and so the names `primary.SERVICE` and `replicas.SERVICE`.
-    pub has_primary: bool,
+    /// If it has a primary check: the name of its group, or else its own. The names of roles are below both.
+    pub primary_scope: Option<String>,
 }
 
 /// A port with SRV records.
@@ -128,8 +128,8 @@ pub struct Replica {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Member {
-    /// A name that resolves in its project as its number does.
-    pub host_name: Option<String>,
+    /// Names that resolve in its project as its number does.
+    pub host_names: Vec<String>,
     /// Whether it runs.
     pub is_up: bool,
     /// Its role, if its service has a primary check.

@@ -38,7 +38,7 @@ fn service(full: &str, networks: &[(&str, &[&str])]) -> Service {
         resolvers: vec![],
         search_domains: vec![],
         ports: vec![],
-        has_primary: false,
+        primary_scope: None,
     }
 }
 
@@ -289,9 +289,11 @@ fn during_a_replacement_the_replicas_name_resolves_to_the_ready_container() {
 fn the_number_and_the_host_name_of_a_replica_resolve_in_any_state() {
     let mut inputs = inputs();
     inputs.replicas[0].healthy = false;
-    inputs.replicas[0].member.host_name = Some("Web1".into());
+    inputs.replicas[0].member.host_names = vec!["Web1".into()];
     inputs.replicas[1].reachable = false;
-    inputs.replicas[1].member.host_name = Some("db".into());
+    inputs.replicas[1].member.host_names = vec!["db".into()];
+    inputs.replicas[4].healthy = false;
+    inputs.replicas[4].member.host_names = vec!["db".into()];
     let zone = Zone::new(&inputs);
     for name in ["1.web", "web1", "web1.shop.fizz.internal"] {
         assert_eq!(a_records(&zone, DB_SHOP, name), "1.11", "{name}");
@@ -299,10 +301,26 @@ fn the_number_and_the_host_name_of_a_replica_resolve_in_any_state() {
     assert_eq!(a_records(&zone, DB_SHOP, "2.web"), "2.11");
     assert_eq!(a_records(&zone, WEB_SHOP, "db"), "2.21", "a service keeps its name");
     assert_eq!(a_records(&zone, WEB_BLOG, "web1"), "forward", "the name is the project's");
+    assert_eq!(a_records(&zone, WEB_BLOG, "db"), "1.41", "it is the only member of its service");
     let mut successor = replica("web.shop", 2, LOCAL_NODE, &[("shop", [1, 99])]);
     successor.healthy = false;
     inputs.replicas.push(successor);
     assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "2.web"), "1.99");
+}
+
+#[test]
+fn the_services_of_a_group_have_the_same_primary() {
+    let mut inputs = inputs();
+    inputs.services[0].primary_scope = Some("all".into());
+    inputs.services[1].primary_scope = Some("all".into());
+    inputs.replicas[1].member.role = Some(Role::Replica);
+    inputs.replicas[2].member.role = Some(Role::Primary);
+    let zone = Zone::new(&inputs);
+    for name in ["all", "web", "db"] {
+        assert_eq!(a_records(&zone, DB_SHOP, &format!("primary.{name}")), "2.21", "{name}");
+        assert_eq!(a_records(&zone, DB_SHOP, &format!("replicas.{name}")), "2.11", "{name}");
+    }
+    assert_eq!(a_records(&zone, DB_BLOG, "primary.db.shop"), "no name");
 }
 
 #[test]

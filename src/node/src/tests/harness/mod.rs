@@ -34,6 +34,8 @@ pub(super) struct Harness {
     configs: BTreeMap<String, String>,
     /// The values of each container's secrets at its last start, by container name.
     secrets: BTreeMap<String, Vec<String>>,
+    /// The host name and the variables of each container, by its name.
+    identities: BTreeMap<String, String>,
     start_counts: BTreeMap<RuntimeId, u32>,
     /// The number of created containers.
     created_count: u32,
@@ -116,6 +118,7 @@ impl Harness {
             images: BTreeMap::new(),
             configs: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            identities: BTreeMap::new(),
             start_counts: BTreeMap::new(),
             created_count: 0,
             events: VecDeque::new(),
@@ -313,6 +316,11 @@ impl Harness {
     }
 
     fn create(&mut self, launch: &Launch) -> RuntimeId {
+        let variables = launch.spec.environment.iter();
+        let variables =
+            variables.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
+        let identity: Vec<String> = launch.spec.hostname.iter().cloned().chain(variables).collect();
+        self.identities.insert(launch.name.to_string(), identity.join(" "));
         self.created_count += 1;
         let id = RuntimeId(self.created_count.to_string().into());
         let name = match launch.has_temporary_name {

@@ -58,6 +58,11 @@ impl Harness {
         &self.secrets[name]
     }
 
+    /// The host name and the variables of a container.
+    pub(crate) fn identity(&self, name: &str) -> &str {
+        &self.identities[name]
+    }
+
     pub(crate) fn runtime_ids(&self) -> BTreeSet<RuntimeId> {
         self.containers.keys().cloned().collect()
     }
