@@ -9,6 +9,7 @@ use fizz_model::{ContainerId, Millis, ServiceName};
 
 use super::{
     ContainerView, Plan, Project, ServiceView, Step,
+    group::turn_order,
     order::{self, JobRequirement},
 };
 
@@ -72,7 +73,7 @@ fn pending_restarts<'v, 'a>(
             && is_only(container)
     });
     let mut pending: Vec<_> = pending.collect();
-    pending.sort_by_key(|container| replica(container));
+    pending.sort_by_key(|it| turn_order(it.record.is_primary(), replica(it)));
     pending
 }
 

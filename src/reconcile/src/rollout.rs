@@ -2,7 +2,7 @@
 //! ends.
 //!
 //! There is no leader. Each node computes from the replicated state which replicas may change, in the order of their
-//! slots. So a node with an older state may be behind the others, but never ahead. The project's coordinator records
+//! slots, and the primary last. So a node with an older state may be behind the others, but never ahead. The project's coordinator records
 //! whether the rollout succeeded, as containers may fail or recover later.
 //!
 //! The *monitor period* is how long a new container must be healthy to count as ready (`update_config.monitor`).
@@ -20,6 +20,7 @@ use fizz_model::{
 
 use super::{
     Assignment, ContainerView, Replica, ServiceView, container_view,
+    group::turn_order,
     progress::{Progress, UpdatePermission},
 };
 
@@ -205,7 +206,7 @@ impl PortUsers {
     }
 }
 
-/// The progress of each replica, in slot order.
+/// The progress of each replica, in the order of their updates.
 fn replicas(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
@@ -220,6 +221,12 @@ fn replicas(
             replica_progress(view, containers_by_replica, *assignment, (monitor, eligible), &ports)
         })
         .collect();
+    if view.spec.x_fizz.primary.is_some() {
+        replicas.sort_by_key(|progress| {
+            let mut containers = containers_by_replica.get(&progress.replica).into_iter().flatten();
+            turn_order(containers.any(|it| it.record.is_primary()), progress.replica)
+        });
+    }
     wait_for_ports(&mut replicas);
     replicas
 }

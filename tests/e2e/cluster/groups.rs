@@ -95,8 +95,7 @@ impl Site {
 
     /// The running containers of a service.
     fn running(&self, service: &str) -> Vec<Value> {
-        let listed = self.shop.nodes.run("a", &["-p", "shop", "ps", "--format", "json", service]);
-        listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        self.shop.nodes.run_json("a", &["-p", "shop", "ps", service]).as_array().unwrap().clone()
     }
 
     /// The services whose containers an action has stopped, in order, by the events of these nodes' engines. Panics
@@ -194,7 +193,7 @@ fn separate_members(site: &Site) {
 }
 
 fn node_of(site: &Site, member: &str) -> String {
-    site.running(member)[0]["Node"].as_str().unwrap().to_owned()
+    site.running(member)[0]["node_name"].as_str().unwrap().to_owned()
 }
 
 fn restart_replicas(site: &Site) {
@@ -203,7 +202,7 @@ fn restart_replicas(site: &Site) {
     assert_eq!(run(&["restart", "--index", "2", "web"]), ["web"]);
     site.run("", &["stop", "--index", "1", "web"]);
     assert_eq!(
-        site.running("web").iter().map(|it| &it["Name"]).collect::<Vec<_>>(),
+        site.running("web").iter().map(|it| &it["name"]).collect::<Vec<_>>(),
         ["shop-web-2"]
     );
     site.run("", &["restart", "--index", "1", "web"]);
@@ -235,7 +234,7 @@ fn update_while_a_member_is_dead(site: &Site) {
     nodes.lab("power-off", &["c"]);
     nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "dead")]);
     nodes.wait_until("web is replaced", || {
-        site.running("web").iter().filter(|it| it["Node"] != "c").count() == 2
+        site.running("web").iter().filter(|it| it["node_name"] != "c").count() == 2
     });
     let awaited = format!("for {dead}-1, whose node c is dead");
     let blocked = || {

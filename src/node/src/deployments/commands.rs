@@ -120,7 +120,7 @@ pub(crate) fn apply_verb(
     verb: ServiceVerb,
     now: Now,
 ) -> Result<Response, Refusal> {
-    if !matches!(verb, ServiceVerb::Kill(_)) {
+    if !matches!(verb, ServiceVerb::Kill(_) | ServiceVerb::Force) {
         refuse_during_removal(store, project)?;
     }
     match verb {

@@ -24,8 +24,14 @@ use crate::{
 /// A group of a project, as this node knows it now.
 pub(crate) fn group_of(store: &Store, project: &ProjectName, name: &GroupName, now: Now) -> Group {
     let services = store.projects.get(project).and_then(|parsed| parsed.groups.get(name));
-    let members = services.into_iter().flatten().flat_map(|service| {
-        members_of(store, &ServiceKey { project: project.clone(), service: service.clone() }, now)
+    let Some(services) = services else { return Group::default() };
+    let members = services.iter().flat_map(|service| {
+        members_of(
+            store,
+            &ServiceKey { project: project.clone(), service: service.clone() },
+            services,
+            now,
+        )
     });
     let members: Vec<Member> = members.collect();
     let key = |node| TurnKey { project: project.clone(), group: name.clone(), node };
@@ -61,8 +67,13 @@ pub(crate) fn member_of(container: &ContainerRecord) -> MemberId {
     MemberId { service: container.service.service.clone(), slot: container.slot }
 }
 
-/// The replicas of a service. One that is being removed is a member for as long as it runs.
-fn members_of(store: &Store, key: &ServiceKey, now: Now) -> Vec<Member> {
+/// The replicas of one of a group's `services`. One that is being removed is a member for as long as it runs.
+fn members_of(
+    store: &Store,
+    key: &ServiceKey,
+    services: &BTreeSet<ServiceName>,
+    now: Now,
+) -> Vec<Member> {
     let Some(service) = store.state.services().get(key) else { return vec![] };
     let is_deleted = matches!(service.desired_state, DesiredState::DeleteService { .. });
     let count = if is_deleted { 0 } else { service.replicas };
@@ -76,7 +87,7 @@ fn members_of(store: &Store, key: &ServiceKey, now: Now) -> Vec<Member> {
     }
     let own = BTreeSet::from([key.service.clone()]);
     let related = store.projects.get(&key.project).map(|parsed| parsed.with_related_services(&own));
-    let dependencies: BTreeSet<ServiceName> = &related.unwrap_or_default() - &own;
+    let depth = related.unwrap_or_default().intersection(services).count().saturating_sub(1);
     let members = replicas.into_iter().map(|(slot, containers)| {
         let is_wanted = is_wanted(store, key, slot);
         let absences = containers.iter().map(|it| absence_of(store, it, now));
@@ -90,7 +101,8 @@ fn members_of(store: &Store, key: &ServiceKey, now: Now) -> Vec<Member> {
             absence,
             is_wanted,
             due: containers.iter().find_map(|it| due_change(store, service, it)),
-            dependencies: dependencies.clone(),
+            is_primary: containers.iter().any(|it| it.is_primary() && responds(store, it.node)),
+            depth,
         }
     });
     members.collect()
@@ -148,7 +160,9 @@ fn due_change(
     let waits_for_user = matches!(service.rollout.stage, Stage::Canary | Stage::Paused);
     match cause_of(store, container) {
         _ if !container.state.is_up() => None,
-        Disruption::Update if !waits_for_user => Some(Disruption::Update),
+        Disruption::Update if !waits_for_user && !waits_for_sibling(store, service, container) => {
+            Some(Disruption::Update)
+        }
         Disruption::Restart if assignment.node == container.node => Some(Disruption::Restart),
         Disruption::Update
         | Disruption::Restart
@@ -156,6 +170,18 @@ fn due_change(
         | Disruption::Replace
         | Disruption::Pause => None,
     }
+}
+
+/// Whether the rollout of a service has chosen another replica, which has not stopped yet.
+fn waits_for_sibling(store: &Store, service: &ServiceRecord, container: &ContainerRecord) -> bool {
+    let replicas =
+        || store.containers.of_service(&container.service).filter(|it| it.one_off.is_none());
+    let is_chosen =
+        |slot| replicas().any(|it| it.slot == slot && it.matches_template(&service.template));
+    !is_chosen(container.slot)
+        && replicas().any(|it| {
+            it.state.is_up() && !it.matches_template(&service.template) && is_chosen(it.slot)
+        })
 }
 
 /// Why a container is stopped, if it is stopped now.

@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::state::{Disruption, MemberId, Ticket, TurnRecord};
-use fizz_model::{NodeId, ServiceName};
+use fizz_model::NodeId;
 
 /// Why a member counts as missing, from the least to the most serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,15 +52,22 @@ pub struct Member {
     pub is_wanted: bool,
     /// The change that it is sure to get once it has the turn, so that later members can wait for that.
     pub due: Option<Disruption>,
-    /// The services that must be ready before it can change.
-    pub dependencies: BTreeSet<ServiceName>,
+    /// Whether it passes its primary check on a node that responds.
+    pub is_primary: bool,
+    /// The number of the group's services that it depends on, directly or not.
+    pub depth: usize,
+}
+
+/// The order in which replicas get a change that concerns several of them: by their names and numbers, and the primary
+/// last, so that its role moves only once.
+pub(crate) fn turn_order<T: Ord>(is_primary: bool, replica: T) -> impl Ord + use<T> {
+    (is_primary, replica)
 }
 
 impl Member {
-    /// The order in which members get a change that concerns several of them.
-    #[must_use]
-    pub fn order(&self) -> impl Ord + use<> {
-        self.id.clone()
+    /// Its place in the [order](turn_order). It can't change before its dependencies, so these come first in any case.
+    fn order(&self) -> impl Ord + use<> {
+        (self.depth, turn_order(self.is_primary, self.id.clone()))
     }
 
     /// Whether it gets a change before another member does.
@@ -71,7 +78,6 @@ impl Member {
             && self.absence.is_none()
             && self.order() < other.order()
             && !is_same_rollout
-            && !self.dependencies.contains(&other.id.service)
     }
 }
 
@@ -121,7 +127,7 @@ impl Group {
     /// Whether a member may be taken away now.
     pub fn may_take(&self, taking: &Taking) -> Result<(), Obstacle> {
         if self.is_unrestricted(taking) {
-            return Ok(());
+            return self.check_primary(taking);
         }
         self.check_members(taking)?;
         self.check_ticket(taking)
@@ -177,6 +183,18 @@ impl Group {
         self.member(&taking.member).is_none()
             || self.others(&taking.member).next().is_none()
             || self.members.iter().all(|member| !member.is_wanted)
+    }
+
+    /// When a whole group stops, its primary stops first, or it would accept writes that no other member has. Only its
+    /// dependents stop before it.
+    fn check_primary(&self, taking: &Taking) -> Result<(), Obstacle> {
+        let Some(member) = self.member(&taking.member).filter(|it| !it.is_primary) else {
+            return Ok(());
+        };
+        let mut primaries =
+            self.others(&member.id).filter(|it| it.is_primary && member.depth <= it.depth);
+        let primary = primaries.find(|it| !taking.excused.contains(&it.id));
+        primary.map_or(Ok(()), |it| Err(Obstacle::Earlier(it.id.clone())))
     }
 
     /// A broken member waits for no other, or a group in which all are broken could never be repaired.

@@ -16,7 +16,8 @@ fn group() -> Group {
         absence: None,
         is_wanted: true,
         due: None,
-        dependencies: BTreeSet::new(),
+        is_primary: false,
+        depth: 0,
     };
     Group {
         members: (1..=3).map(member).collect(),
@@ -148,14 +149,26 @@ fn broken_members_are_replaced_one_at_a_time_without_waiting_for_health() {
 }
 
 #[test]
-fn a_change_of_all_members_goes_in_order_unless_a_dependency_reverses_it() {
+fn a_change_of_all_members_goes_in_order_with_dependencies_first_and_the_primary_last() {
+    let order = |mut group: Group| {
+        group.members.iter_mut().for_each(|member| member.due = Some(Disruption::Restart));
+        assert_eq!(answers(group.clone(), &[taking(3, Disruption::Pause)]), [Ok(())]);
+        let mut waiting = vec![1, 2, 3];
+        [(); 3].map(|()| {
+            let takings: Vec<_> =
+                waiting.iter().map(|it| taking(*it, Disruption::Restart)).collect();
+            let next = answers(group.clone(), &takings).iter().position(Result::is_ok);
+            let slot = waiting.remove(next.unwrap());
+            group.members[slot as usize - 1].due = None;
+            slot
+        })
+    };
     let mut group = group();
-    group.members.iter_mut().for_each(|member| member.due = Some(Disruption::Restart));
-    let third = [taking(3, Disruption::Restart)];
-    assert_eq!(answers(group.clone(), &third), [Err(Obstacle::Earlier(id(1)))]);
-    assert_eq!(answers(group.clone(), &[taking(3, Disruption::Pause)]), [Ok(())]);
-    group.members.iter_mut().for_each(|member| member.dependencies = [id(3).service].into());
-    assert_eq!(answers(group, &third), [Ok(())]);
+    assert_eq!(order(group.clone()), [1, 2, 3]);
+    group.members[0].is_primary = true;
+    assert_eq!(order(group.clone()), [2, 3, 1]);
+    group.members[1].depth = 1;
+    assert_eq!(order(group), [3, 1, 2]);
 }
 
 #[test]
@@ -170,11 +183,16 @@ fn force_excuses_only_the_named_members() {
 }
 
 #[test]
-fn a_group_that_stops_as_a_whole_waits_for_nobody() {
+fn a_group_that_stops_as_a_whole_waits_only_for_its_primary() {
     let mut group = group();
     group.members[2].absence = Some(Absence::Dead(node(3)));
     group.members.iter_mut().for_each(|member| member.is_wanted = false);
     assert_eq!(group.may_take(&taking(1, Disruption::Stop)), Ok(()));
+    group.members[1].is_primary = true;
+    let stops = [1, 2].map(|slot| taking(slot, Disruption::Stop));
+    assert_eq!(answers(group.clone(), &stops), [Err(Obstacle::Earlier(id(2))), Ok(())]);
+    group.members[0].depth = 1;
+    assert_eq!(answers(group, &stops), [Ok(()), Ok(())], "the primary waits for its dependents");
 }
 
 #[test]
