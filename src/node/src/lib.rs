@@ -17,6 +17,7 @@ mod effect;
 mod event;
 mod federation;
 mod gc;
+mod groups;
 pub mod health;
 mod host;
 mod membership;
@@ -53,6 +54,7 @@ pub use data::{
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
+    identity::PLACEHOLDERS,
     rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };
@@ -64,6 +66,7 @@ pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, 
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
+pub use groups::status::{GroupStatus, GroupWait, SharedFate};
 pub use host::{
     advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
@@ -263,9 +266,8 @@ impl Node {
             Event::TornDown(project, result) => {
                 agent.teardown_finished(store, &project, result, now)
             }
-            Event::HealthChecked(container, result) => {
-                agent.health_checked(store, container, result, now)
-            }
+            Event::HealthChecked(id, result) => agent.health_checked(store, id, result, now),
+            Event::PrimaryChecked(id, result) => agent.primary_checked(store, id, result, now),
         }
         true
     }
@@ -282,6 +284,8 @@ impl Node {
         // Standby copies are copies of local volumes on other nodes, for failover.
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
+        groups::remove_obsolete_records(store, now);
+        groups::lost_members::replace_lost_members(store, now);
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);
             prefetcher.prefetch_images(store, now);
@@ -355,6 +359,7 @@ impl Node {
             lock_keys: store.secrets_lock.keys().clone(),
             volume_tasks: volumes.tasks().to_vec(),
             services_on_one_node: self.spreader.services_on_one_node().clone(),
+            groups: agent.group_statuses(store),
         }
     }
 

@@ -6,7 +6,7 @@ use fizz_cluster::{
     gossip::{Epoch, Keyring, RejectReason},
     secrets::{self, LockKeys, VaultError, WrappingKeys},
     state::{ClusterState, ContainerRecord, SealedSecret},
-    topology::{AddressLayout, TemplateSpecs},
+    topology::{AddressLayout, Primaries, TemplateSpecs},
 };
 use fizz_model::{
     ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
@@ -14,7 +14,9 @@ use fizz_model::{
 };
 use rpds::RedBlackTreeSetSync;
 
-use super::{Activity, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE};
+use super::{
+    Activity, GroupStatus, RuntimeStatus, VolumeTask, host::container_runtime::RUNTIME_UNAVAILABLE,
+};
 
 /// An immutable snapshot of a node for readers.
 #[derive(Clone, Debug)]
@@ -47,6 +49,8 @@ pub struct NodeView {
     pub volume_tasks: Vec<VolumeTask>,
     /// The services whose replicas all ran on one node some seconds ago, although another node could run one.
     pub services_on_one_node: BTreeMap<ServiceKey, Spreading>,
+    /// The status of each group.
+    pub groups: Vec<GroupStatus>,
 }
 
 impl NodeView {
@@ -110,6 +114,7 @@ impl NodeView {
             runtime,
             volume_tasks,
             services_on_one_node,
+            groups,
             // Compared by the functions.
             state: _,
             projects: _,
@@ -125,7 +130,15 @@ impl NodeView {
             && (activities, stuck, ready) == (&other.activities, &other.stuck, &other.ready)
             && (runtime, volume_tasks) == (&other.runtime, &other.volume_tasks)
             && *services_on_one_node == other.services_on_one_node
+            && *groups == other.groups
             && members(self) == members(other)
+    }
+
+    /// The primaries among the replicas on reachable nodes.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn primaries(&self) -> Primaries<'_> {
+        Primaries::new(&self.state, &self.projects, |node| self.unreachable_state(node).is_none())
     }
 
     /// Whether a node is dead.

@@ -2,7 +2,7 @@
 //! ends.
 //!
 //! There is no leader. Each node computes from the replicated state which replicas may change, in the order of their
-//! slots. So a node with an older state may be behind the others, but never ahead. The project's coordinator records
+//! slots, and the primary last. So a node with an older state may be behind the others, but never ahead. The project's coordinator records
 //! whether the rollout succeeded, as containers may fail or recover later.
 //!
 //! The *monitor period* is how long a new container must be healthy to count as ready (`update_config.monitor`).
@@ -20,6 +20,7 @@ use fizz_model::{
 
 use super::{
     Assignment, ContainerView, Replica, ServiceView, container_view,
+    group::turn_order,
     progress::{Progress, UpdatePermission},
 };
 
@@ -114,6 +115,7 @@ pub(super) fn prefers_stop_first(view: &ServiceView<'_>, is_move: bool) -> bool 
 pub(super) fn must_stop_first(view: &ServiceView<'_>) -> bool {
     let has_container_name = !view.is_global && view.spec.container_name.is_some();
     view.singleton_gate.is_some()
+        || view.spec.x_fizz.group.is_some()
         || has_fixed_port(view)
         || has_container_name
         || view.writes_local_volumes
@@ -204,7 +206,7 @@ impl PortUsers {
     }
 }
 
-/// The progress of each replica, in slot order.
+/// The progress of each replica, in the order of their updates.
 fn replicas(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
@@ -219,6 +221,12 @@ fn replicas(
             replica_progress(view, containers_by_replica, *assignment, (monitor, eligible), &ports)
         })
         .collect();
+    if view.spec.x_fizz.primary.is_some() {
+        replicas.sort_by_key(|progress| {
+            let mut containers = containers_by_replica.get(&progress.replica).into_iter().flatten();
+            turn_order(containers.any(|it| it.record.is_primary()), progress.replica)
+        });
+    }
     wait_for_ports(&mut replicas);
     replicas
 }
@@ -296,6 +304,8 @@ struct Budget {
     reserved_starts: usize,
     /// How many serving replicas may still stop.
     stops: usize,
+    /// Whether the replicas are members of a group. The others then wait for a broken one, so it needs no budget.
+    is_group: bool,
 }
 
 impl Budget {
@@ -326,6 +336,7 @@ impl Budget {
             stops: serving.saturating_sub(
                 (replica_count - unrecoverable).saturating_sub(parallelism + tolerated_failures),
             ),
+            is_group: false,
         }
     }
 
@@ -346,6 +357,7 @@ impl Budget {
         let may_start = !replica.needs_new_container
             || replica.has_no_fallback
             || replica.must_release_port
+            || (self.is_group && replica.eligible && replica.cannot_recover)
             || (0 < available_starts && is_allowed && !is_waiting);
         if may_start && replica.needs_new_container && !replica.has_no_fallback {
             self.starts = self.starts.saturating_sub(1);
@@ -378,6 +390,10 @@ pub(super) fn progress(
     let tolerated_failures =
         tolerated_failures(view, containers_by_replica, update_spec, replicas.len());
     let mut budget = Budget::new(&replicas, update_spec, stage, tolerated_failures);
+    if view.spec.x_fizz.group.is_some() {
+        // The rule of the group decides when a member stops.
+        budget = Budget { stops: replicas.len(), is_group: true, ..budget };
+    }
     let delay = remaining_delay(&replicas, update_spec, monitor, stage);
     if delay.is_some() {
         budget.starts = 0;

@@ -52,6 +52,8 @@ text_enum! {
         WritesLost = "writes_lost",
         /// A notice: a service has started without data that it used before.
         StartedEmpty = "started_empty",
+        /// No replica of a service passes its primary check, or several do.
+        NoPrimary = "no_primary",
         /// A replica accepts no connections on a port that is routed, exported or published.
         PortClosed = "port_closed",
         /// Half of a route's requests fail, or its login service is gone.
@@ -62,7 +64,8 @@ text_enum! {
         DrainBlocked = "drain_blocked",
         /// A node does not listen on an address of its configuration.
         ListenerFailed = "listener_failed",
-        /// All replicas of a service run on one node, although another node could run some.
+        /// All replicas of a service run on one node, although another node could run some; or members of a group share a
+        /// node or a zone.
         ReplicasOnOneNode = "replicas_on_one_node",
         /// A background task of a node's daemon has ended or hangs.
         TaskFailed = "task_failed",

@@ -7,7 +7,7 @@ mod container;
 mod contents;
 pub(super) mod cursor;
 pub(super) mod deploy;
-mod health;
+pub(crate) mod health;
 mod image;
 pub(super) mod declared_names;
 mod limits;
@@ -98,6 +98,7 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     };
     if mode == DecodeMode::Complete {
         x_fizz::http::check_project(root, &project);
+        x_fizz::group::check_project(root, &project);
     }
     Some(project)
 }

@@ -6,8 +6,10 @@
 
 pub(super) mod backup;
 pub(super) mod federation;
+pub(super) mod group;
 pub(super) mod http;
 mod keys;
+mod primary;
 pub(super) mod volume;
 
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ pub(super) fn service(
             .filter_map(|item| item.name::<NodeName>().map(|name| name.to_string()))
             .collect(),
         affinities: affinities(&placement, names, service_name),
+        group: cursor.key("group").name(),
         partition: partition(&cursor),
         ingress: ingress(&cursor.key("ingress")),
         http: http::routes(service, &|name| names.service(name.text()?, name)),
@@ -60,6 +63,8 @@ pub(super) fn service(
         canary_weight: canary_weight(&update),
         snapshot: update.key("snapshot").flag().unwrap_or(false),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
+        primary: primary::decode(&cursor.key("primary")),
+        placeholders: cursor.key("placeholders").flag().unwrap_or(false),
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),
         pre_deploy: pre_deploy(&cursor.key("pre_deploy"), names, service_name),
@@ -70,17 +75,20 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 14] = [
     "cron",
     "disposable",
     "export",
+    "group",
     "health",
     "http",
     "ingress",
     "job",
     "partition",
+    "placeholders",
     "placement",
     "pre_deploy",
+    "primary",
     "update",
 ];
 const PLACEMENT_KEYS: [&str; 4] = ["affinity", "anti_affinity", "labels", "nodes"];

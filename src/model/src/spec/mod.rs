@@ -13,6 +13,7 @@ mod http_filters;
 mod limits;
 mod mount;
 mod network_mode;
+mod placeholder;
 mod placement;
 mod port;
 mod resource;
@@ -30,7 +31,7 @@ pub use deploy::{
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
 pub use file_server::{FileProtocol, FileServer};
-pub use health::{HealthSpec, HealthTest};
+pub use health::{HealthSpec, HealthTest, PrimaryCheck};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
 pub use http_filters::{Cors, ForwardAuth, RateLimit, Redirect, RouteFilters, StickyCookie};
 pub use limits::{
@@ -38,6 +39,7 @@ pub use limits::{
 };
 pub use mount::{BindMount, FileMount, Mount, MountKind, Propagation};
 pub use network_mode::{GatewayPriority, NetworkAttachment, NetworkMode};
+pub use placeholder::{Identity, Placeholder, swarm_service_name};
 pub use placement::{Constraint, InvalidPlacement, NodeAttribute, PlacementSpec, SpreadLabel};
 pub use port::{PortSpec, Protocol, PublishedPorts};
 pub use resource::{
@@ -54,7 +56,9 @@ pub use x_fizz::{
     VolumeFizzSettings, VolumeSharing,
 };
 
-use super::{ContainerName, ProjectName, ServiceKey, ServiceName, federation::ImportSource};
+use super::{
+    ContainerName, GroupName, ProjectName, ServiceKey, ServiceName, federation::ImportSource,
+};
 
 /// The spec of a project, from one Compose file or several merged ones.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,6 +80,18 @@ pub struct ProjectSpec {
 }
 
 impl ProjectSpec {
+    /// The services of each `x-fizz.group`.
+    #[must_use]
+    pub fn groups(&self) -> BTreeMap<GroupName, BTreeSet<ServiceName>> {
+        let mut groups: BTreeMap<GroupName, BTreeSet<ServiceName>> = BTreeMap::new();
+        for (name, service) in &self.services {
+            if let Some(group) = &service.x_fizz.group {
+                groups.entry(group.clone()).or_default().insert(name.clone());
+            }
+        }
+        groups
+    }
+
     /// The volume that has a name in the runtime, for one replica or for all.
     #[must_use]
     pub fn volume_named(&self, name: &str) -> Option<&VolumeSpec> {

@@ -8,6 +8,7 @@ mod apply_steps;
 mod batch;
 mod container_links;
 mod container_removal;
+mod group_gate;
 mod health_checks;
 mod interruptions;
 mod job;
@@ -17,9 +18,11 @@ mod network_connection;
 mod observation;
 mod one_off;
 mod operations;
+mod primary_checks;
 mod project_removal;
 mod reconciliation;
 mod records;
+mod replica_gate;
 mod runtime_outage;
 mod singleton;
 mod teardown;
@@ -32,6 +35,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_model::{ContainerId, MonotonicTime, ProjectName, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
+use group_gate::GroupGate;
 use local_containers::LocalContainers;
 use teardown::Teardowns;
 
@@ -40,6 +44,7 @@ use teardown::Teardowns;
 pub(super) struct ContainerAgent {
     containers: LocalContainers,
     teardowns: Teardowns,
+    groups: GroupGate,
     /// Whether this node is in contact with a majority of the nodes. Only then may it run singletons.
     quorum: Quorum,
     /// Why containers may have ended without this node seeing it.
@@ -97,8 +102,10 @@ impl ContainerAgent {
         }
     }
 
-    /// Starts the health checks that are due.
+    /// Starts the health checks and primary checks that are due.
     pub(super) fn start_checks(&mut self, store: &mut Store, now: Now) {
+        let primary_checks = self.containers.start_primary_checks(&store.state, now.monotonic);
+        store.pending_output.extend(primary_checks);
         store.pending_output.extend(self.containers.start_checks(&store.state, now.monotonic));
     }
 
@@ -121,7 +128,11 @@ impl ContainerAgent {
 
     /// What is being done with each container, if anything: pulling, starting, waiting.
     pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
-        self.containers.activities()
+        let mut activities = self.containers.activities();
+        for wait in self.groups.waits() {
+            activities.entry(wait.container).or_insert(Activity::Waiting(wait.awaited.clone()));
+        }
+        activities
     }
 
     /// The last results of each container's health check.
@@ -167,6 +178,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::Ipv6SupportChanged(..)
+        | Event::PrimaryChecked(..)
         | Event::Tick => {}
     }
 }

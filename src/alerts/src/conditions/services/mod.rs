@@ -3,12 +3,16 @@
 mod changes;
 mod jobs;
 mod observed;
+mod primary;
 mod redundancy;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage};
+use fizz_cluster::{
+    state::{ContainerRecord, DesiredState, ServiceRecord, Stage},
+    topology::Primaries,
+};
 use fizz_model::{
     Millis, ProjectName, ServiceKey, WallTime,
     spec::{HttpRoute, ServiceSpec},
@@ -32,6 +36,7 @@ pub(super) struct ClusterIndex<'a> {
     /// The services whose data is being moved.
     pub(super) moving: BTreeSet<&'a ServiceKey>,
     login_services: BTreeSet<ServiceKey>,
+    primaries: Primaries<'a>,
 }
 
 impl<'a> ClusterIndex<'a> {
@@ -48,7 +53,8 @@ impl<'a> ClusterIndex<'a> {
             let routes = project.route_targets().flat_map(|spec| spec.x_fizz.forwarding_routes());
             routes.filter_map(|route| login_service(&project.name, route))
         });
-        Self { containers, moving, login_services: login_services.collect() }
+        let primaries = view.primaries();
+        Self { containers, moving, login_services: login_services.collect(), primaries }
     }
 }
 
@@ -91,7 +97,7 @@ pub(super) fn assess(
         let (lost, live) = own.partition(|container| view.is_dead(container.node));
         let spec = spec.map(AsRef::as_ref);
         let service = Service { view, cluster, key, record, spec, live, lost, now };
-        let mut verdict = service.verdict();
+        let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
         }
@@ -139,6 +145,9 @@ impl Service<'_> {
             None if cron.is_none() && self.live.iter().any(is_killed) => {
                 Verdict::Stopped("it was killed")
             }
+            None if has_converged && self.has_stopped_replica() => {
+                Verdict::Stopped("a replica was stopped")
+            }
             None if has_converged && !self.is_moving() => Verdict::Ok,
             None => self.changing(),
         }
@@ -158,6 +167,12 @@ impl Service<'_> {
 
     fn should_run(&self) -> bool {
         self.record.desired_state == DesiredState::Run && self.record.replicas != 0
+    }
+
+    /// Whether a user has stopped a replica with `fizz stop --index`.
+    fn has_stopped_replica(&self) -> bool {
+        let requests = self.view.state.replica_requests().get(self.key);
+        requests.is_some_and(|it| it.stopped.iter().any(|slot| slot.0 <= self.record.replicas))
     }
 
     fn is_job(&self) -> bool {

@@ -9,7 +9,7 @@ use std::{
 use fizz_model::{ServiceKey, ServiceName};
 
 use super::{
-    Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Service, Zone, ZoneInputs,
+    Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Role, Service, Zone, ZoneInputs,
     index::{
         ContainerEntry, HostEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica,
         ServiceEntry,
@@ -51,6 +51,8 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
     inputs.imports.iter().for_each(|import| builder.add_import(import));
     builder.add_services(inputs, networks);
     builder.add_replicas(inputs);
+    builder.add_host_names(inputs);
+    builder.add_roles(inputs);
     builder.zone
 }
 
@@ -229,10 +231,58 @@ impl<'a> Builder<'a> {
                 addresses,
                 internal_only,
                 ready,
+                rank: (replica.reachable, ready, replica.member.is_up),
                 fqdn,
                 reverse,
             };
             self.zone.replicas.push(container_entry);
+        }
+    }
+
+    /// Adds the host names of replicas. One may take the name of its own service, but not that of another.
+    fn add_host_names(&mut self, inputs: &ZoneInputs) {
+        for (index, replica) in inputs.replicas.iter().enumerate() {
+            for host in replica.member.host_names.iter().filter(|_| replica.slot.is_some()) {
+                let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
+                if let Some(entry) = self.zone.names.get_mut(name.as_str())
+                    && matches!(entry.target, NameTarget::Service(_))
+                    && host == replica.key.service.as_str()
+                {
+                    entry.target = NameTarget::Replicas(vec![]);
+                }
+                let networks = self.zone.replicas[index].addresses.iter().map(|it| it.0).collect();
+                if self.fqdn(&name).is_some() {
+                    self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
+                }
+            }
+        }
+    }
+
+    /// Adds the names of roles. They exist even if no replica has the role, so that no other server is asked.
+    fn add_roles(&mut self, inputs: &ZoneInputs) {
+        let mut scopes: BTreeMap<_, Vec<&ServiceKey>> = BTreeMap::new();
+        for Service { key, primary_scope, .. } in &inputs.services {
+            if let Some(scope) = primary_scope {
+                scopes.entry((&key.project, scope.as_str())).or_default().push(key);
+            }
+        }
+        for ((project, scope), keys) in scopes {
+            let services = keys.iter().filter_map(|key| self.services.get(key));
+            let networks = services.flat_map(|index| &self.zone.services[*index].networks);
+            let networks: BTreeSet<NetworkIndex> = networks.copied().collect();
+            for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
+                let has_role = |index: &usize| {
+                    let Replica { key, slot, reachable, member, .. } = &inputs.replicas[*index];
+                    member.role == Some(role) && *reachable && slot.is_some() && keys.contains(&key)
+                };
+                let replicas: Vec<usize> = (0..inputs.replicas.len()).filter(has_role).collect();
+                for parent in keys.iter().map(|key| key.service.as_str()).chain([scope]) {
+                    let name = format!("{label}.{parent}.{project}").to_ascii_lowercase();
+                    if self.fqdn(&name).is_some() {
+                        self.insert_name(&name, &networks, NameTarget::Role(replicas.clone()));
+                    }
+                }
+            }
         }
     }
 
@@ -266,7 +316,10 @@ impl<'a> Builder<'a> {
                     (existing @ NameTarget::EmptyNonTerminal, target) => *existing = target,
                     // If names differ only by case, the first one wins.
                     (
-                        NameTarget::Service(_) | NameTarget::Replicas(_) | NameTarget::Port { .. },
+                        NameTarget::Service(_)
+                        | NameTarget::Replicas(_)
+                        | NameTarget::Role(_)
+                        | NameTarget::Port { .. },
                         _,
                     ) => {}
                 }

@@ -85,6 +85,8 @@ pub struct Service {
     pub search_domains: Vec<String>,
     /// The published and exposed ports.
     pub ports: Vec<ServicePort>,
+    /// If it has a primary check: the name of its group, or else its own. The names of roles are below both.
+    pub primary_scope: Option<String>,
 }
 
 /// A port with SRV records.
@@ -118,6 +120,30 @@ pub struct Replica {
     pub starting: bool,
     /// Whether its node can be reached.
     pub reachable: bool,
+    /// What decides about its names as one replica among others.
+    pub member: Member,
+}
+
+/// What decides about the names of a single replica.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Member {
+    /// Names that resolve in its project as its number does.
+    pub host_names: Vec<String>,
+    /// Whether it runs.
+    pub is_up: bool,
+    /// Its role, if its service has a primary check.
+    pub role: Option<Role>,
+}
+
+/// The role of a replica in a service with a primary check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// It is the only one that passes the check.
+    Primary,
+    /// It is healthy, and does not pass the check.
+    Replica,
 }
 
 /// A container's addresses on a network.

@@ -1,0 +1,66 @@
+//! The identity of a replica, by which the other replicas of its service find it.
+
+use fizz_model::spec::{Identity, Placeholder, ServiceSpec};
+
+use super::{
+    Primaries,
+    zone::{Member, Role},
+};
+use crate::state::{ClusterState, ContainerRecord};
+
+/// The values of the placeholders for a container of a service with this spec.
+#[must_use]
+#[doc(hidden)]
+pub fn identity_of<'a>(
+    state: &'a ClusterState,
+    container: &'a ContainerRecord,
+    service: &'a ServiceSpec,
+) -> Identity<'a> {
+    let node = state.nodes().get(&container.node);
+    Identity {
+        key: &container.service,
+        service,
+        container: container.id,
+        slot: container.slot,
+        node: container.node,
+        node_name: node.map_or("", |node| node.name.as_str()),
+        architecture: node.map_or("", |node| node.architecture.as_str()),
+    }
+}
+
+/// What the DNS zone needs to know for the names of one replica.
+pub(super) fn member(
+    state: &ClusterState,
+    primaries: &Primaries<'_>,
+    container: &ContainerRecord,
+    spec: Option<&ServiceSpec>,
+) -> Member {
+    let role = match container.is_primary() {
+        true => primaries.contains(container).then_some(Role::Primary),
+        false => container.is_serving().then_some(Role::Replica),
+    };
+    Member {
+        host_names: spec.map(|spec| host_names(state, container, spec)).unwrap_or_default(),
+        is_up: container.state.is_up(),
+        role,
+    }
+}
+
+/// The names that no other replica has: a host name with a placeholder, and both names of a service that is one member
+/// of a group.
+fn host_names(
+    state: &ClusterState,
+    container: &ContainerRecord,
+    spec: &ServiceSpec,
+) -> Vec<String> {
+    let is_only_member = spec.x_fizz.group.is_some()
+        && state.services().get(&container.service).is_some_and(|service| service.replicas == 1);
+    let has_placeholder = |name: &str| {
+        spec.x_fizz.placeholders
+            && Placeholder::all_in(name).into_iter().any(Placeholder::identifies_replica)
+    };
+    let host =
+        spec.container.hostname.as_deref().filter(|it| is_only_member || has_placeholder(it));
+    let host = host.map(|name| identity_of(state, container, spec).expand(name));
+    host.into_iter().chain(is_only_member.then(|| spec.name.to_string())).collect()
+}
