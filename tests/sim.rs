@@ -25,6 +25,8 @@ mod effects;
 mod operation_counts;
 #[path = "sim/slow_runtime.rs"]
 mod slow_runtime;
+#[path = "sim/floating.rs"]
+mod floating;
 #[path = "sim/guarantees.rs"]
 mod guarantees;
 #[path = "sim/key_rotations.rs"]
@@ -249,6 +251,25 @@ fn secrets_survive_rotations_on_both_sides_of_a_partition_and_a_removed_node_ope
     let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
     std::io::stderr().write_all(report.as_bytes()).unwrap();
     assert_eq!(failed, Vec::<String>::new());
+}
+
+/// The seeds of a short run of the scenario with a floating address.
+const FLOATING_SEEDS: &[u64] = &[0, 1, 2, 3, 4, 5];
+
+#[test]
+fn one_node_answers_for_a_floating_address() {
+    let seeds = seeds("FIZZ_SIM_FLOATING_SEEDS", FLOATING_SEEDS);
+    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+    let (failed, counters) = run_seeds(&seeds, log, "floating", |seed, log| {
+        run_scenario(2 + Random::new(!seed).below(4), seed, log, Simulation::run_floating)
+    });
+    let report = format!("\n{:>12} seeds\n{}", seeds.len(), counters.report());
+    std::io::stderr().write_all(report.as_bytes()).unwrap();
+    assert!(failed.is_empty(), "{} of {} failed", failed.len(), seeds.len());
+    if must_cover_all_faults(&seeds, FLOATING_SEEDS) {
+        let missing = counters.missing(&floating::required());
+        assert_eq!(missing, Vec::<&str>::new(), "these never happened");
+    }
 }
 
 /// The seeds of a short run of the scenarios with migrations.

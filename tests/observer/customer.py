@@ -46,7 +46,7 @@ class Customer:
                 continue
             row = next(self.rows)
             sent = time.time()
-            words = self.get(node, row)
+            words = get(self.lab.address(node), row)
             version, token = words[-2:] if words else (None, None)
             request = Request(row, sent, time.time(), version, token)
             self.requests[node].append(request)
@@ -77,17 +77,18 @@ class Customer:
     def read(self, table: str) -> list[str] | None:
         """The rows of a table as the site lists them, or `None` if it does not answer."""
         with ThreadPoolExecutor(1, initializer=self.lab.enter_outside_network) as outside:
-            words = outside.submit(self.get, self.living_entrances()[0], table).result()
+            words = outside.submit(get, self.lab.address(self.living_entrances()[0]), table).result()
         return words[:-2] if words else None
 
-    def get(self, node: str, query: object) -> list[str] | None:
-        connection = http.client.HTTPConnection(self.lab.address(node), 80, timeout=REQUEST_SECONDS_MAX)
-        try:
-            connection.request("GET", f"/cgi-bin/shop?{query}", headers={"Host": HOST})
-            response = connection.getresponse()
-            words = response.read().decode().split()
-            return words[:-1] if response.status == 200 and words[-1:] == ["done"] else None
-        except (OSError, http.client.HTTPException):
-            return None
-        finally:
-            connection.close()
+
+def get(address: str, query: object) -> list[str] | None:
+    connection = http.client.HTTPConnection(address, 80, timeout=REQUEST_SECONDS_MAX)
+    try:
+        connection.request("GET", f"/cgi-bin/shop?{query}", headers={"Host": HOST})
+        response = connection.getresponse()
+        words = response.read().decode().split()
+        return words[:-1] if response.status == 200 and words[-1:] == ["done"] else None
+    except (OSError, http.client.HTTPException):
+        return None
+    finally:
+        connection.close()

@@ -55,6 +55,11 @@ impl Assessment {
         self.add(subject, SubjectKind::Node, None, verdict);
     }
 
+    /// Adds a floating address.
+    pub(crate) fn address(&mut self, subject: String, verdict: Verdict) {
+        self.add(subject, SubjectKind::Address, None, verdict);
+    }
+
     /// Adds a service or an import.
     pub(crate) fn member_of_project(
         &mut self,

@@ -1,7 +1,12 @@
 //! The API's backend: everything that handlers use of the daemon. They read from a [`NodeView`], send changes to
 //! the event queue of the node's state machine, and get logs and sessions from the container runtime.
 
-use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use age::x25519;
 use bytes::Bytes;
@@ -186,6 +191,18 @@ pub trait Cluster: Send + Sync {
     fn dial(&self, node: NodeId) -> BoxFuture<'_, Result<MemberStream, String>>;
 }
 
+/// What a node finds out about an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum AddressUse {
+    /// It is in one of the node's subnets, and no machine answers for it.
+    Free,
+    /// It is in none of them.
+    OutsideSubnets,
+    /// It can't be used. The text follows the address in a sentence.
+    Taken(String),
+}
+
 /// Diagnoses this node and its machine, for `fizz doctor`.
 pub trait Doctor: Send + Sync {
     /// Runs all checks.
@@ -194,6 +211,12 @@ pub trait Doctor: Send + Sync {
     /// The host's firewall rules that restrict the ports that Docker publishes, but not those of the mesh.
     fn bypassed_rules(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
         Box::pin(async { Ok(vec![]) })
+    }
+
+    /// Finds out whether an address could become a floating address. Takes a second.
+    #[doc(hidden)]
+    fn inspect_address(&self, _address: IpAddr) -> BoxFuture<'_, Result<AddressUse, String>> {
+        Box::pin(async { Err("this node can't probe addresses".to_owned()) })
     }
 
     /// Returns what this node observes of another member. Fails with the reason if this node is in no cluster.

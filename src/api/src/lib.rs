@@ -48,9 +48,9 @@ mod volume_backups;
 
 pub use app::Limits;
 pub use backend::{
-    Acme, Alerts, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor, Federation, Host,
-    HostStatus, Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken, PendingRequest,
-    PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
+    Acme, AddressUse, Alerts, BinaryInfo, Clock, Cluster, DaemonHandle, DiskSpace, Doctor,
+    Federation, Host, HostStatus, Http, Ingress, LockStatus, MemberStream, MeshPeer, NewToken,
+    PendingRequest, PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
 };
 pub use connection::RemoteClient;
 pub use deploy::deployer::Deployer;

@@ -83,6 +83,14 @@ pub(super) enum ApiError {
         /// What to do.
         hint: String,
     },
+    /// A request about a floating address was refused.
+    #[error("{detail}")]
+    Address {
+        /// Why.
+        detail: String,
+        /// What to do.
+        hint: String,
+    },
     /// A backup or restore of a volume failed.
     #[error("{0}")]
     BackupFailed(String),
@@ -267,6 +275,7 @@ impl ApiError {
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
             Self::BackupFailed(_) | Self::History(_) => failed_problem(FIX_PROBLEM),
+            Self::Address { hint, .. } => failed_problem(hint),
             Self::Notification(_) => failed_problem(SEE_CHANNELS),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
@@ -405,10 +414,11 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
             "access token" => "list access tokens with `fizz access ls`".to_owned(),
             "channel" => "list channels with `fizz notify ls`".to_owned(),
             "neighbour" => "list neighbours with `fizz federation ls`".to_owned(),
+            "floating address" => "list addresses with `fizz address ls`".to_owned(),
             "silence" => "list silences with `fizz alert ls`".to_owned(),
             "notice" => "list notices with `fizz status`".to_owned(),
             "earlier copy" | "revert" => "list the copies with `fizz volume ls`".to_owned(),
-            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME or `*`".to_owned(),
+            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME, address:ADDRESS or `*`".to_owned(),
             "certificate" => "list certificates with `fizz cert ls`".to_owned(),
             "node" => "list nodes with `fizz nodes`".to_owned(),
             "label" => "list labels with `fizz node inspect`".to_owned(),

@@ -25,7 +25,7 @@ use crate::{
     deployment::up,
     images::{build, image, list, pull, push},
     monitoring::MonitoringCommand,
-    networking::{certificates, dns, federation, forward, http, ingress, network, port},
+    networking::{address, certificates, dns, federation, forward, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, pause, rollout},
     security::{access, secrets},
 };
@@ -54,7 +54,7 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     ),
     ("Images", "build pull push images image"),
     ("Data", "volume volumes secret"),
-    ("Websites", "http cert ingress dns network"),
+    ("Websites", "http cert address ingress dns network"),
     (
         "Cluster",
         "init join leave nodes node cluster token drain cordon uncordon rebalance doctor federation",
@@ -142,6 +142,9 @@ pub(super) enum Command<D: Args> {
     /// Manage TLS certificates for HTTP routes
     #[command(subcommand, visible_alias = "certs")]
     Cert(certificates::CertCommand),
+    /// Manage floating addresses, which outlive their node
+    #[command(subcommand)]
+    Address(address::AddressCommand),
     /// Share services with other clusters
     #[command(subcommand)]
     Federation(federation::FederationCommand),

@@ -212,6 +212,7 @@ async fn dispatch<D: clap::Args>(
         Command::Ingress(command) => Box::pin(networking::ingress::ingress(invocation, command)),
         Command::Http(command) => Box::pin(networking::http::http(invocation, command)),
         Command::Cert(command) => Box::pin(networking::certificates::cert(invocation, command)),
+        Command::Address(command) => Box::pin(networking::address::run(invocation, command)),
         Command::Federation(command) => Box::pin(networking::federation::run(invocation, command)),
         Command::History(args) => Box::pin(projects::history::history(invocation, args)),
         Command::Network(command) => Box::pin(networking::network::network(invocation, command)),

@@ -26,7 +26,9 @@ mod event_log;
 mod event_loop;
 mod evidence;
 mod federation;
+mod floating;
 mod history;
+mod hook;
 mod host;
 mod http;
 pub mod identity;
@@ -88,7 +90,7 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     exit_code_of("daemon", if args.check { check(args) } else { start(args) })
 }
 
-/// Removes what a stopped daemon has left: network interfaces, firewall rules, eBPF programs, the HTTP proxy, the
+/// Removes what a stopped daemon has left: network interfaces, floating addresses, firewall rules, eBPF programs, the HTTP proxy, the
 /// relay, and its own images.
 #[must_use]
 pub fn reset(args: &DaemonArgs) -> ExitCode {
@@ -138,6 +140,7 @@ fn remove_kernel_state(args: &DaemonArgs) -> Result<(), DaemonError> {
     let data_dir = Some(&config.data_dir).filter(|path| path.exists());
     let _lock = data_dir.map(|path| DirectoryLock::acquire(path)).transpose()?;
     let async_runtime = async_runtime()?;
+    async_runtime.block_on(floating::release(|_| true));
     async_runtime.block_on(http::stop_proxy(&config))?;
     async_runtime.block_on(federation::stop_relay(&config))?;
     async_runtime.block_on(async { containers::leftovers::remove(&*runtime(&config)).await });
@@ -277,6 +280,7 @@ async fn run_incarnation(
     history::close(&services.recorder.history, stop_reason == StopReason::LeftCluster).await;
     match stop_reason {
         StopReason::LeftCluster => {
+            floating::release(|_| true).await;
             data.store.remove()?;
             identity::write_vault(&config.data_dir, None)?;
             identity::remove_mesh_key(&config.data_dir)?;

@@ -7,7 +7,11 @@ use std::{
     path::PathBuf,
 };
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{
+    FutureExt, StreamExt, TryStreamExt,
+    future::{BoxFuture, ready},
+    stream::BoxStream,
+};
 use ipnet::IpNet;
 use nix::{
     ifaddrs::{InterfaceAddress, getifaddrs},
@@ -16,13 +20,15 @@ use nix::{
 };
 use rtnetlink::{
     MulticastGroup,
+    packet_core::{NetlinkMessage, NetlinkPayload},
     packet_route::{
+        RouteNetlinkMessage,
         link::{LinkAttribute, LinkLayerType, LinkMessage},
         route::{RouteAttribute, RouteHeader, RouteMessage},
     },
 };
 
-use super::{Namespace, NetworkError, links};
+use super::{Namespace, NetworkError, floating, links};
 
 /// The MTU of a host without a default route: Ethernet's.
 const DEFAULT_MTU: u32 = 1500;
@@ -38,7 +44,7 @@ const RUNTIME_BRIDGE_PREFIXES: [&str; 4] = ["docker", "podman", "cni", "virbr"];
 /// The number of digits of the network's id in the name of a bridge of Docker, after `br-`.
 const DOCKER_BRIDGE_ID_DIGITS: usize = 12;
 
-/// The addresses by which other hosts may reach this one, in the order of its links.
+/// The addresses by which other hosts may reach this one, in the order of its links. Floating addresses are none.
 pub fn external_addresses() -> impl Iterator<Item = IpAddr> {
     let is_internal = |address: &InterfaceAddress| {
         INTERNAL_LINK_PREFIXES.iter().any(|name| address.interface_name.starts_with(name))
@@ -46,8 +52,14 @@ pub fn external_addresses() -> impl Iterator<Item = IpAddr> {
     let is_link_local =
         |address: &IpAddr| matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
     let external = getifaddrs().into_iter().flatten().filter(move |address| !is_internal(address));
-    let addresses = external.filter_map(|address| ip_of(&address));
+    let addresses = external.filter_map(|address| ip_of(&address)).filter(is_own());
     addresses.filter(move |address| !address.is_loopback() && !is_link_local(address))
+}
+
+/// Tells the host's own addresses from floating ones. If the kernel does not say which are which, all are its own.
+fn is_own() -> impl Fn(&IpAddr) -> bool {
+    let own = floating::unmarked_addresses().ok();
+    move |address| own.as_ref().is_none_or(|own| own.contains(address))
 }
 
 /// The IP address of an interface address, if it is one.
@@ -108,7 +120,7 @@ fn host_route(message: &RouteMessage) -> Option<HostRoute> {
     Some(HostRoute { destination: links::destination(message)?, link, is_address: false })
 }
 
-/// Waits for changes of a host's addresses (rtnetlink(7), `RTM_NEWADDR`).
+/// Waits for changes of a host's own addresses (rtnetlink(7), `RTM_NEWADDR`).
 pub struct AddressChanges {
     connection: BoxFuture<'static, ()>,
     changes: BoxStream<'static, ()>,
@@ -122,7 +134,8 @@ impl AddressChanges {
         let (connection, _, messages) = host.run(listen).map_err(|error| {
             NetworkError::Refused { operation: "watch the host's addresses".to_owned(), error }
         })?;
-        let changes = messages.map(drop).boxed();
+        let changes = messages.filter(|(message, _)| ready(!is_about_floating(message)));
+        let changes = changes.map(drop).boxed();
         Ok(Self { connection: connection.boxed(), changes })
     }
 
@@ -137,6 +150,11 @@ impl AddressChanges {
         // There will be no more notifications.
         std::future::pending().await
     }
+}
+
+fn is_about_floating(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
+    use RouteNetlinkMessage::{DelAddress, NewAddress};
+    matches!(&message.payload, NetlinkPayload::InnerMessage(NewAddress(it) | DelAddress(it)) if floating::is_marked(it))
 }
 
 /// A link of a host.
@@ -177,9 +195,9 @@ fn host_link(message: &LinkMessage) -> Option<HostLink> {
     })
 }
 
-/// All addresses of this host, on any link.
+/// All addresses of this host, on any link, without floating addresses.
 pub fn all_addresses() -> impl Iterator<Item = IpAddr> {
-    getifaddrs().into_iter().flatten().filter_map(|interface| ip_of(&interface))
+    getifaddrs().into_iter().flatten().filter_map(|interface| ip_of(&interface)).filter(is_own())
 }
 
 impl Namespace {

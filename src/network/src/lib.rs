@@ -11,6 +11,8 @@ pub mod echo;
 mod error;
 pub mod file_server;
 pub mod firewall;
+#[doc(hidden)]
+pub mod floating;
 mod gateway;
 pub mod host;
 pub mod ingress;

@@ -209,7 +209,7 @@ pub(super) async fn set_addresses(
 
 /// The address in an address message. On a point-to-point link `Local` is this end's and `Address` the other end's; on other
 /// links both are the same.
-fn interface_address(message: &AddressMessage) -> Option<IpNet> {
+pub(super) fn interface_address(message: &AddressMessage) -> Option<IpNet> {
     let (mut local, mut peer) = (None, None);
     for attribute in &message.attributes {
         if let AddressAttribute::Local(address) = attribute {

@@ -16,6 +16,8 @@ mod dispatch;
 mod effect;
 mod event;
 mod federation;
+#[doc(hidden)]
+pub mod floating;
 mod gc;
 pub mod health;
 mod host;

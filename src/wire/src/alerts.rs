@@ -66,6 +66,8 @@ text_enum! {
         ReplicasOnOneNode = "replicas_on_one_node",
         /// A background task of a node's daemon has ended or hangs.
         TaskFailed = "task_failed",
+        /// A floating address has no working holder, or a node can't hold it.
+        AddressFailing = "address_failing",
     }
 }
 
@@ -88,8 +90,8 @@ pub struct Alert {
     pub kind: AlertKind,
     /// Its severity.
     pub severity: AlertSeverity,
-    /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST`, `channel:NAME` or
-    /// `neighbour:NAME`.
+    /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST`, `channel:NAME`,
+    /// `neighbour:NAME` or `address:ADDRESS`.
     pub subject: String,
     /// The project that it belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,6 +146,8 @@ text_enum! {
         Neighbour = "neighbour",
         /// Whether a service survives the loss of a node. It is listed only while it is not ok.
         Redundancy = "redundancy",
+        /// A floating address.
+        Address = "address",
     }
 }
 
@@ -186,7 +190,7 @@ pub struct Status {
     /// The verdict, as a sentence without its full stop.
     #[serde(default)]
     pub headline: String,
-    /// All nodes, services and imports, and whatever else has a problem.
+    /// All nodes, services, imports and floating addresses, and whatever else has a problem.
     #[serde(default)]
     pub subjects: Vec<Subject>,
 }
@@ -200,8 +204,10 @@ impl Status {
     /// The headline for its problems, subjects and warnings.
     #[must_use]
     pub fn verdict(&self) -> String {
-        let mut names: Vec<String> =
-            self.subjects_in(SubjectState::Changing).map(|it| it.name.replace(':', " ")).collect();
+        let mut names: Vec<String> = self
+            .subjects_in(SubjectState::Changing)
+            .map(|it| it.name.replacen(':', " ", 1))
+            .collect();
         if HEADLINE_NAMES_MAX < names.len() {
             let others = names.drain(HEADLINE_NAMES_MAX - 1..).count();
             names.push(format!("{others} more"));

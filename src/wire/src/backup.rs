@@ -9,12 +9,12 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::{
-    AccessRole, CertificateKind, ChannelKind, NodeAvailability, RegistryCredentials, SecretValue,
-    ServiceIntent,
+    AccessRole, CertificateKind, ChannelKind, NodeAvailability, RegistryCredentials, SavedAddress,
+    SecretValue, ServiceIntent,
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 5;
+pub const BACKUP_VERSION: u32 = 6;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -66,6 +66,9 @@ pub struct Backup {
     /// The notification channels by their names. Since version 5.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub channels: BTreeMap<String, SavedChannel>,
+    /// The floating addresses. Since version 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<String, SavedAddress>,
 }
 
 /// A notification channel.

@@ -6,6 +6,7 @@
 //! Fields with a fixed set of values are enums, which also accept values that a newer version adds. Times are
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
+mod addresses;
 mod alerts;
 mod anonymous_volumes;
 mod backup;
@@ -49,6 +50,7 @@ mod volume_moves;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use addresses::{AddAddress, AddressState, FloatingAddress, MoveAddress, SavedAddress};
 pub use alerts::{
     Acknowledge, AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence,
     NewChannel, Notification, Silence, Status, Subject, SubjectKind, SubjectState,

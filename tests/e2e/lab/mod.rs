@@ -1,6 +1,7 @@
 //! `fizz lab`: nodes that are sets of namespaces are started, partitioned, powered off, and removed completely.
 
 mod test_lab;
+mod floating;
 mod network;
 mod runtimes;
 

@@ -1,5 +1,6 @@
 //! Gives every subject its state. Ordinary operations, such as rollouts, drains and upgrades, cause no problem.
 
+mod addresses;
 mod data;
 mod federation;
 mod nodes;
@@ -38,6 +39,7 @@ pub fn assess(
     assessment.problems(data::problems(view, now));
     assessment.problems(notices(view));
     federation::assess(view, evidence, now, &mut assessment);
+    addresses::assess(view, &mut assessment);
     assessment.problems(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     assessment.problems(failing_channels(view));
     assessment

@@ -9,6 +9,7 @@ use serde_json::Value;
 /// The query parameters and the fields of a body that are kept. They are names, numbers and switches.
 const KEPT: &[&str] = &[
     "action",
+    "address",
     "adopt",
     "availability",
     "code",
@@ -23,6 +24,8 @@ const KEPT: &[&str] = &[
     "max_role",
     "name",
     "node",
+    "nodes",
+    "on_move",
     "path",
     "port",
     "privileged",

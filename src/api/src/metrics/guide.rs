@@ -24,6 +24,7 @@ fn sample_text() -> String {
     metrics.cluster.create_samples();
     metrics.ingress.create_samples();
     metrics.http.create_samples();
+    metrics.addresses.create_samples();
     metrics.federation.create_samples();
     metrics.backups.create_samples();
     let mut text = String::new();

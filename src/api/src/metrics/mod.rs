@@ -3,6 +3,7 @@
 //! Metrics of the node's event loop and of the API are counted as events happen. Metrics of containers, services,
 //! deployments and the cluster are read from a [`NodeView`] when a client requests them.
 
+mod addresses;
 mod backups;
 mod cluster;
 mod federation;
@@ -34,6 +35,7 @@ use prometheus_client::{
 };
 
 use crate::{host_status::HostStatus, render};
+use addresses::AddressMetrics;
 use backups::BackupMetrics;
 pub use backups::BackupSample;
 use cluster::{ClusterMetrics, StateLabel};
@@ -110,6 +112,7 @@ pub struct Metrics {
     cluster: ClusterMetrics,
     ingress: IngressMetrics,
     http: HttpMetrics,
+    addresses: AddressMetrics,
     federation: FederationMetrics,
     backups: BackupMetrics,
     /// Held while a text is encoded, as samples are removed and created anew for each text.
@@ -166,6 +169,7 @@ impl Metrics {
             cluster: ClusterMetrics::default(),
             ingress: IngressMetrics::default(),
             http: HttpMetrics::default(),
+            addresses: AddressMetrics::default(),
             federation: FederationMetrics::default(),
             backups: BackupMetrics::default(),
             encoding: Mutex::default(),
@@ -218,6 +222,7 @@ impl Metrics {
         self.cluster.register(registry);
         self.ingress.register(registry);
         self.http.register(registry);
+        self.addresses.register(registry);
         self.federation.register(registry);
         self.backups.register(registry);
     }
@@ -298,6 +303,7 @@ impl Metrics {
         let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
         self.update(view);
         self.per_service.update(view);
+        self.addresses.update(view);
         self.host.update(host);
         self.cluster.update(view, now);
         self.ingress.update(ingress);

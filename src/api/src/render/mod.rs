@@ -1,5 +1,6 @@
 //! Converts the records in a [`NodeView`] to the API's JSON types (`wire`). Pure functions.
 
+mod addresses;
 mod certificates;
 mod cluster_images;
 mod containers;
@@ -14,6 +15,7 @@ mod services;
 mod upgrade;
 mod volumes;
 
+pub(super) use addresses::{floating_address, floating_addresses};
 pub use certificates::certificates;
 pub(super) use cluster_images::{cluster_images, stored_image};
 pub(super) use containers::{container, definition, log_line, stats, warning_line};

@@ -194,6 +194,9 @@ fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
         (Some(("neighbour", name)), _) => {
             state.neighbours().iter().any(|(it, _)| it.as_str() == name)
         }
+        (Some(("address", name)), _) => {
+            view.all_floating().any(|it| it.address.to_string() == name)
+        }
         (Some(("certificate", name)), _) => {
             render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
         }

@@ -6,6 +6,7 @@
 //! the whole `Cluster`. `Common` routes need no project, `Engine` ones a trusted token, and `Filtered` ones show only the token's projects. `wire` has
 //! the JSON types.
 
+mod addresses;
 mod alerts;
 mod archive;
 mod certificates;
@@ -82,6 +83,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(alerts::routes());
     table.extend(channels::routes());
     table.extend(http());
+    table.extend(addresses::routes());
     table.extend(federation::routes());
     table.extend(secrets());
     table.extend(upgrade::routes());

@@ -20,6 +20,7 @@ use crate::{
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
+    networking::address::wait_for_handovers,
     output::{
         progress_display::ProgressDisplay,
         progress_row::{Row, Severity},
@@ -28,7 +29,7 @@ use crate::{
     signals::ShutdownSignals,
 };
 
-/// The exit status of a drain that leaves containers that cannot move to another node.
+/// The exit status of a drain that leaves containers or floating addresses that cannot move to another node.
 const EXIT_UNMOVABLE: u8 = 3;
 
 /// The interval of checks which containers remain on the node.
@@ -126,14 +127,17 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
             for (project, service) in &drain.stopped_services {
                 wait_for_last_copies(invocation, project, std::slice::from_ref(service)).await?;
             }
-            if drain.unmovable.is_empty() {
+            let have_addresses_left = wait_for_handovers(invocation, &node.name).await?;
+            if drain.unmovable.is_empty() && have_addresses_left {
                 output.note(&format!(
                     "Node `{0}` is drained; run `fizz uncordon {0}` to schedule containers on it again.",
                     node.name
                 ));
                 return Ok(());
             }
-            output.note(&drain.unmovable_text());
+            if !drain.unmovable.is_empty() {
+                output.note(&drain.unmovable_text());
+            }
             Err(CliError::Exit(EXIT_UNMOVABLE))
         }
         Ok(Err(error)) => {

@@ -40,8 +40,8 @@ pub(crate) enum AlertCommand {
 /// `fizz alert silence`.
 #[derive(Args, Debug)]
 pub(crate) struct SilenceArgs {
-    /// PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME, or '*' for
-    /// everything
+    /// PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME,
+    /// address:ADDRESS, or '*' for everything
     subject: String,
     /// How long the silence lasts; at most 30d
     #[arg(long, value_name = "SPAN", default_value = "2h", value_parser = parse_lifetime)]

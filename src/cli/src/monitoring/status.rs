@@ -91,7 +91,7 @@ fn status_text(status: &Status, colour: bool, now: WallTime) -> String {
 fn subject_text(subject: &Subject, colour: bool) -> String {
     let state = styled(colour, FAINT, &format!("{:8}", subject.state));
     let summary = subject.summary.replace(char::is_control, " ");
-    format!("{state}  {}: {summary}", subject.name.replace(':', " "))
+    format!("{state}  {}: {summary}", subject.name.replacen(':', " ", 1))
 }
 
 fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {

@@ -1,5 +1,6 @@
-//! The commands for networks, published ports, DNS, HTTP routes, certificates and other clusters.
+//! The commands for networks, floating addresses, published ports, DNS, HTTP routes, certificates and other clusters.
 
+pub(crate) mod address;
 pub(crate) mod certificates;
 pub(crate) mod dns;
 pub(crate) mod federation;

@@ -59,6 +59,8 @@ pub(super) enum RecordKeyEncoding {
     Snapshot(String, u128, u64),
     Revert(String),
     Binding(String, u128, u32, String, String),
+    Floating(IpAddr),
+    Claim(IpAddr, u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -142,6 +144,8 @@ impl From<&RecordKey> for RecordKeyEncoding {
                 service.project.to_string(),
                 service.service.to_string(),
             ),
+            RecordKey::Floating(address) => Self::Floating(*address),
+            RecordKey::Claim(key) => Self::Claim(key.address, key.node.0),
         }
     }
 }
@@ -150,10 +154,7 @@ impl RecordKeyEncoding {
     pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
         Ok(match self {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
-            Self::Service(project, service) => RecordKey::Service(ServiceKey {
-                project: project.parse()?,
-                service: service.parse()?,
-            }),
+            Self::Service(project, name) => RecordKey::Service(service_key(&project, &name)?),
             Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
             Self::Revision(project, version, content) => {
                 let (project, content) = (project.parse()?, ContentHash(content));
@@ -213,10 +214,16 @@ impl RecordKeyEncoding {
             Self::Binding(name, node, slot, project, service) => RecordKey::Binding(BindingKey {
                 data: data_key(name, node),
                 slot: Slot(slot),
-                service: ServiceKey { project: project.parse()?, service: service.parse()? },
+                service: service_key(&project, &service)?,
             }),
+            Self::Floating(address) => RecordKey::Floating(address),
+            Self::Claim(address, id) => RecordKey::Claim(ClaimKey { address, node: NodeId(id) }),
         })
     }
+}
+
+fn service_key(project: &str, service: &str) -> Result<ServiceKey, CodecError> {
+    Ok(ServiceKey { project: project.parse()?, service: service.parse()? })
 }
 
 fn data_key(name: String, node: u128) -> DataKey {
@@ -242,10 +249,9 @@ fn decode_external_secret(
     let scope = match scope {
         ScopeEncoding::Cluster => SecretScope::Cluster,
         ScopeEncoding::Project(project) => SecretScope::Project(project.parse()?),
-        ScopeEncoding::Service(project, service) => SecretScope::Service(ServiceKey {
-            project: project.parse()?,
-            service: service.parse()?,
-        }),
+        ScopeEncoding::Service(project, service) => {
+            SecretScope::Service(service_key(&project, &service)?)
+        }
     };
     Ok((scope, name.parse()?))
 }

@@ -18,6 +18,7 @@ use crate::{
     containers::{bridged_hosts::BridgedHosts, executor::Executor, observer::Observer},
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
     federation::GatewayLoop,
+    floating::{AddressJobs, FloatingAddresses},
     history::{copies, sampler::Sampler},
     host::{allocator, disks},
     http::{self, HttpLoop},
@@ -85,6 +86,8 @@ impl Background {
             run.server("datagrams", members.receive_datagrams());
             run.server("members", members.run(stream_sender, tasks.clone()));
         }
+        let addresses = Arc::new(FloatingAddresses::new(services));
+        run.duty("floating addresses", Arc::clone(&addresses));
         let runtime = Arc::clone(&services.runtime);
         run.task("disks", SHORT, |it| disks::watch(config.clone(), runtime, measured_disks, it));
         run.duty("backup schedules", Arc::clone(&backups));
@@ -108,12 +111,11 @@ impl Background {
         run.task("data", SHORT, |it| Arc::clone(&services.data).run(it));
         run.duty("volumes", Arc::new(VolumeManager::new(services)));
         run.duty("certificates", Arc::new(CertificateManager::new(self.certificates)));
+        run.duty("address jobs", Arc::new(AddressJobs::new(services, &addresses)));
         run.duty("image copies", Arc::new(ImageCopies::new(services)));
         run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
-        run.duty(
-            "bridged hosts",
-            Arc::new(BridgedHosts { runtime: Arc::clone(&services.runtime) }),
-        );
+        let runtime = Arc::clone(&services.runtime);
+        run.duty("bridged hosts", Arc::new(BridgedHosts { runtime }));
         run.task("upgrade", LONG, |it| Upgrader::new(services, candidate).run(it));
         run.task("duplicates", SHORT, |it| duplicate::watch(Arc::clone(&services.admin), it));
         run.task("federation", SHORT, |it| self.gateway.run(views(), it));
@@ -139,7 +141,7 @@ impl Background {
 /// The rows for `metrics.listen` and `api.listen`.
 fn listen_on_tcp(
     run: &Registry<'_>,
-    Services { config, evidence, clock, .. }: &Services,
+    Services { config, evidence, clock, node, .. }: &Services,
     backend: &DaemonHandle,
     clients: mpsc::Sender<RemoteClient>,
 ) {
@@ -156,5 +158,7 @@ fn listen_on_tcp(
         }
     };
     let certificates = Certificates::new(source, *clock);
-    run.server("api.listen", api_listener::run(address, certificates, clients, evidence.clone()));
+    let views = node.views.clone();
+    let listener = api_listener::run(address, certificates, views, clients, evidence.clone());
+    run.server("api.listen", listener);
 }

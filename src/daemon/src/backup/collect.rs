@@ -104,6 +104,7 @@ pub(crate) fn collect(
         certificates,
         acme_account,
         channels,
+        addresses: super::addresses::collect(state),
         data: super::data::collect(state),
     })
 }

@@ -2,6 +2,7 @@
 //!
 //! `docs/protocol/backup.md` specifies the document, and what a new cluster takes from it.
 
+mod addresses;
 mod collect;
 mod data;
 mod input;

@@ -61,6 +61,9 @@ pub(crate) fn restore(
     for (name, saved) in &backup.channels {
         cluster_changes.extend(channel_changes(name, saved, vault)?);
     }
+    for (address, saved) in &backup.addresses {
+        cluster_changes.push(super::addresses::restore(address, saved)?);
+    }
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
         let name: ProjectName = parse("projects", name)?;

@@ -148,6 +148,7 @@ fn cluster(vault: &Vault) -> ClusterState {
         secret(SecretPath::AcmeAccount, b"{}"),
         secret(SecretPath::Channel("ops".parse().unwrap()), b"https://example.com/topic"),
         Change::Channel("ops".parse().unwrap(), Some(Arc::new(channel()))),
+        Change::Floating([192, 0, 2, 50].into(), Some(Arc::new(floating()))),
         secret(
             SecretPath::Certificate(CertificateId::managed(&host)),
             challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
@@ -157,6 +158,25 @@ fn cluster(vault: &Vault) -> ClusterState {
     let mut state = ClusterState::new(WriterId(1));
     drop(state.write_batch(changes, NOW));
     state
+}
+
+fn floating() -> fizz_cluster::state::FloatingRecord {
+    let job =
+        fizz_model::ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() };
+    fizz_cluster::state::FloatingRecord {
+        created: NOW,
+        nodes: ["kitchen".parse().unwrap()].into(),
+        on_move: Some(job),
+        is_routed: true,
+        requested_move: None,
+    }
+}
+
+#[test]
+fn a_restored_cluster_has_the_floating_addresses() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "kitchen");
+    assert_eq!(**restored.floating_addresses().get(&[192, 0, 2, 50].into()).unwrap(), floating());
 }
 
 fn channel() -> fizz_cluster::state::ChannelRecord {

@@ -15,10 +15,8 @@ use fizz_node::{CertificateRequest, Issuer, ORDER_TIME_MAX};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{
-    dns_hook::{DnsRecord, HookError},
-    store::CertificateStore,
-};
+use super::{dns_hook::DnsRecord, store::CertificateStore};
+use crate::hook::HookError;
 
 /// How long an order may take. It ends well before its claim does.
 const ORDER_TIMEOUT: Duration = Duration::from_millis(ORDER_TIME_MAX.0 - 30_000);

@@ -218,6 +218,15 @@ impl api::Doctor for Doctor {
         Box::pin(self.run_checks())
     }
 
+    fn inspect_address(
+        &self,
+        address: std::net::IpAddr,
+    ) -> BoxFuture<'_, Result<api::AddressUse, String>> {
+        Box::pin(async move {
+            crate::floating::inspect(address).await.map_err(|error| error.to_string())
+        })
+    }
+
     fn bypassed_rules(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
         Box::pin(async {
             match self.mesh_mode() == MeshMode::Disabled {

@@ -37,7 +37,9 @@ fn outbound_address() -> Option<IpAddr> {
     let source_address = |unspecified: IpAddr, to: IpAddr| {
         let socket = std::net::UdpSocket::bind(SocketAddr::new(unspecified, 0)).ok()?;
         socket.connect(SocketAddr::new(to, 9)).ok()?;
-        Some(socket.local_addr().ok()?.ip())
+        // The kernel selects a floating address only while the link has no other.
+        let source = socket.local_addr().ok()?.ip();
+        host::all_addresses().find(|own| *own == source)
     };
     // Addresses reserved for documentation (RFC 5737, RFC 3849), which no host has.
     let ipv4 = source_address(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
 };
 
 use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
@@ -24,6 +24,8 @@ pub(crate) type ImportPorts = BTreeMap<ServiceKey, Option<BTreeSet<u16>>>;
 #[derive(Default)]
 pub(super) struct FirewallTables {
     rules: Option<Rules>,
+    /// The floating addresses that are being handed over.
+    deferred: Vec<IpAddr>,
     /// The generation of the whole ruleset at the last check of other firewalls.
     generation: Option<u32>,
 }
@@ -33,9 +35,10 @@ impl FirewallTables {
     pub(super) async fn apply(
         &mut self,
         rules: Rules,
+        deferred: Vec<IpAddr>,
         forwarding: &Forwarding,
     ) -> Result<(), FirewallError> {
-        if self.rules.as_ref() == Some(&rules) {
+        if self.rules.as_ref() == Some(&rules) && self.deferred == deferred {
             return Ok(());
         }
         let is_unchanged =
@@ -43,8 +46,9 @@ impl FirewallTables {
         if self.rules.is_none() {
             forwarding.restrict().await?;
         }
-        firewall::apply(&rules).await?;
+        firewall::apply_and_defer(&rules, &deferred).await?;
         self.rules = Some(rules);
+        self.deferred = deferred;
         if is_unchanged {
             self.generation = firewall::generation().ok();
         }

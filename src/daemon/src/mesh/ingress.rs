@@ -155,6 +155,9 @@ impl IngressPrograms {
             .filter_map(|(id, address)| Some((*address, index_of(&container_link(*id))?)))
             .collect();
         let attach_points: BTreeSet<AttachPoint> = links.iter().filter_map(attach_point).collect();
+        // The programs know a floating address before the node takes it, or its first connections would be refused.
+        // During a handover they leave new connections to the firewall.
+        let (floating_addresses, _) = view.claimed_addresses();
         let desired = DesiredIngress {
             plan: *topology.plan(),
             me: view.me,
@@ -163,6 +166,7 @@ impl IngressPrograms {
             gateways: topology.gateways().clone(),
             local_addresses: host::all_addresses()
                 .filter(|address| !address.is_loopback())
+                .chain(floating_addresses)
                 .collect(),
             pools,
             host_owned_ports: self.port_conflicts.ports().cloned().collect(),

@@ -219,6 +219,11 @@ impl MeshController {
         let _ = applied.wait_for(is_withdrawn).await;
     }
 
+    /// The state that the firewall and the published ports follow now.
+    pub(super) fn applied_state(&self) -> Option<Arc<ClusterState>> {
+        self.0.applied.borrow().clone()
+    }
+
     /// Opens these ports of imports, and closes all others.
     pub(super) fn set_import_ports(&self, ports: ImportPorts) {
         self.0
@@ -376,7 +381,8 @@ impl MeshController {
         if has_new_gateways {
             inner.attachments.restore_routes(&topology, &local_containers).await?;
         }
-        applied.firewall.apply(rules, &inner.forwarding).await?;
+        let (_, deferred) = view.claimed_addresses();
+        applied.firewall.apply(rules, Vec::from_iter(deferred), &inner.forwarding).await?;
         let udp_backends = ingress::udp_backends(&pools, topology.plan());
         let ingress_result =
             programs.apply(inner.device.mtu(), &inner.attachments, view, &topology, pools, &links);

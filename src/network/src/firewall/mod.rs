@@ -46,7 +46,17 @@ pub enum FirewallError {
 
 /// Replaces this node's table.
 pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
-    run("nft", &["-f", "-"], &rules.text()).await.map(drop)
+    apply_and_defer(rules, &[]).await
+}
+
+/// Replaces this node's table, and drops the first packets of connections to some addresses. Clients send them again.
+#[doc(hidden)]
+pub async fn apply_and_defer(
+    rules: &Rules,
+    deferred: &[std::net::IpAddr],
+) -> Result<(), FirewallError> {
+    let text = rules.text() + &rules::deferral(deferred);
+    run("nft", &["-f", "-"], &text).await.map(drop)
 }
 
 /// Removes this node's table, if it exists.

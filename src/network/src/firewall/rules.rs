@@ -63,6 +63,26 @@ const NON_EPHEMERAL_PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
 /// The networks to which a container is connected.
 type NetworkSet = BTreeSet<NetworkName>;
 
+/// The chain that drops the first packets of connections to these addresses, before published ports are translated.
+pub(super) fn deferral(addresses: &[IpAddr]) -> String {
+    if addresses.is_empty() {
+        return String::new();
+    }
+    let mut rules = String::new();
+    for address in addresses {
+        let family = if address.is_ipv4() { "ip" } else { "ip6" };
+        let _ = writeln!(rules, "    {family} daddr {address} ct state new drop");
+    }
+    format!(
+        r"table inet fizz {{
+  chain handover {{
+    type filter hook prerouting priority mangle; policy accept;
+{rules}  }}
+}}
+"
+    )
+}
+
 impl Rules {
     /// Deletes the table. Creating it first avoids an error if it does not exist.
     pub(super) fn delete_table() -> String {

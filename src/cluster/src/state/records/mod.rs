@@ -13,6 +13,7 @@ mod container;
 mod data;
 mod deployment;
 mod federation;
+mod floating;
 mod grant;
 mod node;
 mod notice;
@@ -42,6 +43,9 @@ pub use federation::{
     PairingRecord,
 };
 pub use fizz_model::CertificateKind;
+pub use floating::{
+    AddressFrame, ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
+};
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
 pub use notice::{NoticeKind, NoticeRecord};
@@ -64,6 +68,7 @@ pub(super) use {
     data::DataEncoding,
     deployment::{DeploymentEncoding, RevisionEncoding},
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
+    floating::{ClaimEncoding, FloatingEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
     notice::NoticeEncoding,
@@ -80,7 +85,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -248,6 +253,18 @@ macro_rules! record_kinds {
                 collection: pub bindings as LwwMap, encoding: BindingEncoding,
                 tag: 24, since: EncodingVersion(11), in_backups: false,
                 changed: Some(ChangedRecord::Data(&key.data)),
+            }
+            /// Sets a floating address, or removes it.
+            Floating(address: std::net::IpAddr) => FloatingRecord {
+                collection: pub floating_addresses as LwwMap, encoding: FloatingEncoding,
+                tag: 25, since: EncodingVersion(12), in_backups: true,
+                changed: None,
+            }
+            /// Sets what a node does about a floating address, or records that it can't hold it.
+            Claim(key: ClaimKey) => ClaimRecord {
+                collection: pub claims as LwwMap, encoding: ClaimEncoding,
+                tag: 26, since: EncodingVersion(12), in_backups: false,
+                changed: None,
             }
         }
     };

@@ -235,8 +235,34 @@ fn sample_writes() -> Vec<Write> {
     .chain(notices())
     .chain(standby_and_undo())
     .chain([binding()])
+    .chain(floating())
     .map(write)
     .collect()
+}
+
+fn floating() -> [Change; 2] {
+    use crate::state::{
+        ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
+    };
+    let address = [192, 0, 2, 50].into();
+    let record = FloatingRecord {
+        created: WallTime(1),
+        nodes: ["n".parse().unwrap()].into(),
+        on_move: Some(ServiceKey { project: "p".parse().unwrap(), service: "s".parse().unwrap() }),
+        is_routed: true,
+        requested_move: Some((NodeId(2), 3)),
+    };
+    let claim = ClaimRecord {
+        stage: ClaimStage::Released,
+        term: 4,
+        job_term: 5,
+        hardware: vec![HardwareAddress([6; 6])],
+        problem: Some(ClaimProblem::Unable("no".to_owned())),
+    };
+    [
+        Change::Floating(address, Some(Arc::new(record))),
+        Change::Claim(ClaimKey { address, node: NodeId(2) }, Some(Arc::new(claim))),
+    ]
 }
 
 fn binding() -> Change {
@@ -467,6 +493,8 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0b051f01760102820203e80701010904010170030401010506",
         "0b03200176820203e807010109040101012e0101760201017001730101700301026e6f",
         "0b09210176010201700173820203e807010109040103",
+        "0c062200c0000232820203e80701010904010101016e010170017301010203",
+        "0c072300c000023202820203e8070101090401030405010606060606060102026e6f",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

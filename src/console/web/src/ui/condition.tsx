@@ -39,6 +39,11 @@ const KNOWN: Record<string, [Tone, string]> = {
   down: ["bad", "Down"],
   used_twice: ["bad", "Invitation used twice"],
   updating: ["busy", "Updating"],
+  held: ["good", "Held"],
+  moving: ["busy", "Moving"],
+  unheld: ["bad", "No node"],
+  in_use: ["bad", "In use"],
+  job_failed: ["bad", "Job failed"],
 };
 
 /** The condition for a state of the API. A newer node may know other states. */

@@ -13,6 +13,7 @@ import { bytes, count, roundTrip, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
+import { Addresses } from "./addresses";
 import { Neighbours } from "./neighbours";
 
 function distance(node: ApiNode): string {
@@ -88,6 +89,7 @@ export function Nodes(): JSX.Element {
   return (
     <Page title="Nodes">
       <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} />}</Loaded>
+      {hasAllProjects() && <Addresses />}
       {hasAllProjects() && <Neighbours />}
       {hasAllProjects() && <Usage />}
     </Page>

@@ -35,8 +35,8 @@ const VALIDITY_MS: u64 = 7 * 24 * HOUR_MS;
 pub(crate) enum CertificateSource {
     /// The user's own files.
     Files(TlsFiles),
-    /// The cluster's authority. The certificate is for the node's name and addresses, and for the configured advertised
-    /// address, if there is one.
+    /// The cluster's authority. The certificate is for the node's name and addresses, for the floating addresses, and
+    /// for the configured advertised address, if there is one.
     Authority(Arc<Authority>, NodeName, Option<IpAddr>),
 }
 
@@ -44,6 +44,7 @@ pub(crate) enum CertificateSource {
 pub(crate) struct Certificates {
     source: CertificateSource,
     clock: Clock,
+    floating: Vec<IpAddr>,
     /// The current configuration.
     current: Option<Arc<ServerConfig>>,
     /// When the certificate is read or issued again, on the monotonic clock.
@@ -53,7 +54,15 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Uses the certificates of this source.
     pub(crate) fn new(source: CertificateSource, clock: Clock) -> Self {
-        Self { source, clock, current: None, next_update: MonotonicTime(0) }
+        Self { source, clock, floating: vec![], current: None, next_update: MonotonicTime(0) }
+    }
+
+    /// Sets the cluster's floating addresses. The next handshake has a certificate for them.
+    pub(super) fn set_floating(&mut self, addresses: Vec<IpAddr>) {
+        if self.floating != addresses {
+            self.floating = addresses;
+            self.next_update = MonotonicTime(0);
+        }
     }
 
     /// The configuration for new handshakes. `None` if there is no certificate, which is logged.
@@ -65,7 +74,8 @@ impl Certificates {
         let result = match &self.source {
             CertificateSource::Files(files) => load_files(files).await,
             CertificateSource::Authority(authority, name, advertised) => {
-                issue(authority, server_names(name, *advertised), now.wall)
+                let addresses = self.floating.iter().chain(advertised).copied();
+                issue(authority, server_names(name, addresses), now.wall)
             }
         };
         let update_interval_ms = match result {
@@ -87,11 +97,11 @@ impl Certificates {
 }
 
 /// The host names and addresses that clients may use for this node.
-fn server_names(name: &NodeName, advertised: Option<IpAddr>) -> Vec<ServerName> {
+fn server_names(name: &NodeName, others: impl Iterator<Item = IpAddr>) -> Vec<ServerName> {
     let host_name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     let names = [Some(name.to_string()), host_name, Some("localhost".to_owned())];
     let names = names.into_iter().flatten().map(ServerName::Dns);
-    let addresses = host::all_addresses().chain(advertised).map(ServerName::Ip);
+    let addresses = host::all_addresses().chain(others).map(ServerName::Ip);
     let mut server_names: Vec<ServerName> = names.chain(addresses).collect();
     server_names.sort();
     server_names.dedup();

@@ -8,10 +8,11 @@ mod certificate;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use fizz_api::RemoteClient;
+use fizz_node::NodeView;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::{
     net::TcpStream,
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -41,6 +42,7 @@ const KEEP_ALIVE_SECONDS: u32 = 60;
 pub(crate) async fn run(
     address: SocketAddr,
     mut certificates: Certificates,
+    views: watch::Receiver<Arc<NodeView>>,
     clients: mpsc::Sender<RemoteClient>,
     evidence: SharedEvidence,
 ) {
@@ -53,6 +55,7 @@ pub(crate) async fn run(
             Some(_) = handshakes.join_next() => {}
             accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
                 Ok((stream, client)) => {
+                    certificates.set_floating(views.borrow().all_floating().map(|it| it.address).collect());
                     let permit = Arc::clone(&permits).try_acquire_owned();
                     let (Ok(permit), Some(server_config)) = (permit, certificates.server_config().await) else {
                         continue;

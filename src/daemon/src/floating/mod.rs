@@ -1,0 +1,150 @@
+//! Floating addresses on this machine: the duty that runs a [`Keeper`](fizz_node::floating::Keeper) for each, and the
+//! duty that runs their jobs.
+
+mod inspection;
+mod jobs;
+mod keeping;
+
+use std::{net::IpAddr, time::Duration};
+
+use fizz_cluster::state::{ClaimKey, ClaimRecord};
+use fizz_model::WallTime;
+use fizz_network::{Namespace, NetworkError, floating};
+use fizz_node::{
+    NodeView, RecordRequest, Refusal, Request,
+    floating::{KEEPER_RESTART_LIFETIME, is_deferring},
+};
+use fizz_scheduler::Turn;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::{
+    clock::Clock, duty::Duty, mesh::MeshController, node_handle::NodeHandle, services::Services,
+};
+pub(crate) use inspection::inspect;
+pub(crate) use jobs::AddressJobs;
+use jobs::JobResults;
+
+/// The delay before a claim that the node has refused is written again.
+const WRITE_RETRY: Duration = Duration::from_secs(1);
+
+/// Takes, keeps and releases floating addresses.
+pub(crate) struct FloatingAddresses {
+    node: NodeHandle,
+    clock: Clock,
+    mesh: Option<MeshController>,
+    job_results: JobResults,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Work {
+    /// An address that this node may hold, and when it was added: one that is added again is another item.
+    Keep(IpAddr, WallTime),
+    /// A claim that has outlived its address or its node.
+    Forget(ClaimKey),
+}
+
+impl Work {
+    fn address(&self) -> IpAddr {
+        match self {
+            Self::Keep(address, _) | Self::Forget(ClaimKey { address, .. }) => *address,
+        }
+    }
+}
+
+impl FloatingAddresses {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            node: services.node.clone(),
+            clock: services.clock,
+            mesh: services.mesh.clone(),
+            job_results: JobResults::default(),
+        }
+    }
+
+    async fn write_claim(&self, key: ClaimKey, claim: Option<ClaimRecord>) -> Result<(), Refusal> {
+        let request = Request::Record(Box::new(RecordRequest::claim(key, claim)));
+        self.node.request(request).await.map(drop)
+    }
+
+    /// Lets the addresses outlast a restart of the daemon, except one that is being handed over.
+    async fn prolong(&self) -> Result<(), NetworkError> {
+        let view = self.node.view();
+        let lifetime = Duration::from_millis(KEEPER_RESTART_LIFETIME.0);
+        for (address, _) in kept_addresses(&view) {
+            let host = Namespace::current()?;
+            if is_deferring(&view.state, view.me, address) {
+                floating::remove(&host, |it| it == address).await?;
+            } else if let Some(link) = floating::survey(&host, address).await?.added_to {
+                floating::renew(&host, address, link, lifetime).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The addresses that this node may hold, and when they were added.
+fn kept_addresses(view: &NodeView) -> Vec<(IpAddr, WallTime)> {
+    let Some(own) = view.state.joined_node(view.me) else { return vec![] };
+    let all = view.state.floating_addresses().iter();
+    let allowed = all.filter(|(_, it)| it.nodes.is_empty() || it.nodes.contains(&own.name));
+    allowed.map(|(address, record)| (*address, record.created)).collect()
+}
+
+/// Removes floating addresses from the kernel. If that fails, they expire.
+pub(crate) async fn release(is_selected: impl Fn(IpAddr) -> bool) {
+    let removal = async { floating::remove(&Namespace::current()?, is_selected).await };
+    if let Err(error) = removal.await {
+        warn!(%error, "a floating address stays until its lifetime ends");
+    }
+}
+
+impl Duty for FloatingAddresses {
+    type Item = Work;
+
+    /// A run lasts for as long as its address exists.
+    const RUN_TIME_MAX: Option<Duration> = None;
+
+    fn list(&self, view: &NodeView) -> Option<Vec<Work>> {
+        let kept = kept_addresses(view);
+        let is_stale = |key: &&ClaimKey| match key.node == view.me {
+            true => !kept.iter().any(|(address, _)| *address == key.address),
+            false => {
+                view.state.joined_node(key.node).is_none()
+                    && Turn::of("claims", view.me, &view.alive_peers(), 0) == Turn(0)
+            }
+        };
+        let stale = view.state.claims().iter().map(|(key, _)| key).filter(is_stale);
+        let keep = kept.iter().map(|(address, created)| Work::Keep(*address, *created));
+        Some(keep.chain(stale.map(|key| Work::Forget(*key))).collect())
+    }
+
+    fn may_start(item: &Work, running: &[Work]) -> bool {
+        let is_keeping = |it: &Work| matches!(it, Work::Keep(..));
+        !is_keeping(item)
+            || !running.iter().any(|it| is_keeping(it) && it.address() == item.address())
+    }
+
+    async fn run(&self, item: &Work, unlisted: &CancellationToken) -> Option<Duration> {
+        match *item {
+            Work::Keep(address, _) => {
+                unlisted.run_until_cancelled(keeping::keep(self, address)).await;
+                release(|it| it == address).await;
+                Some(WRITE_RETRY)
+            }
+            Work::Forget(key) => self.write_claim(key, None).await.err().map(|_| WRITE_RETRY),
+        }
+    }
+
+    /// Removes the addresses that were removed while no daemon ran, and those of a cluster that this node has left.
+    async fn recover(&self) {
+        let kept = kept_addresses(&self.node.view());
+        release(|address| !kept.iter().any(|(it, _)| *it == address)).await;
+    }
+
+    async fn shut_down(&self) {
+        if let Err(error) = self.prolong().await {
+            warn!(%error, "a floating address may expire before the daemon runs again");
+        }
+    }
+}
