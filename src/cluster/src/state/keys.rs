@@ -61,6 +61,8 @@ pub(super) enum RecordKeyEncoding {
     Binding(String, u128, u32, String, String),
     Turn(String, String, u128),
     Replicas(String, String),
+    Floating(IpAddr),
+    Claim(IpAddr, u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,6 +152,8 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Replicas(key) => {
                 Self::Replicas(key.project.to_string(), key.service.to_string())
             }
+            RecordKey::Floating(address) => Self::Floating(*address),
+            RecordKey::Claim(key) => Self::Claim(key.address, key.node.0),
         }
     }
 }
@@ -222,6 +226,8 @@ impl RecordKeyEncoding {
             }),
             Self::Turn(project, group, node) => RecordKey::Turn(turn_key(&project, &group, node)?),
             Self::Replicas(project, name) => RecordKey::Replicas(service_key(&project, &name)?),
+            Self::Floating(address) => RecordKey::Floating(address),
+            Self::Claim(address, id) => RecordKey::Claim(ClaimKey { address, node: NodeId(id) }),
         })
     }
 }
@@ -257,10 +263,9 @@ fn decode_external_secret(
     let scope = match scope {
         ScopeEncoding::Cluster => SecretScope::Cluster,
         ScopeEncoding::Project(project) => SecretScope::Project(project.parse()?),
-        ScopeEncoding::Service(project, service) => SecretScope::Service(ServiceKey {
-            project: project.parse()?,
-            service: service.parse()?,
-        }),
+        ScopeEncoding::Service(project, service) => {
+            SecretScope::Service(service_key(&project, &service)?)
+        }
     };
     Ok((scope, name.parse()?))
 }

@@ -13,6 +13,7 @@ mod container;
 mod data;
 mod deployment;
 mod federation;
+mod floating;
 mod grant;
 mod node;
 mod notice;
@@ -44,6 +45,9 @@ pub use federation::{
     PairingRecord,
 };
 pub use fizz_model::CertificateKind;
+pub use floating::{
+    AddressFrame, ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
+};
 pub use grant::GrantRecord;
 pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
 pub use notice::{NoticeKind, NoticeRecord};
@@ -68,6 +72,7 @@ pub(super) use {
     data::DataEncoding,
     deployment::{DeploymentEncoding, RevisionEncoding},
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
+    floating::{ClaimEncoding, FloatingEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
     notice::NoticeEncoding,
@@ -266,6 +271,18 @@ macro_rules! record_kinds {
                 collection: pub replica_requests as LwwMap, encoding: ReplicaRequestsEncoding,
                 tag: 26, since: EncodingVersion(12), in_backups: false,
                 changed: Some(ChangedRecord::Project(&key.project)),
+            }
+            /// Sets a floating address, or removes it.
+            Floating(address: std::net::IpAddr) => FloatingRecord {
+                collection: pub floating_addresses as LwwMap, encoding: FloatingEncoding,
+                tag: 27, since: EncodingVersion(12), in_backups: true,
+                changed: None,
+            }
+            /// Sets what a node does about a floating address, or records that it can't hold it.
+            Claim(key: ClaimKey) => ClaimRecord {
+                collection: pub claims as LwwMap, encoding: ClaimEncoding,
+                tag: 28, since: EncodingVersion(12), in_backups: false,
+                changed: None,
             }
         }
     };
