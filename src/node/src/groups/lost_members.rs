@@ -5,7 +5,12 @@ use fizz_model::{NodeId, ServiceKey};
 
 use super::members::group_of;
 use crate::{
-    Now, data::requests::reset_data, placement::services::colocation_group_of, store::Store,
+    Now,
+    data::{
+        requests::reset_data,
+        users::{DataUsers, MountedData},
+    },
+    store::Store,
 };
 
 /// Gives up the data of such members, as `fizz volume reset` does. Only one node of the cluster does that.
@@ -36,10 +41,14 @@ fn may_start_empty(store: &Store, key: &DataKey, record: &DataRecord, now: Now) 
         Some((&spec.name, spec.x_fizz.group.as_ref()?, parsed.rules.get(&spec.name)?))
     });
     let Some((service, name, rules)) = found else { return false };
-    let service_key = ServiceKey { project: project.clone(), service: service.clone() };
-    let colocated = colocation_group_of(store, &service_key, parsed);
+    // Nothing replicates what another service has written.
+    let is_other_writer = |(user, data): &(ServiceKey, MountedData)| {
+        let init_of = store.projects.spec_of(user).and_then(|spec| spec.init_container_of());
+        let owner = init_of.unwrap_or(user.service.as_str());
+        data.is_written && (user.project != *project || owner != service.as_str())
+    };
     let has_copies = store.state.volume(&key.name).is_some_and(|it| !it.standby.is_empty());
-    if has_copies || !record.services.iter().all(|user| colocated.contains(user)) {
+    if has_copies || DataUsers::new(store).of(&key.name).iter().any(is_other_writer) {
         return false;
     }
     let group = group_of(store, project, name, now);

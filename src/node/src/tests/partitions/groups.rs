@@ -213,3 +213,34 @@ fn the_first_healthy_member_makes_the_backups() {
     cluster.advance(2_000);
     assert_eq!(sources(&cluster), ["shop_data-2"]);
 }
+
+#[test]
+fn a_removed_nodes_member_starts_empty_unless_another_service_writes_its_data() {
+    for has_other_writer in [false, true] {
+        let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
+        let mut services = three_services("db");
+        services["a"]["volumes"] = mount.clone();
+        if has_other_writer {
+            services["archiver"] =
+                json!({"image": "tool", "network_mode": "none", "volumes": mount});
+        }
+        let volumes = json!({"data": {"name": "shop_data", "x-fizz": {"sharing": "shared"}}});
+        let mut cluster = cluster(&[""; 4]);
+        cluster.request(
+            0,
+            deployment(json!({"name": "shop", "services": services, "volumes": volumes})),
+        );
+        cluster.advance(20_000);
+        let view = cluster.view(0);
+        let home =
+            view.state.containers().find(|it| it.service.service.as_str() == "a").unwrap().node;
+        let home = (0..4).find(|node| cluster.view(*node).me == home).unwrap();
+        cluster.power_off(home);
+        cluster.advance(30_000);
+        assert_eq!(cluster.running().len(), 2, "{}", cluster.describe());
+        cluster.remove_node((home + 1) % 4, home);
+        cluster.advance(30_000);
+        let expected = if has_other_writer { 2 } else { 3 };
+        assert_eq!(cluster.running().len(), expected, "{}", cluster.describe());
+    }
+}
