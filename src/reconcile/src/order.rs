@@ -68,6 +68,7 @@ pub(super) fn blocked(
         };
         let status = match project.services.get(name) {
             Some(view) if !is_job && is_waived(view, dependency.condition) => DependencyStatus::Met,
+            Some(view) if is_serving_in_same_group(view, spec) => DependencyStatus::Met,
             Some(view) => dependency_status(name, view, dependency.condition, required_node),
             // A later version has fewer init containers.
             None if spec.init_containers.contains(name) => DependencyStatus::Met,
@@ -88,6 +89,14 @@ pub(super) fn blocked(
         }
     }
     waiting.or_else(|| stopped_namespace_owner(project, spec))
+}
+
+/// Whether a dependency is a serving member of the service's own group. Its version does not matter: it is not updated
+/// while this service is missing, so waiting for that would never end.
+fn is_serving_in_same_group(view: &ServiceView<'_>, spec: &ServiceSpec) -> bool {
+    spec.x_fizz.group.is_some()
+        && view.spec.x_fizz.group == spec.x_fizz.group
+        && view.containers.iter().any(|it| it.record.one_off.is_none() && it.is_serving())
 }
 
 /// Whether a person has stopped or removed a dependency. Commands start the dependencies before their dependents, so that

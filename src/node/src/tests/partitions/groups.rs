@@ -135,6 +135,13 @@ fn members_that_depend_on_each_other_are_updated_and_restarted_before_their_depe
     cluster.advance(40_000);
     assert!(cluster.is_ready(0), "{}", cluster.describe());
     assert_eq!(cluster.images().values().filter(|image| image.ends_with("db:2")).count(), 3);
+    // The missing member can't wait for the update of its dependency, which waits for it.
+    cluster.request(0, command(&["a"], ServiceVerb::Stop(None)));
+    cluster.advance(2_000);
+    cluster.up(0, services("db:3"));
+    cluster.advance(40_000);
+    assert!(cluster.is_ready(0), "{}", cluster.describe());
+    assert_eq!(cluster.images().values().filter(|image| image.ends_with("db:3")).count(), 3);
 }
 
 #[test]
