@@ -10,8 +10,8 @@ type Projects = BTreeMap<ProjectName, Arc<ProjectSpec>>;
 
 /// The replicas that pass the primary checks of their services. The services of a group have one primary together.
 ///
-/// Those on unreachable nodes do not count. Nobody updates their records, and they must not keep the name from their
-/// successors.
+/// One on an unreachable node counts only until it has a successor, as nobody updates its record. Until then it may
+/// well be working, for example while its node's daemon restarts.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Primaries<'a> {
@@ -58,7 +58,13 @@ impl<'a> Primaries<'a> {
     fn of(&self, key: &'a ServiceKey) -> Option<&'a ContainerRecord> {
         match self.passing(key) {
             [primary] => Some(primary),
-            [] | [_, _, ..] => None,
+            [] => {
+                let is_peer =
+                    |it: &&ContainerRecord| self.scope_of(&it.service) == self.scope_of(key);
+                let mut last = self.unreachable.iter().copied().filter(is_peer);
+                last.next().filter(|_| last.next().is_none())
+            }
+            [_, _, ..] => None,
         }
     }
 
@@ -70,7 +76,7 @@ impl<'a> Primaries<'a> {
 
     /// The former primaries on unreachable nodes that have a successor.
     pub fn superseded(&self) -> impl Iterator<Item = &'a ContainerRecord> {
-        self.unreachable.iter().copied().filter(|former| self.of(&former.service).is_some())
+        self.unreachable.iter().copied().filter(|former| self.passing(&former.service).len() == 1)
     }
 
     /// Whether two containers are replicas of the same service or group.

@@ -222,7 +222,7 @@ fn a_failing_replica_gets_no_new_connections_if_others_suffice() {
 }
 
 #[test]
-fn names_ports_and_routes_lead_to_the_only_reachable_replica_that_passes_the_primary_check() {
+fn names_ports_and_routes_lead_to_the_only_replica_that_passes_the_primary_check() {
     let mut cluster = TestCluster::new(&json!({}), Stage::Done, &[NEW, NEW, NEW], false);
     let model = json!({"name": "shop", "networks": {"default": {}}, "services": {"web": {
         "image": "web", "networks": {"default": null}, "x-fizz": {"primary": {"test": "true"}},
@@ -235,7 +235,7 @@ fn names_ports_and_routes_lead_to_the_only_reachable_replica_that_passes_the_pri
         (&[][..], None, &[][..], &[1, 2, 3][..], &[1, 2, 3][..]),
         (&[2], None, &[2], &[1, 3], &[1, 3]),
         (&[2, 3], None, &[], &[1], &[1, 2, 3]),
-        (&[2], Some(NodeId(2)), &[], &[1, 3], &[1, 2, 3]),
+        (&[2], Some(NodeId(2)), &[2], &[1, 3], &[1, 3]),
         (&[2, 3], Some(NodeId(2)), &[3], &[1], &[1]),
     ] {
         for id in [1, 2, 3].map(ContainerId) {

@@ -273,7 +273,8 @@ impl<'a> Builder<'a> {
             for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
                 let has_role = |index: &usize| {
                     let Replica { key, slot, reachable, member, .. } = &inputs.replicas[*index];
-                    member.role == Some(role) && *reachable && slot.is_some() && keys.contains(&key)
+                    let is_usable = *reachable || role == Role::Primary;
+                    member.role == Some(role) && is_usable && slot.is_some() && keys.contains(&key)
                 };
                 let replicas: Vec<usize> = (0..inputs.replicas.len()).filter(has_role).collect();
                 for parent in keys.iter().map(|key| key.service.as_str()).chain([scope]) {
