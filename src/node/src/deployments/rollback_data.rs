@@ -141,7 +141,8 @@ pub(super) fn plan_reverts(
                          `fizz volume revert {volume}`"
                 )));
             }
-            let services = revert.services.iter().chain(changed).cloned();
+            let members = fellow_members(store, &revert.services);
+            let services = revert.services.iter().chain(changed).cloned().chain(members);
             revert.services = services.collect::<BTreeSet<_>>().into_iter().collect();
             revert.rollback = Some((project.clone(), version));
             reverts.push(revert);
@@ -159,4 +160,16 @@ pub(super) fn plan_reverts(
         });
     }
     Ok((reverts, changes))
+}
+
+/// All services of the groups of these services. They stay stopped until each has its earlier data, or the first to start
+/// would get the later data back from the others.
+fn fellow_members(store: &Store, services: &[ServiceKey]) -> Vec<ServiceKey> {
+    let group_of = |key: &ServiceKey| {
+        let group = store.projects.spec_of(key)?.x_fizz.group.as_ref()?;
+        let names = store.projects.get(&key.project)?.groups.get(group)?;
+        let keys = names.iter().map(|name| ServiceKey { service: name.clone(), ..key.clone() });
+        Some(keys.collect::<Vec<_>>())
+    };
+    services.iter().filter_map(group_of).flatten().collect()
 }

@@ -212,8 +212,13 @@ pub(crate) fn taking_of(store: &Store, container: &ContainerRecord, cause: Disru
     };
     let version = store.state.deployments().get(&key.project).map(|it| it.version);
     let forced = store.state.replica_requests().get(key).and_then(|it| it.forced.as_ref());
-    let forced = forced
-        .filter(|it| Some(it.version) == version && it.runs.get(&container.run()) == Some(&cause));
+    // An update may first pause the member for a snapshot.
+    let covers = |forced: &Disruption| {
+        *forced == cause || (*forced, cause) == (Disruption::Update, Disruption::Pause)
+    };
+    let forced = forced.filter(|it| {
+        Some(it.version) == version && it.runs.get(&container.run()).is_some_and(covers)
+    });
     Taking {
         member: member_of(container),
         node: container.node,

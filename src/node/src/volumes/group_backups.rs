@@ -20,15 +20,21 @@ impl ConfiguredBackup<'_> {
         chosen.is_some_and(|chosen| chosen.node != node || !self.is_of(view, chosen))
     }
 
-    /// The time of the last backup of this data, or of any member of its group.
+    /// The time of the last backup of this data, or the time by which all data of another member of its group was backed
+    /// up.
     #[must_use]
     #[doc(hidden)]
     pub fn last_success(&self, view: &NodeView, data: &DataRecord) -> Option<WallTime> {
-        let others = self.equivalents(view).into_iter().filter_map(|backup| {
+        let equivalents = self.equivalents(view);
+        let last_success = |backup: &ConfiguredBackup<'_>| {
             let name = backup.source.record_name(view);
             view.state.data_named(&name).filter_map(|(_, it)| it.backup.last_success).max()
-        });
-        others.chain(data.backup.last_success).max()
+        };
+        let of_member = |member: &ContainerRecord| {
+            equivalents.iter().filter(|it| it.is_of(view, member)).map(last_success).min()?
+        };
+        let members = view.state.containers().filter(|_| !equivalents.is_empty());
+        members.filter_map(|it| of_member(it)).chain(data.backup.last_success).max()
     }
 
     /// The scheduled backups of the members of its group to the same repository, including itself. Empty without a group.
