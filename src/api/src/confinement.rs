@@ -102,11 +102,14 @@ impl ExistingNames {
         let mut problems = check_shared(project, &self.owners);
         problems.add_unless_reported(self.own_ports.check(project));
         // An existing volume keeps the options that it was created with, whatever the model says.
-        let custom_volumes = project.volumes.iter().filter_map(|(key, volume)| {
-            Some((key.clone(), self.custom_volumes.get(&volume.name)?.clone()))
-        });
-        let model = json!({"volumes": custom_volumes.collect::<Map<_, _>>()});
-        problems.add_unless_reported(check_confinement(&json::to_tree(&model), &project.name));
+        for (key, volume) in &project.volumes {
+            for (_, existing) in
+                self.custom_volumes.iter().filter(|(name, _)| volume.has_name(name))
+            {
+                let model = json::to_tree(&json!({"volumes": {key: existing}}));
+                problems.add_unless_reported(check_confinement(&model, &project.name));
+            }
+        }
         problems
     }
 }
@@ -251,7 +254,7 @@ mod tests {
     #[test]
     fn an_existing_volume_is_checked_with_the_options_it_was_created_with() {
         let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
-            "volumes": {"data": {"name": "shop_data"}}});
+            "volumes": {"data": {"name": "shop_data", "x-fizz": {"sharing": "per_replica"}}}});
         let project = ParsedCompose::parse(&model).unwrap().project;
         let problems = |name: &str, driver_options: Value| {
             let volume = json!({"driver": "local", "driver_opts": driver_options});
@@ -261,6 +264,7 @@ mod tests {
         assert!(!problems("shop_data", json!({"size": "1g"})).has_errors());
         let root = json!({"type": "none", "o": "bind", "device": "/"});
         assert!(!problems("blog_data", root.clone()).has_errors());
+        assert!(problems("shop_data-2", root.clone()).has_errors());
         let message = problems("shop_data", root).to_string();
         assert!(
             message.starts_with("volumes.data.driver_opts: reaches outside the project"),

@@ -2,14 +2,12 @@
 
 use fizz_cluster::state::{DataKey, DataLoss, DataRecord, MemberId};
 use fizz_model::{NodeId, ServiceKey};
+use fizz_scheduler::MountedData;
 
 use super::members::group_of;
 use crate::{
     Now,
-    data::{
-        requests::reset_data,
-        users::{DataUsers, MountedData},
-    },
+    data::{requests::reset_data, users::DataUsers},
     store::Store,
 };
 
