@@ -48,7 +48,7 @@ pub enum Event {
     TornDown(ProjectName, Result<(), Failure>),
     /// The result of a health check; `None` if the check could not be run.
     HealthChecked(ContainerId, Option<HealthCheckResult>),
-    /// The result of a primary check; `None` if the check could not be run.
+    /// The result of a primary check; `None` if the check could not be run, or has timed out.
     PrimaryChecked(ContainerId, Option<HealthCheckResult>),
     /// A datagram, with its source address.
     Datagram(SocketAddr, Vec<u8>),

@@ -21,7 +21,9 @@ services:
     healthcheck: {test: [CMD, test, "!", -e, /data/sick], interval: 1s, retries: 1}
     x-fizz:
       health: {failed_after: 1000}
-      primary: {test: [CMD, test, -e, /data/primary]}
+      primary:
+        test: 'if [ -e /data/busy ]; then echo >> /data/busy; exec sleep 9; fi; test -e /data/primary'
+        timeout: 1s
       http: [{host: db.test, port: 80, tls: false}]
   client:
     image: busybox
@@ -121,6 +123,18 @@ fn replicas_know_who_they_are_and_connections_follow_their_primary() {
     shop.in_replica(first, "rm /data/primary");
     shop.wait_for_primary(second);
     shop.in_client("test -e /tmp/closed");
+
+    // A primary that does not answer keeps its role until another replica passes the check.
+    shop.in_replica(second, "touch /data/busy");
+    nodes.wait_until("more checks than `retries` have timed out", || {
+        shop.in_replica(second, "wc -l < /data/busy").parse::<u32>().unwrap() > 4
+    });
+    assert_eq!(shop.answer_at("primary.db"), format!("db{second}"));
+    shop.in_replica(first, "touch /data/primary");
+    shop.wait_for_primary(first);
+    shop.in_replica(first, "rm /data/primary");
+    shop.in_replica(second, "rm /data/busy");
+    shop.wait_for_primary(second);
 
     assert_eq!(list("{{.ID}}"), ids, "the primary check replaces no container");
     nodes.run("a", &["-f", &file.0, "up", "--wait"]);

@@ -1,7 +1,7 @@
 //! Primary checks of this node's containers. A result only sets the role in the container's record, and never causes a
 //! restart. The checks go on while a container stops, as its `pre_stop` hook may hand the role to another replica.
 
-use fizz_cluster::state::PRIMARY_CHECKS;
+use fizz_cluster::state::{ContainerRecord, PRIMARY_CHECKS};
 use fizz_model::{ContainerId, Millis, MonotonicTime, spec::PrimaryCheck};
 
 use super::ContainerAgent;
@@ -61,7 +61,8 @@ impl ContainerAgent {
         }
     }
 
-    /// Applies the result of a primary check.
+    /// Applies the result of a primary check. One without an answer fails only if another replica passes. Otherwise a
+    /// primary would lose all its connections whenever it is busy, although no other replica could take them.
     pub(crate) fn primary_checked(
         &mut self,
         store: &mut Store,
@@ -75,6 +76,7 @@ impl ContainerAgent {
         let monitor = container.primary_monitor.as_mut().filter(|monitor| monitor.due.is_none());
         let Some((monitor, record)) = monitor.zip(store.state.container(id)) else { return };
         let passed = result.map(|it| it.passed).filter(|passed| *passed || !container.paused);
+        let passed = passed.or_else(|| has_rival(store, record).then_some(false));
         let was_primary = record.passes_primary_check;
         // During the trial of an upgrade, the previous release must be able to read the record.
         let is_primary = monitor.finish(passed, was_primary, now.monotonic)
@@ -84,6 +86,17 @@ impl ContainerAgent {
             store.update_container_record(id, now, |it| it.passes_primary_check = is_primary);
         }
     }
+}
+
+/// Whether another replica of a container's service or group passes the check on a living node.
+fn has_rival(store: &Store, record: &ContainerRecord) -> bool {
+    let group_of = |it: &ContainerRecord| store.projects.spec_of(&it.service)?.x_fizz.group.clone();
+    let group = group_of(record);
+    store.containers.of_project(&record.service.project).any(|other| {
+        let is_peer =
+            other.service == record.service || (group.is_some() && group_of(other) == group);
+        other.is_primary() && other.id != record.id && is_peer && store.is_alive(other.node)
+    })
 }
 
 #[cfg(test)]

@@ -96,11 +96,15 @@ impl Prober {
     }
 
     /// Starts a primary check, whose result is [`Event::PrimaryChecked`]. It does not queue behind health checks, which
-    /// may hang.
+    /// may hang. If it times out it has no result, as a busy primary is still the primary.
     pub(crate) fn start_primary_probe(&self, target: ProbeTarget, check: PrimaryCheck) {
         let prober = self.clone();
         self.primary_tasks.spawn("primary probe", async move {
-            let result = prober.run_test(&target, check.test, check.timeout).await;
+            let time_limit = Duration::from_millis(check.timeout.0);
+            let result = match prober.check(&target, check.test, time_limit).await {
+                Err(_) => None,
+                outcome @ Ok(_) => prober.result_of(&target, outcome, check.timeout).await,
+            };
             // This fails only while the daemon stops.
             let _ = prober.events.send(Event::PrimaryChecked(target.container, result)).await;
         });
@@ -133,8 +137,17 @@ impl Prober {
         test: HealthTest,
         time_limit: Millis,
     ) -> Option<HealthCheckResult> {
-        let check_result = match self.check(target, test, Duration::from_millis(time_limit.0)).await
-        {
+        let outcome = self.check(target, test, Duration::from_millis(time_limit.0)).await;
+        self.result_of(target, outcome, time_limit).await
+    }
+
+    async fn result_of(
+        &self,
+        target: &ProbeTarget,
+        outcome: Result<Result<CheckResult, RuntimeError>, Elapsed>,
+        time_limit: Millis,
+    ) -> Option<HealthCheckResult> {
+        let check_result = match outcome {
             Ok(Ok(check_result)) => check_result,
             Ok(Err(error)) if error.is_unavailable() => {
                 debug!(%error, "can't run a health check");
