@@ -39,7 +39,7 @@ MEMBERS
       - -c
       - >-
         key=10000000; while sleep 0.2; do key=$$((key + 1));
-        wget -q -T 2 -O /dev/null --post-data "{\"key\": \"$$key\"}" http://etcd$$((key % 3 + 1)):2379/v3/kv/put
+        timeout 2 wget -q -O /dev/null --post-data "{\"key\": \"$$key\"}" http://etcd$$((key % 3 + 1)):2379/v3/kv/put
         2>/dev/null && echo $$key; done
   web:
     image: busybox
@@ -231,7 +231,7 @@ fn update_while_a_member_is_dead(site: &Site) {
     let nodes = &site.shop.nodes;
     let dead = *MEMBERS.iter().find(|it| node_of(site, it) == "c").unwrap();
     let living: Vec<&str> = MEMBERS.into_iter().filter(|it| *it != dead).collect();
-    nodes.lab("power-off", &["c"]);
+    nodes.lab("kill", &["c"]);
     nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "dead")]);
     nodes.wait_until("web is replaced", || {
         site.running("web").iter().filter(|it| it["node_name"] != "c").count() == 2
@@ -252,7 +252,7 @@ fn update_while_a_member_is_dead(site: &Site) {
     assert_eq!(site.stopped_in_turns(&NODES[..2], blocked), [""; 0]);
     let forced = || drop(site.run("2", &["up", "--wait", "--force", living[0], living[1]]));
     assert_eq!(site.stopped_in_turns(&NODES[..2], forced), living);
-    nodes.lab("power-on", &["c"]);
+    nodes.lab("start", &["c"]);
     site.wait_for_status("Everything is all right");
     site.expect_all_writes(dead);
 }
