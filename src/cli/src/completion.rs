@@ -300,10 +300,11 @@ mod tests {
     }
 
     /// The commands whose services are those of the deployed project.
-    const DEPLOYMENT_COMMANDS: [&str; 29] = [
-        "abort", "attach", "down", "events", "exec", "explain", "forward", "history", "images",
-        "kill", "logs", "pause", "port", "promote", "ps", "push", "query", "restart", "resume",
-        "rm", "rollback", "start", "stats", "status", "stop", "top", "unpause", "volumes", "wait",
+    const DEPLOYMENT_COMMANDS: [&str; 30] = [
+        "abort", "attach", "down", "events", "exec", "explain", "force", "forward", "history",
+        "images", "kill", "logs", "pause", "port", "promote", "ps", "push", "query", "restart",
+        "resume", "rm", "rollback", "start", "stats", "status", "stop", "top", "unpause",
+        "volumes", "wait",
     ];
 
     #[test]

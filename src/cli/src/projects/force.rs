@@ -1,9 +1,9 @@
 //! `--force` and `fizz rollout force`: let the changes of a group continue although members are missing.
 
 use clap::Args;
-use fizz_wire::{Service, ServiceAction, ServiceVerb};
+use fizz_client::Route;
+use fizz_wire::{Accepted, Service, ServiceAction, ServiceVerb};
 
-use super::actions::request_action;
 use crate::{error::CliError, invocation::Invocation};
 
 /// The option of the commands that take members of groups away.
@@ -38,7 +38,8 @@ pub(super) async fn force(
 ) -> Result<(), CliError> {
     let services = services.to_vec();
     let action = ServiceAction { action: ServiceVerb::Force, services, ..ServiceAction::default() };
-    request_action(invocation, project, &action).await.map(drop)
+    let route = Route::new(&["deployments", project, "actions"]);
+    invocation.client.post::<Accepted>(&route, &action).await.map(drop)
 }
 
 /// Whether the replicas of a service are members of a group.

@@ -9,20 +9,18 @@ use std::{
 };
 
 use fizz_cluster::state::{Change, ContainerRecord, Disruption, MemberId, TurnKey, TurnRecord};
-use fizz_model::{
-    ContainerId, GroupName, Millis, MonotonicTime, ProjectName, RuntimeId, ServiceName,
-};
+use fizz_model::{GroupName, Millis, ProjectName, RuntimeId, ServiceName};
 use fizz_reconcile::{Group, Obstacle, Plan, Step, Taking};
 
-use super::ContainerAgent;
+use super::{ContainerAgent, group_memory::PauseRequest};
 use crate::{
     GroupStatus, GroupWait, Now, Refusal, Response,
     data::replica_volumes::volumes_of_replica,
     groups::{
         GROUPS,
         members::{cause_of, group_of, member_of, responds, settling_time, taking_of},
+        obstacles::{describe_obstacle, needs_help},
         separation::{places_of, shared_fate},
-        status::{describe_obstacle, needs_help},
     },
     placement::{inputs::node_bound_volumes, services::colocation_group_of},
     store::Store,
@@ -36,30 +34,6 @@ const PAUSE_REQUEST_TIME: Millis = Millis::from_secs(5);
 
 /// How long the turn for a pause lasts if the container is never seen paused.
 const PAUSE_TURN_TIME: Millis = Millis::from_secs(30);
-
-/// What this node keeps in memory about groups.
-#[derive(Debug, Default)]
-pub(super) struct GroupGate {
-    statuses: BTreeMap<(ProjectName, GroupName), GroupStatus>,
-    pauses: BTreeMap<ContainerId, PauseRequest>,
-}
-
-impl GroupGate {
-    /// The members of all nodes that wait to be stopped or paused.
-    pub(super) fn waits(&self) -> impl Iterator<Item = &GroupWait> {
-        self.statuses.values().flat_map(|status| &status.waits)
-    }
-}
-
-/// The daemon's request to pause a container.
-#[derive(Debug)]
-struct PauseRequest {
-    expires: MonotonicTime,
-    /// What it waits for. `None` while it may be paused.
-    awaited: Option<Arc<str>>,
-    /// Whether the daemon was told that it may.
-    is_granted: bool,
-}
 
 impl ContainerAgent {
     /// The status of each group, from the last reconcile pass.

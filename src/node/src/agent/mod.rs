@@ -9,6 +9,7 @@ mod batch;
 mod container_links;
 mod container_removal;
 mod group_gate;
+mod group_memory;
 mod health_checks;
 mod interruptions;
 mod job;
@@ -35,7 +36,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_model::{ContainerId, MonotonicTime, ProjectName, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
-use group_gate::GroupGate;
+use group_memory::GroupGate;
 use local_containers::LocalContainers;
 use teardown::Teardowns;
 

@@ -11,8 +11,8 @@ use crate::{
     FieldError, Now, PlannedAction,
     groups::{
         members::group_of,
+        obstacles::describe_absence,
         separation::{Places, shared_fate},
-        status::describe_absence,
     },
     placement::{inputs::NewReplicas, services::simulate_placement_on},
     projects::parsed_project::ParsedProject,

@@ -5,6 +5,7 @@
 pub(crate) mod force;
 pub(crate) mod lost_members;
 pub(crate) mod members;
+pub(crate) mod obstacles;
 pub(crate) mod separation;
 pub(crate) mod status;
 

@@ -1,3 +1,5 @@
+//! The rule of groups, with the records of the nodes exchanged by hand.
+
 use super::*;
 
 fn id(slot: u32) -> MemberId {

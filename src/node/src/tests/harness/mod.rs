@@ -231,15 +231,17 @@ impl Harness {
                 self.log.push(format!("clear {project}"));
                 self.events.push_back(Event::TornDown(project, Ok(())));
             }
-            Effect::Probe { container, .. } => {
-                let service = self.view().state.container(container).unwrap().service.clone();
-                let passed = self.healthy.get(service.service.as_str()).copied().unwrap_or(true);
-                let output = if passed { "ok" } else { "connecting to web\n  refused\n" }.into();
-                let result = (!is_lost).then_some(HealthCheckResult { passed, output });
-                self.events.push_back(Event::HealthChecked(container, result));
-            }
+            Effect::Probe { container, .. } => self.probe(container),
             Effect::Inspect(container, id) => self.inspect(container, &id),
         }
+    }
+
+    fn probe(&mut self, container: ContainerId) {
+        let service = self.view().state.container(container).unwrap().service.clone();
+        let passed = self.healthy.get(service.service.as_str()).copied().unwrap_or(true);
+        let output = if passed { "ok" } else { "connecting to web\n  refused\n" }.into();
+        let result = (!self.runtime_lost).then_some(HealthCheckResult { passed, output });
+        self.events.push_back(Event::HealthChecked(container, result));
     }
 
     /// Whether this result of the only container's health check makes a reconcile pass due.
