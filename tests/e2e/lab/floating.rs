@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, BufRead, BufReader, Read, Write},
     net::{IpAddr, SocketAddr, TcpListener, TcpStream},
+    process::Command,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     thread,
     time::Duration,
@@ -286,11 +287,15 @@ fn a_restart_keeps_connections(site: &Site, node: &str) {
     lab.wait_until("the node is back", |_| site.json("a", "address ls")[0]["node"] == node);
     request_on(&mut connection).unwrap();
     assert_eq!(site.holders(site.v4), [node]);
-    let socket = lab.node("a")["host"].as_str().unwrap().replace("unix://", "");
-    let ask = format!(
-        "curl -sS --unix-socket {socket} http://fizz/v1/authority | curl -sS --cacert /dev/stdin https://{}:7782/v1/nodes",
-        site.v4
-    );
+    let socket = lab.run_dir().join("a/fizz.sock");
+    let authority = Command::new("curl")
+        .arg("--unix-socket")
+        .arg(socket)
+        .arg("http://fizz/v1/authority")
+        .output();
+    let file = format!("/var/lib/fizz-lab/{}/authority.pem", lab.name);
+    fs::write(&file, authority.unwrap().stdout).unwrap();
+    let ask = format!("curl -sS --cacert {file} https://{}:7782/v1/nodes", site.v4);
     assert!(lab.shell(CLIENT, &ask).contains("401"), "the API's certificate has the address");
 }
 

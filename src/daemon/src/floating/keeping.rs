@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use fizz_cluster::state::{ClaimKey, ClaimProblem, ClaimRecord, HardwareAddress};
+use fizz_cluster::state::{ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, HardwareAddress};
 use fizz_model::{Millis, MonotonicTime};
 use fizz_network::{
     Namespace,
@@ -36,16 +36,20 @@ pub(super) async fn keep(duty: &FloatingAddresses, address: IpAddr) {
     drop(view);
     let keeping = async {
         loop {
-            let pause = match keep_on_one_link(duty, address, &wanted).await {
-                Ok(()) => KEEPER_RENEWAL,
+            let result = keep_on_one_link(duty, address, &wanted).await;
+            release(|it| it == address).await;
+            let pause = match result {
+                Ok(()) => {
+                    wanted.send_if_modified(|claim| claim.take().is_some());
+                    KEEPER_RENEWAL
+                }
                 Err(error) => {
                     let problem = Some(ClaimProblem::Unable(error.to_string()));
                     let last = wanted.borrow().clone().unwrap_or_default();
                     if last.problem != problem {
                         warn!(%address, %error, "this node can't hold a floating address");
                     }
-                    release(|it| it == address).await;
-                    let stage = <_>::default();
+                    let stage = ClaimStage::Standby;
                     wanted.send_replace(Some(ClaimRecord { stage, problem, ..last }));
                     FAILURE_PAUSE
                 }
@@ -87,11 +91,7 @@ async fn keep_on_one_link(
         let view = views.borrow();
         view.state.floating_addresses().get(&address).is_some_and(|it| it.is_routed)
     };
-    let Some(mut link) = Link::open(host, address, is_routed).await? else {
-        release(|it| it == address).await;
-        wanted.send_if_modified(|claim| claim.take().is_some());
-        return Ok(());
-    };
+    let Some(mut link) = Link::open(host, address, is_routed).await? else { return Ok(()) };
     let mut keeper = None;
     loop {
         let view = views.borrow_and_update().clone();
@@ -99,7 +99,6 @@ async fn keep_on_one_link(
         let before_survey = duty.clock.now().monotonic;
         let is_renewal_due = link.next_survey <= before_survey;
         if is_renewal_due && !link.survey(before_survey).await? {
-            release(|it| it == address).await;
             return Ok(());
         }
         let now = duty.clock.now().monotonic;

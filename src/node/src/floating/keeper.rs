@@ -49,10 +49,11 @@ const ANNOUNCEMENT_DELAYS: [Millis; 4] =
 /// The shortest time between announcements that the frames of other machines cause.
 const DEFENCE_INTERVAL: Millis = Millis(1_000);
 
-/// In a handover: how long the firewall may take to defer new connections, how long open ones then have to finish, and
-/// how long new ones are still deferred after the release.
-const DEFERRAL_TIMEOUT: Millis = Millis(2_000);
-const CLOSING_TIME: Millis = Millis(400);
+/// In a handover: how long the stage `Closing` lasts if the firewall does not defer new connections, how long open ones
+/// have to finish once it does, and how long new ones are still deferred after the release. TCP repeats its first
+/// packet after 1 s and 3 s (RFC 6298), so the successor must be ready within 3 s.
+const CLOSING_TIME_MAX: Millis = Millis(5_000);
+const CLOSING_TIME: Millis = Millis(2_000);
 const RELEASED_TIME: Millis = Millis(2_000);
 
 // Two holders on one link end within a second, even if only the most patient one can act.
@@ -288,7 +289,7 @@ impl Keeper {
     fn hand_over(&mut self, is_deferring: bool, now: MonotonicTime) {
         if self.claim.stage == ClaimStage::Holding {
             self.claim.stage = ClaimStage::Closing;
-            self.stage_end = now + DEFERRAL_TIMEOUT;
+            self.stage_end = now + CLOSING_TIME_MAX;
         }
         if is_deferring {
             self.stage_end = self.stage_end.min(now + CLOSING_TIME);

@@ -222,7 +222,7 @@ fn a_handover_defers_new_connections_before_and_after_the_release() {
     cluster.run(&mut keeper, 5_000, None);
     assert_eq!(cluster.stage(), ClaimStage::Holding, "there is no successor");
     cluster.unreachable = vec![];
-    cluster.run(&mut keeper, 500, None);
+    cluster.run(&mut keeper, 2_100, None);
     assert_eq!(cluster.stage(), ClaimStage::Released);
     assert!(!keeper.wants_address(&cluster.floating()));
     cluster.claims[0] = ClaimRecord { stage: ClaimStage::Holding, term: 2, ..<_>::default() };
