@@ -27,6 +27,10 @@ PACKAGES=(
     ssh:openssh-client /usr/sbin/sshd:openssh-server
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
 )
+DEEP_PACKAGES=(
+    etcd:etcd-server etcdctl:etcd-client patroni:patroni /usr/lib/python3/dist-packages/etcd:python3-etcd
+    redis-server:redis-server redis-sentinel:redis-sentinel
+)
 
 # Tests that only --all runs. Each takes about a minute or more. Its comment says what covers the same code by default.
 DEEP=(
@@ -105,6 +109,10 @@ DEEP=(
     cluster::meshed::website_update::
     # cluster::meshed::nat::nodes_behind_address_dependent finds peers by the same messages, and has the relay.
     cluster::meshed::nat::nodes_behind_endpoint_independent cluster::meshed::nat::a_rotation
+    # The simulator has the rule of groups under faults, and cluster::primary:: follows a primary.
+    cluster::groups:: cluster::recipes::
+    # The simulator has the same faults for a floating address.
+    lab::floating::
 )
 
 running='' beside='' all='' e2e='' not_deep=() skipped=()
@@ -120,6 +128,7 @@ main() {
     need_root
     need_disk "$DISK_GIB"
     need_packages "${PACKAGES[@]}"
+    [[ -z $all ]] || need_packages "${DEEP_PACKAGES[@]}"
     need_cargo
     workplace fizz-test
     trap stop EXIT
@@ -280,7 +289,8 @@ at_full_depth() {
     export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
     export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}" FIZZ_SIM_DATA_SEEDS="${FIZZ_SIM_DATA_SEEDS:-0..1000}"
     export FIZZ_SIM_MIGRATION_SEEDS="${FIZZ_SIM_MIGRATION_SEEDS:-0..200}" FIZZ_SIM_OPERATOR_SEEDS="${FIZZ_SIM_OPERATOR_SEEDS:-0..1000}"
-    export FIZZ_SIM_REPLICA_SEEDS="${FIZZ_SIM_REPLICA_SEEDS:-0..200}"
+    export FIZZ_SIM_REPLICA_SEEDS="${FIZZ_SIM_REPLICA_SEEDS:-0..200}" FIZZ_SIM_GROUP_SEEDS="${FIZZ_SIM_GROUP_SEEDS:-0..200}"
+    export FIZZ_SIM_FLOATING_SEEDS="${FIZZ_SIM_FLOATING_SEEDS:-0..1000}"
 }
 
 simulator() {
