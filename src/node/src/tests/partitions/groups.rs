@@ -242,6 +242,10 @@ fn a_removed_nodes_member_starts_empty_unless_another_service_writes_its_data() 
         let home =
             view.state.containers().find(|it| it.service.service.as_str() == "a").unwrap().node;
         let home = (0..4).find(|node| cluster.view(*node).me == home).unwrap();
+        cluster.add_volume(home, "shop_data");
+        cluster.advance(2_000);
+        cluster.fill_path(home, "shop_data");
+        cluster.advance(2_000);
         cluster.power_off(home);
         cluster.advance(30_000);
         assert_eq!(cluster.running().len(), 2, "{}", cluster.describe());
