@@ -28,7 +28,7 @@ use rtnetlink::{
     },
 };
 
-use super::{Namespace, NetworkError, floating, links};
+use super::{Namespace, NetworkError, address_marks, links};
 
 /// The MTU of a host without a default route: Ethernet's.
 const DEFAULT_MTU: u32 = 1500;
@@ -58,7 +58,7 @@ pub fn external_addresses() -> impl Iterator<Item = IpAddr> {
 
 /// Tells the host's own addresses from floating ones. If the kernel does not say which are which, all are its own.
 fn is_own() -> impl Fn(&IpAddr) -> bool {
-    let own = floating::unmarked_addresses().ok();
+    let own = address_marks::unmarked_addresses().ok();
     move |address| own.as_ref().is_none_or(|own| own.contains(address))
 }
 
@@ -154,7 +154,7 @@ impl AddressChanges {
 
 fn is_about_floating(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
     use RouteNetlinkMessage::{DelAddress, NewAddress};
-    matches!(&message.payload, NetlinkPayload::InnerMessage(NewAddress(it) | DelAddress(it)) if floating::is_marked(it))
+    matches!(&message.payload, NetlinkPayload::InnerMessage(NewAddress(it) | DelAddress(it)) if address_marks::is_marked(it))
 }
 
 /// A link of a host.

@@ -5,6 +5,7 @@
 //! of Fizz are changed; they are found by their names.
 
 pub mod udp_flows;
+mod address_marks;
 mod diag;
 pub mod dns;
 pub mod echo;

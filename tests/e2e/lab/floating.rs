@@ -66,7 +66,8 @@ impl Site {
         let file = json!({"services": {
             "web": {
                 "image": "site:1", "pull_policy": "never", "command": ["/bin/sh", "-c", serve],
-                "ports": ["8080:80"], "stop_signal": "SIGKILL", "deploy": {"replicas": 3},
+                "ports": ["8080:80"], "stop_signal": "SIGKILL",
+                "deploy": {"replicas": 2, "placement": {"constraints": ["node.hostname != b"]}},
                 "healthcheck": {"test": "wget -qO- 127.0.0.1", "interval": "5s", "start_period": "60s", "start_interval": "1s"},
                 "x-fizz": {"http": {"host": "site.test", "port": 80, "tls": "off"}},
             },
@@ -209,13 +210,13 @@ fn a_floating_address_outlives_its_node() {
     the_address_is_not_the_nodes_own(&site);
     // Node b forwards published ports with the firewall, and the others with eBPF.
     site.without_failures(|| {
+        site.lab.shell("a", "fizz drain a");
+        assert!(!site.holders(site.v4).contains(&"a"));
+        assert!(site.refusal(&format!("address move {} a", site.v4)).contains("is drained"));
         site.move_to("b");
-        site.lab.shell("a", "fizz drain b");
-        assert!(!site.holders(site.v4).contains(&"b"));
-        assert!(site.refusal(&format!("address move {} b", site.v4)).contains("is drained"));
+        site.move_to("c");
     });
-    site.lab.shell("a", "fizz uncordon b");
-    site.move_to("c");
+    site.lab.shell("a", "fizz uncordon a");
     a_restart_keeps_connections(&site, "c");
     a_partition_makes_no_second_holder(&site, "c");
 

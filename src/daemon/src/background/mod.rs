@@ -111,7 +111,8 @@ impl Background {
         run.task("data", SHORT, |it| Arc::clone(&services.data).run(it));
         run.duty("volumes", Arc::new(VolumeManager::new(services)));
         run.duty("certificates", Arc::new(CertificateManager::new(self.certificates)));
-        run.duty("address jobs", Arc::new(AddressJobs::new(services, &addresses)));
+        let jobs = AddressJobs::new(services, addresses.job_results.clone());
+        run.duty("address jobs", Arc::new(jobs));
         run.duty("image copies", Arc::new(ImageCopies::new(services)));
         run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
         let runtime = Arc::clone(&services.runtime);

@@ -15,7 +15,6 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::FloatingAddresses;
 use crate::{
     duty::Duty,
     hook::{Hook, HookError},
@@ -36,7 +35,7 @@ type JobResult = (u64, Result<(), String>);
 
 /// The results that the keepers have not seen yet. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct JobResults(Arc<Mutex<BTreeMap<IpAddr, JobResult>>>);
+pub(crate) struct JobResults(Arc<Mutex<BTreeMap<IpAddr, JobResult>>>);
 
 impl JobResults {
     pub(super) fn take(&self, address: IpAddr) -> Option<JobResult> {
@@ -64,12 +63,12 @@ pub(crate) struct DueJob {
 }
 
 impl AddressJobs {
-    pub(crate) fn new(services: &Services, addresses: &FloatingAddresses) -> Self {
+    pub(crate) fn new(services: &Services, results: JobResults) -> Self {
         Self {
             node: services.node.clone(),
             runtime: Arc::clone(&services.runtime),
             vault: Arc::clone(&services.vault),
-            results: addresses.job_results.clone(),
+            results,
         }
     }
 

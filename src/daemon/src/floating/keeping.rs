@@ -9,15 +9,16 @@ use fizz_network::{
     Namespace,
     floating::{self, FrameSocket, LOOPBACK_INDEX, SubnetLink, Survey},
 };
-use fizz_node::floating::{
-    Floating, KEEPER_LIFETIME, KEEPER_RENEWAL, Keeper, Surroundings, is_deferring,
+use fizz_node::{
+    RecordRequest, Refusal, Request,
+    floating::{Floating, KEEPER_LIFETIME, KEEPER_RENEWAL, Keeper, Surroundings, is_deferring},
 };
 use futures_util::future::OptionFuture;
 use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};
 
-use super::{FloatingAddresses, WRITE_RETRY, release};
-use crate::mesh::MeshController;
+use super::jobs::JobResults;
+use crate::{clock::Clock, mesh::MeshController, node_handle::NodeHandle, services::Services};
 
 /// How long a node is no candidate after the kernel has refused something, so that another node takes the address.
 const FAILURE_PAUSE: Millis = Millis::from_secs(10);
@@ -27,6 +28,45 @@ type Unable = Box<dyn std::error::Error + Send + Sync>;
 
 /// The claim that the node should have. `None`: the address is not in one of its subnets.
 type WantedClaim = watch::Sender<Option<ClaimRecord>>;
+
+/// The delay before a claim that the node has refused is written again.
+pub(super) const WRITE_RETRY: Duration = Duration::from_secs(1);
+
+/// Takes, keeps and releases floating addresses.
+pub(crate) struct FloatingAddresses {
+    pub(super) node: NodeHandle,
+    clock: Clock,
+    mesh: Option<MeshController>,
+    pub(crate) job_results: JobResults,
+}
+
+impl FloatingAddresses {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            node: services.node.clone(),
+            clock: services.clock,
+            mesh: services.mesh.clone(),
+            job_results: JobResults::default(),
+        }
+    }
+
+    pub(super) async fn write_claim(
+        &self,
+        key: ClaimKey,
+        claim: Option<ClaimRecord>,
+    ) -> Result<(), Refusal> {
+        let request = Request::Record(Box::new(RecordRequest::claim(key, claim)));
+        self.node.request(request).await.map(drop)
+    }
+}
+
+/// Removes floating addresses from the kernel. If that fails, they expire.
+pub(crate) async fn release(is_selected: impl Fn(IpAddr) -> bool) {
+    let removal = async { floating::remove(&Namespace::current()?, is_selected).await };
+    if let Err(error) = removal.await {
+        warn!(%error, "a floating address stays until its lifetime ends");
+    }
+}
 
 /// Keeps an address until the future is dropped.
 pub(super) async fn keep(duty: &FloatingAddresses, address: IpAddr) {

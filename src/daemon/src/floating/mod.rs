@@ -7,34 +7,22 @@ mod keeping;
 
 use std::{net::IpAddr, time::Duration};
 
-use fizz_cluster::state::{ClaimKey, ClaimRecord};
+use fizz_cluster::state::ClaimKey;
 use fizz_model::WallTime;
 use fizz_network::{Namespace, NetworkError, floating};
 use fizz_node::{
-    NodeView, RecordRequest, Refusal, Request,
+    NodeView,
     floating::{KEEPER_RESTART_LIFETIME, is_deferring},
 };
 use fizz_scheduler::Turn;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::{
-    clock::Clock, duty::Duty, mesh::MeshController, node_handle::NodeHandle, services::Services,
-};
+use crate::duty::Duty;
 pub(crate) use inspection::inspect;
 pub(crate) use jobs::AddressJobs;
-use jobs::JobResults;
-
-/// The delay before a claim that the node has refused is written again.
-const WRITE_RETRY: Duration = Duration::from_secs(1);
-
-/// Takes, keeps and releases floating addresses.
-pub(crate) struct FloatingAddresses {
-    node: NodeHandle,
-    clock: Clock,
-    mesh: Option<MeshController>,
-    job_results: JobResults,
-}
+use keeping::WRITE_RETRY;
+pub(crate) use keeping::{FloatingAddresses, release};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
@@ -53,20 +41,6 @@ impl Work {
 }
 
 impl FloatingAddresses {
-    pub(crate) fn new(services: &Services) -> Self {
-        Self {
-            node: services.node.clone(),
-            clock: services.clock,
-            mesh: services.mesh.clone(),
-            job_results: JobResults::default(),
-        }
-    }
-
-    async fn write_claim(&self, key: ClaimKey, claim: Option<ClaimRecord>) -> Result<(), Refusal> {
-        let request = Request::Record(Box::new(RecordRequest::claim(key, claim)));
-        self.node.request(request).await.map(drop)
-    }
-
     /// Lets the addresses outlast a restart of the daemon, except one that is being handed over.
     async fn prolong(&self) -> Result<(), NetworkError> {
         let view = self.node.view();
@@ -89,14 +63,6 @@ fn kept_addresses(view: &NodeView) -> Vec<(IpAddr, WallTime)> {
     let all = view.state.floating_addresses().iter();
     let allowed = all.filter(|(_, it)| it.nodes.is_empty() || it.nodes.contains(&own.name));
     allowed.map(|(address, record)| (*address, record.created)).collect()
-}
-
-/// Removes floating addresses from the kernel. If that fails, they expire.
-pub(crate) async fn release(is_selected: impl Fn(IpAddr) -> bool) {
-    let removal = async { floating::remove(&Namespace::current()?, is_selected).await };
-    if let Err(error) = removal.await {
-        warn!(%error, "a floating address stays until its lifetime ends");
-    }
 }
 
 impl Duty for FloatingAddresses {

@@ -1,33 +1,28 @@
 //! Floating addresses in the kernel, and the frames that probe and announce them.
 //!
-//! An address that Fizz has added is *marked*: it has a prefix of full length, a limited lifetime, and a metric that no
-//! route uses. Only marked addresses are renewed or removed, and they never count as the host's own. The kernel selects
-//! none as a source address: no route has an IPv4 one as its source, and an IPv6 one is deprecated (RFC 6724, rule 3).
+//! Only addresses with Fizz's [mark](crate::address_marks) are renewed or removed. The kernel selects none of them as a
+//! source address: no route has an IPv4 one as its source, and an IPv6 one is deprecated (RFC 6724, rule 3).
 
 mod frames;
 mod socket;
 
-use std::{collections::BTreeSet, io, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use fizz_cluster::state::HardwareAddress;
 use futures_util::TryStreamExt;
 use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, libc};
-use rtnetlink::{
-    packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
-    packet_route::{
-        RouteNetlinkMessage,
-        address::{AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo},
-        link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage},
-    },
-    sys::{Socket, protocols::NETLINK_ROUTE},
+use rtnetlink::packet_route::{
+    address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo},
+    link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage},
 };
 
-use crate::{Namespace, NetworkError, host, links};
+use crate::{
+    Namespace, NetworkError,
+    address_marks::{MARK, is_marked},
+    host, links,
+};
 pub use socket::FrameSocket;
-
-/// The metric of a marked address.
-const MARK: u32 = 0xf122;
 
 /// The index of the loopback link in every network namespace.
 pub const LOOPBACK_INDEX: u32 = 1;
@@ -179,43 +174,4 @@ pub async fn remove(
         Ok(())
     })
     .await
-}
-
-pub(crate) fn is_marked(message: &AddressMessage) -> bool {
-    let is_single = |net: IpNet| net.prefix_len() == net.max_prefix_len();
-    message.attributes.contains(&AddressAttribute::RoutePriority(MARK))
-        && !message.header.flags.contains(AddressHeaderFlags::Permanent)
-        && links::interface_address(message).is_some_and(is_single)
-}
-
-/// The addresses of this thread's network namespace that are not marked. Blocks as briefly as getifaddrs(3).
-pub(crate) fn unmarked_addresses() -> io::Result<BTreeSet<IpAddr>> {
-    let socket = Socket::new(NETLINK_ROUTE)?;
-    let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetAddress(<_>::default()));
-    request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
-    request.finalize();
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
-    socket.send(&bytes, 0)?;
-    let mut addresses = BTreeSet::new();
-    loop {
-        let (datagram, _) = socket.recv_from_full()?;
-        let mut rest = datagram.as_slice();
-        while !rest.is_empty() {
-            let response = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest)
-                .map_err(|error| io::Error::other(error.to_string()))?;
-            let length = (response.header.length as usize).next_multiple_of(4);
-            rest = rest.get(length.max(4)..).unwrap_or_default();
-            if let NetlinkPayload::Error(error) = &response.payload {
-                return Err(error.to_io());
-            }
-            let NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewAddress(message)) =
-                response.payload
-            else {
-                return Ok(addresses);
-            };
-            let own = links::interface_address(&message).filter(|_| !is_marked(&message));
-            addresses.extend(own.map(|net| net.addr()));
-        }
-    }
 }
