@@ -315,7 +315,7 @@ fn a_partition_makes_no_second_holder(site: &Site, node: &str) {
 fn a_healed_link_leaves_one_holder(site: &Site, node: &str) {
     let lab = &site.lab;
     let chain = "{ type filter hook ingress device eth0 priority 0; policy drop; }";
-    lab.shell(node, &format!("nft 'add table netdev cut; add chain netdev cut all {chain}'"));
+    lab.shell(node, &format!("nft 'add table netdev cut; add chain netdev cut box {chain}'"));
     lab.wait_until("the majority has taken the addresses", |_| {
         site.holders(site.v4).len() == 2 && site.holders(site.v6).len() == 2
     });

@@ -141,7 +141,7 @@ async fn wait_until_held(
             return Ok(now);
         }
         // A failure from before the command may be one that it resolves.
-        let has_failed = [AddressState::InUse, AddressState::JobFailed].contains(&now.state)
+        let has_failed = now.state == AddressState::JobFailed
             && (now.node != before.node || now.state != before.state);
         if has_failed || deadline <= Instant::now() {
             return Err(CliError::Failed(format!(

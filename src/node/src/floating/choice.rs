@@ -179,6 +179,11 @@ impl<'a> Floating<'a> {
         self.claimants.iter().find(|it| it.node == node).map(|it| it.claim)
     }
 
+    /// The claim of the member that has sent a frame. `None` if it was another machine.
+    pub(super) fn claim_of_sender(&self, sender: HardwareAddress) -> Option<&'a ClaimRecord> {
+        self.claimants.iter().map(|it| it.claim).find(|claim| claim.hardware.contains(&sender))
+    }
+
     /// The members that can't hold the address although they should, with the reasons.
     pub fn unable_nodes(&self) -> impl Iterator<Item = (NodeId, &'a str)> {
         self.claimants.iter().filter(|it| it.is_reachable).filter_map(|it| {
@@ -210,6 +215,8 @@ impl<'a> Floating<'a> {
         let reachable = self.claimants.iter().filter(|it| it.is_reachable);
         for problem in reachable.filter_map(|it| it.claim.problem.as_ref()) {
             match problem {
+                // A node may hear a member's frames before its claim has arrived.
+                ClaimProblem::InUse(machine) if self.claim_of_sender(*machine).is_some() => {}
                 ClaimProblem::InUse(machine) => return FloatingState::InUse(*machine),
                 ClaimProblem::JobFailed(why) => return FloatingState::JobFailed(why),
                 ClaimProblem::Unable(_) => {}

@@ -209,7 +209,7 @@ impl Keeper {
         let own = self.claim.hardware.first().copied();
         let mut vacant_from = self.vacant_from.unwrap_or(now);
         for &(frame, sender) in heard {
-            let is_member = claim_of_sender(floating, sender).is_some();
+            let is_member = floating.claim_of_sender(sender).is_some();
             match frame {
                 AddressFrame::Announcement => {
                     vacant_from = now + if is_member { MEMBER_RETRY } else { STRANGER_RETRY };
@@ -339,7 +339,7 @@ impl Keeper {
             self.claim.problem.take_if(|problem| matches!(problem, ClaimProblem::InUse(_)));
         }
         for &(frame, sender) in heard {
-            let rival = claim_of_sender(floating, sender);
+            let rival = floating.claim_of_sender(sender);
             let (AddressFrame::Announcement, Some(rival)) = (frame, rival) else {
                 if frame == AddressFrame::Announcement {
                     self.claim.problem = Some(ClaimProblem::InUse(sender));
@@ -396,12 +396,4 @@ impl Keeper {
 
 fn next_term(floating: &Floating<'_>) -> u64 {
     floating.last_term().saturating_add(1)
-}
-
-/// The claim of the member that has sent a frame. `None` if it was another machine.
-fn claim_of_sender<'a>(
-    floating: &Floating<'a>,
-    sender: HardwareAddress,
-) -> Option<&'a ClaimRecord> {
-    floating.claimants.iter().map(|it| it.claim).find(|claim| claim.hardware.contains(&sender))
 }

@@ -130,6 +130,7 @@ impl Cluster {
 #[test]
 fn the_holder_stays_first_until_it_fails_is_drained_or_a_user_moves_the_address() {
     let mut cluster = Cluster::held_by(2);
+    cluster.claims[1].problem = Some(ClaimProblem::InUse(hardware(2)));
     assert_eq!(cluster.order(), [2, 0, 1]);
     assert_eq!(cluster.floating().state(), FloatingState::Held);
     cluster.unreachable = vec![2];
