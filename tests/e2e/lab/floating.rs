@@ -353,6 +353,7 @@ fn a_job_moves_a_routed_address(site: &Site) {
         let node = line.strip_prefix(ROUTED).unwrap().trim().to_owned();
         lab.shell(CLIENT, &format!("ip route replace {ROUTED} via {}", lab.address(&node)));
         stream.write_all(b"ok\n").unwrap();
+        drop(stream);
         lab.wait_until("the job has succeeded", |lab| {
             let list = lab.shell("a", "fizz address ls");
             list.lines().any(|it| it.starts_with(ROUTED) && it.ends_with("held"))
