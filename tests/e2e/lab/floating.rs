@@ -66,7 +66,8 @@ impl Site {
         let file = json!({"services": {
             "web": {
                 "image": "site:1", "pull_policy": "never", "command": ["/bin/sh", "-c", serve],
-                "ports": ["8080:80"], "stop_signal": "SIGKILL", "deploy": {"replicas": 3},
+                "ports": ["8080:80"], "stop_signal": "SIGKILL",
+                "deploy": {"replicas": 2, "placement": {"constraints": ["node.hostname != b"]}},
                 "healthcheck": {"test": "wget -qO- 127.0.0.1", "interval": "5s", "start_period": "60s", "start_interval": "1s"},
                 "x-fizz": {"http": {"host": "site.test", "port": 80, "tls": "off"}},
             },
@@ -209,13 +210,13 @@ fn a_floating_address_outlives_its_node() {
     the_address_is_not_the_nodes_own(&site);
     // Node b forwards published ports with the firewall, and the others with eBPF.
     site.without_failures(|| {
+        site.lab.shell("a", "fizz drain a");
+        assert!(!site.holders(site.v4).contains(&"a"));
+        assert!(site.refusal(&format!("address move {} a", site.v4)).contains("is drained"));
         site.move_to("b");
-        site.lab.shell("a", "fizz drain b");
-        assert!(!site.holders(site.v4).contains(&"b"));
-        assert!(site.refusal(&format!("address move {} b", site.v4)).contains("is drained"));
+        site.move_to("c");
     });
-    site.lab.shell("a", "fizz uncordon b");
-    site.move_to("c");
+    site.lab.shell("a", "fizz uncordon a");
     a_restart_keeps_connections(&site, "c");
     a_partition_makes_no_second_holder(&site, "c");
 
@@ -314,7 +315,7 @@ fn a_partition_makes_no_second_holder(site: &Site, node: &str) {
 fn a_healed_link_leaves_one_holder(site: &Site, node: &str) {
     let lab = &site.lab;
     let chain = "{ type filter hook ingress device eth0 priority 0; policy drop; }";
-    lab.shell(node, &format!("nft 'add table netdev cut; add chain netdev cut all {chain}'"));
+    lab.shell(node, &format!("nft 'add table netdev cut; add chain netdev cut box {chain}'"));
     lab.wait_until("the majority has taken the addresses", |_| {
         site.holders(site.v4).len() == 2 && site.holders(site.v6).len() == 2
     });
@@ -352,6 +353,7 @@ fn a_job_moves_a_routed_address(site: &Site) {
         let node = line.strip_prefix(ROUTED).unwrap().trim().to_owned();
         lab.shell(CLIENT, &format!("ip route replace {ROUTED} via {}", lab.address(&node)));
         stream.write_all(b"ok\n").unwrap();
+        drop(stream);
         lab.wait_until("the job has succeeded", |lab| {
             let list = lab.shell("a", "fizz address ls");
             list.lines().any(|it| it.starts_with(ROUTED) && it.ends_with("held"))
