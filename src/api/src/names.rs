@@ -8,7 +8,7 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use fizz_cluster::{
-    state::{ContainerRecord, MeshRecord, NodeRecord},
+    state::{ContainerRecord, FIREWALL_BY_SETTING, MeshRecord, NodeRecord},
     topology::{
         AddressLayout, Blocks, MeshNode, TopologyView, assign_blocks, mesh_nodes,
         observed_endpoints, relays,
@@ -169,7 +169,8 @@ pub(super) fn node_mesh(
 fn degradations(mesh: &MeshRecord) -> Vec<String> {
     let reason = "its kernel has no WireGuard module, so the mesh runs in userspace";
     let device = mesh.degraded.then(|| reason.to_owned());
-    let ports = mesh.ingress_degraded.as_ref().map(|why| {
+    let why = mesh.ingress_degraded.as_ref().filter(|why| *why != FIREWALL_BY_SETTING);
+    let ports = why.map(|why| {
         format!("its firewall forwards the published ports, which hides client addresses: {why}")
     });
     device.into_iter().chain(ports).collect()

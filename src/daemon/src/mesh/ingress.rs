@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use fizz_cluster::topology::{AddressLayout, Pool, PublishedPort, TopologyView};
+use fizz_cluster::{
+    state::FIREWALL_BY_SETTING,
+    topology::{AddressLayout, Pool, PublishedPort, TopologyView},
+};
 use fizz_model::{NodeId, spec::Protocol};
 use fizz_network::{
     Namespace, NetworkError,
@@ -54,6 +57,8 @@ pub(super) struct IngressPrograms {
     ejected: BTreeMap<SocketAddr, BackendHealth>,
     /// Why the programs could not be loaded or updated.
     degraded: Option<String>,
+    /// Whether the firewall is the configured driver.
+    is_turned_off: bool,
     /// The backends of published UDP ports.
     udp_backends: BTreeSet<SocketAddr>,
     /// Whether no programs are attached to the host's own sockets, so that the firewall forwards the packets of local
@@ -67,7 +72,7 @@ impl IngressPrograms {
         if driver == IngressDriver::Firewall {
             info!("published ports use the firewall, as set by `network.ingress`");
             remove_programs();
-            return Self::default();
+            return Self { is_turned_off: true, ..Self::default() };
         }
         match tasks::blocking(load_programs).await {
             Ok(Ok((programs, host_netns_cookie, without_socket_programs))) => {
@@ -95,6 +100,11 @@ impl IngressPrograms {
     /// Why no programs are loaded. `None` if they are, or if the firewall is the configured driver.
     pub(super) fn degraded(&self) -> Option<String> {
         self.degraded.clone()
+    }
+
+    /// Why no programs are loaded, for the other nodes.
+    pub(super) fn reason_for_firewall(&self) -> Option<String> {
+        self.degraded().or_else(|| self.is_turned_off.then(|| FIREWALL_BY_SETTING.to_owned()))
     }
 
     pub(super) fn has_port_conflicts(&self) -> bool {
@@ -126,13 +136,15 @@ impl IngressPrograms {
     /// The published ports that the firewall forwards. A port that a program of the host uses is left to that program.
     pub(super) fn firewall_ports(
         &self,
+        view: &NodeView,
         pools: &BTreeMap<PublishedPort, Pool>,
     ) -> BTreeMap<PublishedPort, Pool> {
         let has_all_programs = self.programs.is_some() && !self.without_socket_programs;
-        let uses_programs = |port: &PublishedPort| has_all_programs && Ingress::supports(port);
-        let firewall_pools = pools
-            .iter()
-            .filter(|(port, _)| !uses_programs(port) && !self.port_conflicts.contains(port));
+        let firewall_pools = pools.iter().filter(|(port, pool)| {
+            let uses_programs =
+                has_all_programs && Ingress::supports(port) && !needs_firewall(view, pool);
+            !uses_programs && !self.port_conflicts.contains(port)
+        });
         firewall_pools.map(|(port, pool)| (port.clone(), pool.clone())).collect()
     }
 
@@ -143,10 +155,11 @@ impl IngressPrograms {
         attachments: &Attachments,
         view: &NodeView,
         topology: &TopologyView<'_>,
-        pools: BTreeMap<PublishedPort, Pool>,
+        mut pools: BTreeMap<PublishedPort, Pool>,
         links: &[HostLink],
     ) -> Result<(), IngressProgramsError> {
         let Some(programs) = &mut self.programs else { return Ok(()) };
+        pools.retain(|_, pool| !needs_firewall(view, pool));
         let indexes: BTreeMap<&str, u32> =
             links.iter().map(|link| (link.name.as_str(), link.index)).collect();
         let index_of = |name: &str| indexes.get(name).copied();
@@ -264,6 +277,15 @@ impl IngressPrograms {
     pub(super) fn remove() -> Result<(), IngressError> {
         Ingress::remove()
     }
+}
+
+/// Whether a pool has a replica on another node without the programs. Only they can unwrap the packets that they send.
+fn needs_firewall(view: &NodeView, pool: &Pool) -> bool {
+    let nodes = pool.active.iter().chain(&pool.draining).map(|backend| backend.node);
+    let mut meshes = nodes
+        .filter(|node| *node != view.me)
+        .filter_map(|node| view.state.nodes().get(&node)?.mesh.as_ref());
+    meshes.any(|mesh| mesh.ingress_degraded.is_some())
 }
 
 /// The published ports with their driver and statistics.

@@ -365,7 +365,7 @@ impl MeshController {
         let mut programs = inner.programs.lock().await;
         programs.update_port_conflicts(&inner.daemon_ports, view, &topology, &pools).await;
         let links = host::all_links(&inner.host).await?;
-        let published = programs.firewall_ports(&pools);
+        let published = programs.firewall_ports(view, &pools);
         let rules = firewall::desired_rules(
             &inner.daemon_ports.members,
             view,

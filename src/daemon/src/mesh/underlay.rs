@@ -119,7 +119,7 @@ impl UnderlayWatch {
             ),
             observed_endpoints: report.observed_endpoints.clone(),
             peers_without_direct_path: report.peers_without_direct_path.clone(),
-            ingress_degraded: programs.lock().await.degraded().map(shorten_reason),
+            ingress_degraded: programs.lock().await.reason_for_firewall().map(shorten_reason),
         };
         self.peer_report = Some(report);
         if self.last_published_status.as_ref() == Some(&underlay) {

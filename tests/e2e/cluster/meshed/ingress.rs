@@ -80,15 +80,18 @@ fn a_client_reaches_every_replica_at_every_node_and_replicas_see_its_address() {
 #[test]
 fn with_the_firewall_a_client_reaches_every_replica_and_other_nodes_replace_its_address() {
     let nodes = start_with_client(EngineKind::from_env());
-    for node in NODES {
-        let mut config = File::options().append(true).open(nodes.config_path(node)).unwrap();
-        config.write_all(b"network:\n  ingress: firewall\n").unwrap();
-        restart_daemon(&nodes, node);
-    }
     deploy(&nodes, "a", SHOP);
-    let addresses = observed_client_addresses(&nodes);
-    let (of_nodes, of_client): (Vec<_>, Vec<_>) =
-        addresses.iter().partition(|address| address.starts_with("[::ffff:10.100."));
-    assert_eq!(of_client, [&format!("[::ffff:{}]", address(&nodes, "d"))]);
-    assert_eq!(of_nodes.len(), 3, "{addresses:?}");
+    // At first, only one node is without the programs.
+    for group in [&NODES[..1], &NODES[1..]] {
+        for node in group {
+            let mut config = File::options().append(true).open(nodes.config_path(node)).unwrap();
+            config.write_all(b"network:\n  ingress: firewall\n").unwrap();
+            restart_daemon(&nodes, node);
+        }
+        let addresses = observed_client_addresses(&nodes);
+        let (of_nodes, of_client): (Vec<_>, Vec<_>) =
+            addresses.iter().partition(|address| address.starts_with("[::ffff:10.100."));
+        assert_eq!(of_client, [&format!("[::ffff:{}]", address(&nodes, "d"))]);
+        assert_eq!(of_nodes.len(), 3, "{addresses:?}");
+    }
 }

@@ -49,7 +49,9 @@ pub use floating::{
     AddressFrame, ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
 };
 pub use grant::GrantRecord;
-pub use node::{Admission, Availability, MeshRecord, NodeRecord, NodeSettings};
+pub use node::{
+    Admission, Availability, FIREWALL_BY_SETTING, MeshRecord, NodeRecord, NodeSettings,
+};
 pub use notice::{NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
