@@ -238,7 +238,7 @@ fn update_while_a_member_is_dead(site: &Site) {
     });
     let awaited = format!("for {dead}-1, whose node c is dead");
     let blocked = || {
-        let (is_success, output) = site.attempt("2", &["up", "--wait"]);
+        let (is_success, output) = site.attempt("2", &["up", "-d"]);
         assert!(
             !is_success && output.contains(&format!("the other members waits {awaited}")),
             "{output}"
@@ -253,6 +253,6 @@ fn update_while_a_member_is_dead(site: &Site) {
     let forced = || drop(site.run("2", &["up", "--wait", "--force", living[0], living[1]]));
     assert_eq!(site.stopped_in_turns(&NODES[..2], forced), living);
     nodes.lab("start", &["c"]);
-    site.wait_for_status("Everything is all right");
+    site.wait_for_status("3 of 3 nodes up, 5 of 5 services ready");
     site.expect_all_writes(dead);
 }
