@@ -6,7 +6,7 @@ use fizz_model::{
 };
 
 use super::{cursor::Cursor, text};
-use crate::x_fizz;
+use crate::x_fizz::checks;
 
 pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
     let cursor = service.key("healthcheck");
@@ -16,7 +16,7 @@ pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
         return None;
     }
     // An HTTP or TCP probe.
-    let network_test = x_fizz::network_test(&x_fizz_health);
+    let network_test = checks::network_test(&x_fizz_health);
     if network_test.is_some() && cursor.key("test").is_set() {
         x_fizz_health.error(
             "a service can have only one health check; remove `healthcheck.test`, or `http` and `tcp` here",
@@ -26,7 +26,11 @@ pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
     if network_test.is_some() && is_disabled {
         x_fizz_health.error("`healthcheck.disable` conflicts with `http` and `tcp`; remove one");
     }
-    let test = if is_disabled { Some(HealthTest::Disabled) } else { test(&cursor.key("test")) };
+    let test = if is_disabled {
+        Some(HealthTest::Disabled)
+    } else {
+        checks::command_test(&cursor.key("test"))
+    };
     Some(HealthSpec {
         test: test.or(network_test),
         interval: duration(&cursor, &x_fizz_health, "interval"),
@@ -37,23 +41,6 @@ pub(super) fn decode(service: &Cursor<'_>) -> Option<HealthSpec> {
         start_period: duration(&cursor, &x_fizz_health, "start_period"),
         start_interval: duration(&cursor, &x_fizz_health, "start_interval"),
     })
-}
-
-pub(crate) fn test(cursor: &Cursor<'_>) -> Option<HealthTest> {
-    if cursor.node()?.as_text().is_some() {
-        return cursor.string().map(HealthTest::Shell);
-    }
-    let words = cursor.strings();
-    if words.is_empty() {
-        return None;
-    }
-    let test = HealthTest::from_list(&words);
-    if test.is_none() {
-        cursor.error(
-            "must be [\"NONE\"], [\"CMD\", program, argument...], [\"CMD-SHELL\", command, argument...] or a string",
-        );
-    }
-    test
 }
 
 /// A timing; 0 means the default, as in Docker.

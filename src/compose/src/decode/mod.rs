@@ -7,7 +7,7 @@ mod container;
 mod contents;
 pub(super) mod cursor;
 pub(super) mod deploy;
-pub(crate) mod health;
+mod health;
 mod image;
 pub(super) mod declared_names;
 mod limits;

@@ -5,6 +5,7 @@
 //! error.
 
 pub(super) mod backup;
+pub(super) mod checks;
 pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
@@ -17,8 +18,8 @@ use std::collections::BTreeMap;
 use fizz_model::{
     NodeName, Schedule, ServiceName, TimeZone,
     spec::{
-        Affinity, ConcurrencyPolicy, CronSpec, HealthTest, HttpCheck, IngressSpec, JobSpec,
-        MissedRunPolicy, NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings, TcpCheck,
+        Affinity, ConcurrencyPolicy, CronSpec, IngressSpec, JobSpec, MissedRunPolicy,
+        NetworkPartitionMode, ProjectFizzSettings, ServiceFizzSettings,
     },
 };
 
@@ -63,7 +64,7 @@ pub(super) fn service(
         canary_weight: canary_weight(&update),
         snapshot: update.key("snapshot").flag().unwrap_or(false),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
-        primary: primary::decode(&cursor.key("primary")),
+        primary: primary::check(&cursor.key("primary")),
         placeholders: cursor.key("placeholders").flag().unwrap_or(false),
         job: job(&cursor.key("job")),
         cron: cron(&cursor.key("cron")),
@@ -223,40 +224,6 @@ fn pre_deploy(
         return None;
     }
     Some(name)
-}
-
-/// The health test of `http` or `tcp` in `x-fizz.health`.
-pub(super) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
-    let http = mapping_with_keys(&health.key("http"), &["host", "path", "port", "status"]);
-    let tcp = mapping_with_keys(&health.key("tcp"), &["port"]);
-    if http.is_set() && tcp.is_set() {
-        tcp.error("a service can have only one health check; keep `http` or `tcp`");
-    }
-    if tcp.is_set() && !http.is_set() {
-        return port(&tcp).map(|port| HealthTest::Tcp(TcpCheck { port }));
-    }
-    http.is_set().then_some(())?;
-    let parse_visible =
-        |text: &str| text.bytes().all(|b| b.is_ascii_graphic()).then(|| text.to_owned());
-    let parse_path = |text: &str| parse_visible(text).filter(|path| path.starts_with('/'));
-    let check = HttpCheck {
-        port: port(&http)?,
-        path: http
-            .key("path")
-            .parse("a path; it must begin with `/` and contain no spaces", parse_path)
-            .unwrap_or_else(|| "/".to_owned()),
-        status: http.key("status").integer(100, 599),
-        host: http.key("host").parse("a host name without spaces", parse_visible),
-    };
-    Some(HealthTest::Http(check))
-}
-
-fn port(cursor: &Cursor<'_>) -> Option<u16> {
-    let port = cursor.key("port");
-    if !port.is_set() {
-        cursor.error("has no port; set `port` to the port that the container listens on");
-    }
-    port.integer(1, u16::MAX.into())
 }
 
 #[cfg(test)]

@@ -5,8 +5,11 @@ use fizz_model::{
     spec::{HealthTest, PrimaryCheck},
 };
 
-use super::{keys::mapping_with_keys, network_test};
-use crate::decode::{cursor::Cursor, health, text};
+use super::{
+    checks::{command_test, network_test},
+    keys::mapping_with_keys,
+};
+use crate::decode::{cursor::Cursor, text};
 
 const KEYS: [&str; 6] = ["http", "interval", "retries", "tcp", "test", "timeout"];
 
@@ -15,10 +18,10 @@ const INTERVAL: Millis = Millis::from_secs(1);
 const TIMEOUT: Millis = Millis::from_secs(3);
 const RETRIES: u32 = 3;
 
-pub(super) fn decode(cursor: &Cursor<'_>) -> Option<PrimaryCheck> {
+pub(super) fn check(cursor: &Cursor<'_>) -> Option<PrimaryCheck> {
     let cursor = mapping_with_keys(cursor, &KEYS);
     cursor.node()?.as_map()?;
-    let command = health::test(&cursor.key("test")).filter(|test| *test != HealthTest::Disabled);
+    let command = command_test(&cursor.key("test")).filter(|test| *test != HealthTest::Disabled);
     let has_network_test = cursor.key("http").is_set() || cursor.key("tcp").is_set();
     if command.is_some() == has_network_test {
         cursor.error("needs exactly one check; set `http`, `tcp`, or `test` with a command");

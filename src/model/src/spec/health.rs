@@ -43,9 +43,29 @@ pub enum HealthTest {
     /// A command line for the shell of the container.
     Shell(String),
     /// An HTTP request to the container, from Fizz's own Compose field `x-fizz.health`.
-    Http(super::HttpCheck),
+    Http(HttpCheck),
     /// A TCP connection to the container, from the same field.
-    Tcp(super::TcpCheck),
+    Tcp(TcpCheck),
+}
+
+/// `health.http`: an HTTP request. A response status from 200 to 399 is healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpCheck {
+    /// The container's port.
+    pub port: u16,
+    /// The path and query. The default is `/`.
+    pub path: String,
+    /// The only healthy response status, if set.
+    pub status: Option<u16>,
+    /// The `Host` header.
+    pub host: Option<String>,
+}
+
+/// `health.tcp`: a TCP connection. An accepted connection is healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TcpCheck {
+    /// The container's port.
+    pub port: u16,
 }
 
 impl HealthTest {

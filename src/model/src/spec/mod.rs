@@ -10,6 +10,7 @@ mod file_server;
 mod health;
 mod http;
 mod http_filters;
+mod identity;
 mod limits;
 mod mount;
 mod network_mode;
@@ -31,15 +32,16 @@ pub use deploy::{
     RestartCondition, RestartSpec, UpdateOrder, UpdateSpec,
 };
 pub use file_server::{FileProtocol, FileServer};
-pub use health::{HealthSpec, HealthTest, PrimaryCheck};
+pub use health::{HealthSpec, HealthTest, HttpCheck, PrimaryCheck, TcpCheck};
 pub use http::{BackendProtocol, HeaderEdits, HttpRoute, PathMatch, RouteTls, ThirdPartyProxy};
 pub use http_filters::{Cors, ForwardAuth, RateLimit, Redirect, RouteFilters, StickyCookie};
+pub use identity::Identity;
 pub use limits::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, IoWeight, ResourceLimits, Ulimit,
 };
 pub use mount::{BindMount, FileMount, Mount, MountKind, Propagation};
 pub use network_mode::{GatewayPriority, NetworkAttachment, NetworkMode};
-pub use placeholder::{Identity, Placeholder, swarm_service_name};
+pub use placeholder::{Placeholder, swarm_service_name};
 pub use placement::{Constraint, InvalidPlacement, NodeAttribute, PlacementSpec, SpreadLabel};
 pub use port::{PortSpec, Protocol, PublishedPorts};
 pub use resource::{
@@ -51,9 +53,8 @@ pub use volume_backup::{
     BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,
 };
 pub use x_fizz::{
-    Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, HttpCheck, IngressSpec, JobSpec,
-    MissedRunPolicy, NetworkPartitionMode, ServiceFizzSettings, StandbyCopySpec, TcpCheck,
-    VolumeFizzSettings, VolumeSharing,
+    Affinity, ConcurrencyPolicy, CronSpec, ExportSpec, IngressSpec, JobSpec, MissedRunPolicy,
+    NetworkPartitionMode, ServiceFizzSettings, StandbyCopySpec, VolumeFizzSettings, VolumeSharing,
 };
 
 use super::{

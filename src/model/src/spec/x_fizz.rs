@@ -148,26 +148,6 @@ pub struct IngressSpec {
     pub drain: Option<Millis>,
 }
 
-/// `health.http`: an HTTP request. A response status from 200 to 399 is healthy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpCheck {
-    /// The container's port.
-    pub port: u16,
-    /// The path and query. The default is `/`.
-    pub path: String,
-    /// The only healthy response status, if set.
-    pub status: Option<u16>,
-    /// The `Host` header.
-    pub host: Option<String>,
-}
-
-/// `health.tcp`: a TCP connection. An accepted connection is healthy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TcpCheck {
-    /// The container's port.
-    pub port: u16,
-}
-
 /// `job`: settings of a service that runs to completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobSpec {
