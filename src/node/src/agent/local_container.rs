@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use fizz_model::{Millis, MonotonicTime, Now, RuntimeId, WallTime, spec::HealthSpec};
 
-use super::primary_checks::PrimaryMonitor;
+use super::primary_monitor::PrimaryMonitor;
 use crate::{Activity, CheckResult, health::Monitor};
 
 /// The number of health check results that are kept for each container.

@@ -20,6 +20,7 @@ mod observation;
 mod one_off;
 mod operations;
 mod primary_checks;
+mod primary_monitor;
 mod project_removal;
 mod reconciliation;
 mod records;

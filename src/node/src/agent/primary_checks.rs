@@ -2,40 +2,10 @@
 //! restart. The checks go on while a container stops, as its `pre_stop` hook may hand the role to another replica.
 
 use fizz_cluster::state::{ContainerRecord, PRIMARY_CHECKS};
-use fizz_model::{ContainerId, Millis, MonotonicTime, spec::PrimaryCheck};
+use fizz_model::ContainerId;
 
-use super::ContainerAgent;
+use super::{ContainerAgent, primary_monitor::PrimaryMonitor};
 use crate::{HealthCheckResult, Now, store::Store};
-
-/// The time until a primary that has failed the check is checked again, unless its interval is shorter.
-const RETRY_DELAY: Millis = Millis(100);
-
-/// The state of the primary checks of one run of a container.
-#[derive(Clone, Debug)]
-pub(super) struct PrimaryMonitor {
-    pub(super) check: PrimaryCheck,
-    /// When the next check is due; `None` while one runs.
-    pub(super) due: Option<MonotonicTime>,
-    /// The number of failures in a row.
-    failures: u32,
-}
-
-impl PrimaryMonitor {
-    /// Ends a check, which may have no result. Returns whether the container is the primary now.
-    fn finish(&mut self, passed: Option<bool>, was_primary: bool, now: MonotonicTime) -> bool {
-        self.failures = match passed {
-            Some(true) => 0,
-            Some(false) => self.failures.saturating_add(1),
-            None => self.failures,
-        };
-        let is_primary =
-            passed == Some(true) || (was_primary && self.failures < self.check.retries);
-        let is_in_doubt = is_primary && passed == Some(false);
-        let interval = self.check.interval;
-        self.due = Some(now + if is_in_doubt { interval.min(RETRY_DELAY) } else { interval });
-        is_primary
-    }
-}
 
 impl ContainerAgent {
     /// Starts, replaces or ends the primary checks of a running container, as its service's definition says.
@@ -97,32 +67,4 @@ fn has_rival(store: &Store, record: &ContainerRecord) -> bool {
             other.service == record.service || (group.is_some() && group_of(other) == group);
         other.is_primary() && other.id != record.id && is_peer && store.is_alive(other.node)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use fizz_model::spec::HealthTest;
-
-    use super::*;
-
-    #[test]
-    fn a_primary_keeps_its_role_until_quick_retries_have_failed_too() {
-        let test = HealthTest::Shell("true".into());
-        let check = PrimaryCheck { test, interval: Millis(1000), timeout: Millis(1), retries: 2 };
-        let mut monitor = PrimaryMonitor { check, due: None, failures: 0 };
-        let mut is_primary = false;
-        for (passed, expected) in [
-            (Some(false), (false, 1000)),
-            (Some(true), (true, 1000)),
-            (Some(false), (true, 100)),
-            (Some(true), (true, 1000)),
-            (Some(false), (true, 100)),
-            (None, (true, 1000)),
-            (Some(false), (false, 1000)),
-            (None, (false, 1000)),
-        ] {
-            is_primary = monitor.finish(passed, is_primary, MonotonicTime(0));
-            assert_eq!((is_primary, monitor.due.unwrap().0), expected);
-        }
-    }
 }
