@@ -28,6 +28,7 @@ mod network_volumes;
 pub(crate) mod nodes;
 mod paused_passes;
 mod primary;
+mod recipes;
 mod replica_data;
 mod replicas;
 mod scrapes;

@@ -1,0 +1,183 @@
+//! The replicated databases in `examples/`, with the machine's programs in place of their images. A client on each node
+//! keeps writing, and no acknowledged row may be lost.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::Value;
+
+use super::{TempFile, nodes::Nodes};
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// Makes the image `programs` from busybox. It has the users and the directories that the real images have.
+const IMAGE: &str = "docker run --name base --network none busybox sh -c '
+    for user in 2001:postgres:/var/lib/postgresql 2002:etcd:/var/lib/etcd 2003:redis:/data; do
+        echo $user | { IFS=: read id name home
+            echo $name:x:$id:$id::$home:/bin/sh >> /etc/passwd; mkdir -p $home; chown $id:$id $home; }
+    done' && docker commit base programs && docker rm base && docker save programs -o";
+
+/// The keys with which a service runs the machine's programs.
+const PROGRAMS: &str = "image: programs, build: !reset null, pull_policy: never, \
+    volumes: ['/usr:/usr:ro', '/usr/lib:/lib:ro', '/usr/lib64:/lib64:ro'";
+
+/// A recipe that runs on three nodes.
+struct Recipe {
+    nodes: Nodes,
+    /// Its directory in `examples/`, and the name of its project.
+    name: &'static str,
+    /// The service with the primary, and the one that chooses it.
+    services: [&'static str; 2],
+    overrides: TempFile,
+    /// A file for each node, with the rows that its client has written and the times of their acknowledgements.
+    acknowledged: PathBuf,
+}
+
+impl Recipe {
+    fn start(name: &'static str, services: [&'static str; 2], programs: &[&str]) -> Self {
+        for program in programs {
+            let packages = "redis-server";
+            assert!(Path::new("/usr/bin").join(program).exists(), "apt-get install {packages}");
+        }
+        let nodes = Nodes::cluster(3, "docker");
+        nodes.load_busybox(&["a".to_owned()]);
+        let image = TempFile::new("programs.tar");
+        nodes.shell("a", &format!("{IMAGE} {}", image.0));
+        for node in ["b", "c"] {
+            nodes.shell(node, &format!("docker load -i {}", image.0));
+        }
+        let overrides = TempFile::new("overrides.yaml");
+        let acknowledged = PathBuf::from(format!("{}.rows", overrides.0));
+        fs::create_dir(&acknowledged).unwrap();
+        let recipe = Self { nodes, name, services, overrides, acknowledged };
+        recipe.up(1);
+        recipe.wait_for_writes(&NODES);
+        recipe
+    }
+
+    /// Deploys the recipe and the clients. Another version replaces all replicas of the recipe.
+    fn up(&self, version: u32) {
+        let root = env!("CARGO_MANIFEST_DIR");
+        let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
+        let path =
+            String::from_iter(versions.map(|it| format!("{}/bin:", it.unwrap().path().display())));
+        let services = self.services.map(|service| {
+            format!("  {service}: {{{PROGRAMS}], environment: {{PATH: '{path}/usr/bin', VERSION: {version}}}}}\n")
+        });
+        let client = format!(
+            "  client: {{{PROGRAMS}, '{}:/acknowledged'], command: [/usr/bin/python3, /client.py, write], \
+             environment: {{RECIPE: {}, PASSWORD: secret, NODE: '{{{{.Node.Hostname}}}}'}}, configs: [client.py], \
+             restart: always, stop_signal: SIGKILL, deploy: {{mode: global}}, x-fizz: {{disposable: true}}}}\n\
+             configs: {{client.py: {{file: {root}/tests/e2e/cluster/recipes/client.py}}}}\n",
+            self.acknowledged.display(),
+            self.name
+        );
+        fs::write(&self.overrides.0, format!("services:\n{}{client}", services.concat())).unwrap();
+        let file = format!("{root}/examples/{}/compose.yaml", self.name);
+        let mut up = self.nodes.fizz("a", &["-f", &file, "-f", &self.overrides.0, "up", "--wait"]);
+        let output = up
+            .envs([("POSTGRES_PASSWORD", "secret"), ("REDIS_PASSWORD", "secret")])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// The replicas of the service with the primary.
+    fn replicas(&self) -> Vec<Value> {
+        let replicas = self.nodes.run_json("a", &["-p", self.name, "ps", self.services[0]]);
+        replicas.as_array().unwrap().clone()
+    }
+
+    /// Waits until all is well, and returns the node of the primary.
+    fn wait_until_settled(&self) -> String {
+        self.nodes.wait_until("the status has no problem", || {
+            self.nodes.fizz("a", &["status"]).output().unwrap().status.success()
+                && self.replicas().iter().filter(|it| it["state"] == "healthy").count() == 3
+        });
+        self.wait_for_writes(&NODES);
+        let replicas = self.replicas();
+        let primary = replicas.iter().find(|replica| replica["role"] == "primary").unwrap();
+        primary["node_name"].as_str().unwrap().to_owned()
+    }
+
+    /// The rows that were acknowledged to a node's client, each with the time.
+    fn rows_of(&self, node: &str) -> Vec<(String, u128)> {
+        let log = fs::read_to_string(self.acknowledged.join(node)).unwrap_or_default();
+        let lines =
+            log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')?.split_once(' '));
+        lines.map(|(row, time)| (row.to_owned(), time.parse().unwrap())).collect()
+    }
+
+    fn wait_for_writes(&self, nodes: &[&str]) {
+        for node in nodes {
+            let count = self.rows_of(node).len();
+            self.nodes.wait_until(&format!("the client on {node} writes"), || {
+                count + 10 <= self.rows_of(node).len()
+            });
+        }
+    }
+
+    /// Checks that the primary has all acknowledged rows after an event, and prints how long the clients on these nodes
+    /// could not write.
+    #[expect(clippy::print_stdout, reason = "the time is a measurement, and is never asserted")]
+    fn check(&self, description: &str, nodes: &[&str], event: impl FnOnce()) {
+        let counts: Vec<usize> = nodes.iter().map(|node| self.rows_of(node).len()).collect();
+        event();
+        self.wait_for_writes(nodes);
+        let acknowledged: Vec<_> = NODES.iter().flat_map(|node| self.rows_of(node)).collect();
+        let read = "/usr/bin/python3 /client.py read";
+        let stored = self.nodes.retry_exec_in_service(nodes[0], "client", read);
+        let stored: BTreeSet<&str> = stored.lines().collect();
+        let lost: Vec<_> =
+            acknowledged.iter().filter(|(row, _)| !stored.contains(&**row)).collect();
+        assert!(lost.is_empty(), "{description} has lost {lost:?}");
+        let gaps = nodes.iter().zip(counts).filter_map(|(node, count)| {
+            let rows = self.rows_of(node);
+            rows[count - 1..].windows(2).map(|pair| pair[1].1.saturating_sub(pair[0].1)).max()
+        });
+        let gap = gaps.max().unwrap();
+        let count = acknowledged.len();
+        println!(
+            "{}, {description}: at most {gap} ms without writes, {count} rows kept",
+            self.name
+        );
+    }
+
+    fn survives_an_update_a_restart_and_a_power_cut(&self) {
+        let nodes = &self.nodes;
+        let first_primary = self.wait_until_settled();
+        self.check("an update", &NODES, || self.up(2));
+        assert_ne!(self.wait_until_settled(), first_primary, "the primary has handed over");
+
+        self.check("a restart", &NODES, || {
+            nodes.run("a", &["-p", self.name, "restart", self.services[0], self.services[1]]);
+            self.wait_until_settled();
+        });
+        assert!(self.replicas().iter().all(|replica| replica["restarts"] != 0));
+
+        let primary = self.wait_until_settled();
+        let others: Vec<&str> = NODES.into_iter().filter(|node| *node != primary).collect();
+        self.check("a power cut of the primary's node", &others, || {
+            nodes.lab("kill", &[&primary]);
+        });
+        self.check("the return of that node", &others, || {
+            nodes.lab("start", &[&primary]);
+            assert_ne!(self.wait_until_settled(), primary);
+        });
+    }
+}
+
+impl Drop for Recipe {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.acknowledged));
+    }
+}
+
+#[test]
+fn redis_with_sentinel_loses_no_acknowledged_row() {
+    Recipe::start("redis", ["redis", "sentinel"], &["redis-server"])
+        .survives_an_update_a_restart_and_a_power_cut();
+}
