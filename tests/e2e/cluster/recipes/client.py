@@ -11,6 +11,24 @@ import time
 PASSWORD = os.environ["PASSWORD"]
 
 
+class Postgres:
+    def __init__(self):
+        import psycopg2
+
+        connection = psycopg2.connect(host="primary.db", user="postgres", password=PASSWORD, connect_timeout=2)
+        connection.autocommit = True
+        self.cursor = connection.cursor()
+        self.cursor.execute("CREATE TABLE IF NOT EXISTS rows (id text)")
+
+    def write(self, row):
+        self.cursor.execute("INSERT INTO rows VALUES (%s)", [row])
+        return True
+
+    def read(self):
+        self.cursor.execute("SELECT id FROM rows")
+        return [row for (row,) in self.cursor]
+
+
 class Redis:
     def __init__(self):
         connection = socket.create_connection(("primary.redis", 6379), timeout=2)
@@ -56,7 +74,7 @@ def write(database, node):
 
 
 if __name__ == "__main__":
-    chosen = {"redis": Redis}[os.environ["RECIPE"]]
+    chosen = {"postgres": Postgres, "redis": Redis}[os.environ["RECIPE"]]
     if sys.argv[1] == "write":
         write(chosen, os.environ["NODE"])
     else:

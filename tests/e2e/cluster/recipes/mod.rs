@@ -39,7 +39,7 @@ struct Recipe {
 impl Recipe {
     fn start(name: &'static str, services: [&'static str; 2], programs: &[&str]) -> Self {
         for program in programs {
-            let packages = "redis-server";
+            let packages = "patroni python3-etcd etcd-server etcd-client postgresql redis-server";
             assert!(Path::new("/usr/bin").join(program).exists(), "apt-get install {packages}");
         }
         let nodes = Nodes::cluster(3, "docker");
@@ -174,6 +174,12 @@ impl Drop for Recipe {
     fn drop(&mut self) {
         drop(fs::remove_dir_all(&self.acknowledged));
     }
+}
+
+#[test]
+fn postgresql_with_patroni_loses_no_acknowledged_row() {
+    Recipe::start("postgres", ["db", "etcd"], &["patroni", "etcd", "etcdctl", "psql"])
+        .survives_an_update_a_restart_and_a_power_cut();
 }
 
 #[test]

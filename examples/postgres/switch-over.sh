@@ -1,0 +1,12 @@
+#!/bin/sh
+# Before the primary stops, it hands its role to the synchronous replica.
+set -eu
+api=http://127.0.0.1:8008
+
+# Patroni refuses until a replica that has just started is synchronous. If all replicas stop, none ever is.
+for _ in $(seq 15); do
+    curl -fs -o /dev/null "$api/primary" || exit 0
+    curl -fsS -u "patroni:$(cat /run/secrets/password)" -d "{\"leader\": \"$(hostname)\"}" "$api/switchover" && exit 0
+    sleep 1
+done
+exit 1
