@@ -356,19 +356,19 @@ impl EventLoop {
         action: DeferredAction,
         replies: &mut PendingReplies,
     ) -> Option<StopReason> {
-        let effect = match action {
-            DeferredAction::PublishView(view) => {
-                self.view.send_replace(view);
-                return None;
-            }
+        match action {
+            DeferredAction::PublishView(view) => drop(self.view.send_replace(view)),
             DeferredAction::RefreshView(view) => {
                 self.view.send_if_modified(|current| {
                     !std::mem::replace(current, view).has_same_decisions(current)
                 });
-                return None;
             }
-            DeferredAction::Effect(effect) => effect,
-        };
+            DeferredAction::Effect(effect) => return self.carry_out_effect(effect, replies),
+        }
+        None
+    }
+
+    fn carry_out_effect(&self, effect: Effect, replies: &mut PendingReplies) -> Option<StopReason> {
         let _workers = self.workers.enter();
         match effect {
             Effect::Persist(_) => {}
