@@ -28,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::{
-    STOP_TIMEOUT,
     clock::Clock,
     event_log,
     members::{Datagrams, MemberClient},
@@ -54,6 +53,9 @@ const TICK_INTERVAL: Millis = Millis(2);
 
 /// The shortest time between two views that differ only in the round-trip times to other members (the cluster's nodes).
 const VIEW_INTERVAL: Millis = Millis(1_000);
+
+/// How long a commit may still take when the loop has ended. The disk may hang.
+const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Steps that take longer are logged, in milliseconds.
 const SLOW_STEP_MS: u64 = 250;
@@ -179,8 +181,7 @@ impl EventLoop {
                 let datagrams = Datagrams::new(socket)?;
                 Ok(self.handle_events(&datagrams, stop, restart).await)
             });
-            // A commit may still be in progress, on a disk that hangs.
-            runtime.shutdown_timeout(STOP_TIMEOUT);
+            runtime.shutdown_timeout(LAST_COMMIT_TIMEOUT);
             stop_reason
         })
     }
