@@ -119,7 +119,7 @@ fn the_texts_of_values_are_unchanged() {
         (ServiceIntent::SPELLINGS, "run stop remove"),
         (ServiceMode::SPELLINGS, "replicated global replicated-job global-job"),
         (RolloutStage::SPELLINGS, "done going canary paused returning"),
-        (ServiceVerb::SPELLINGS, "start stop restart kill remove scale"),
+        (ServiceVerb::SPELLINGS, "start stop restart kill remove scale force"),
         (RolloutVerb::SPELLINGS, "pause resume promote abort"),
         (ChangeKind::SPELLINGS, "added changed removed"),
         (ContainerState::SPELLINGS, "pending running healthy unhealthy stopped failed"),
