@@ -190,9 +190,10 @@ async fn a_service_without_replicas_is_not_looked_up_in_a_search_domain() {
     let mut without_cache = zone_inputs(1);
     without_cache.replicas.last_mut().unwrap().healthy = false;
     server.zones.set(Arc::new(Zone::new(&without_cache)));
-    for name in ["cache", "cache.shop", "1.cache", "cache.shop.fizz.internal", "db.blog"] {
+    for name in ["cache", "cache.shop", "cache.shop.fizz.internal", "db.blog"] {
         assert_eq!(resolve(name), [].into(), "{name}");
     }
+    assert!(resolve("1.cache").contains("10.100.5.1"), "an unhealthy replica keeps its own name");
     // The other service does not belong to this container's project, so the name is that of the host.
     assert_eq!(
         resolve_by_libc(&testbed.db, &container_conf, "cache.example.com"),
