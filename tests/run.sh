@@ -65,21 +65,21 @@ DEEP=(
     cluster::faults::
     # ingress::faults:: has the same crashes and hangs on one node, and cluster::meshed::ingress:: has traffic between nodes.
     cluster::meshed::failures:: cluster::meshed::draining::
-    # Tests with three nodes: cluster::stateful_services:: has a partition, and mesh:: captures the traffic between nodes.
+    # The simulator has the partitions, and mesh:: captures the traffic between nodes.
     cluster::meshed::five_nodes:: cluster::replicas::five_nodes
     # Another test orders ten certificates in the same way.
     cluster::http::orders::a_hundred
-    # The simulator has the same partition, and cluster::stateful_services:: has a real one.
+    # The simulator has the same partition, and cluster::key_rotation:: has a real one.
     cluster::replicas::both_sides
     # The simulator has partitions, and cluster::meshed::a_daemon_that_restarts resolves names while a node is offline.
     cluster::meshed::disconnected_node::
-    # cluster::stateful_services:: drains nodes, too. The simulator has rebalances and rollbacks.
+    # The observer drains a node, too. The simulator has rebalances and rollbacks.
     cluster::replicas::a_node_is_drained
     # topology::ingress tests a canary's share of the traffic, and other tests of meshed::published_ports:: connect.
     cluster::meshed::published_ports::a_canary
     # The node's tests have the order of such updates, and those of the proxy hold requests.
     cluster::meshed::single_replica::
-    # The tests of the proxy replace it and its backends under load, and cluster::meshed::upgrade:: upgrades a cluster.
+    # The tests of the proxy replace it and its backends under load, and cluster::replicas:: updates a service.
     cluster::meshed::http::
     # cluster::images::an_image_that_is_built also distributes an image, and the registry's own tests interrupt transfers.
     cluster::images::copies_outlive cluster::images::each_engine cluster::images::an_image_is_pushed
@@ -109,8 +109,18 @@ DEEP=(
     cluster::meshed::website_update::
     # cluster::meshed::nat::nodes_behind_address_dependent finds peers by the same messages, and has the relay.
     cluster::meshed::nat::nodes_behind_endpoint_independent cluster::meshed::nat::a_rotation
-    # The simulator has the rule of groups under faults, and cluster::primary:: follows a primary.
-    cluster::groups:: cluster::recipes::
+    # The simulator has the rule of groups under faults. Unit tests have the primary's checks, names and ports.
+    cluster::groups:: cluster::recipes:: cluster::primary::
+    # The node's tests have the order of an upgrade, and the file's other test starts a new binary.
+    cluster::meshed::upgrade::a_cluster
+    # The API's tests of disclosure:: have the values that tokens must not see.
+    cluster::meshed::markers::
+    # cluster::backup_faults::two_commands restores a cluster, too, and the daemon's unit tests have each kind of record.
+    cluster::backups::a_backup_restores
+    # The simulator has partitions with singletons, and nodes that leave.
+    cluster::stateful_services::a_singleton cluster::stateful_services::a_node_leaves
+    # remote:: has contexts with unreachable nodes.
+    cluster::contexts::a_context_skips
     # The simulator has the same faults for a floating address.
     lab::floating::
 )
