@@ -22,7 +22,12 @@ pub(crate) struct Cooldown {
 impl Cooldown {
     /// The cooldown after a run that began at `run_start`, and ends now.
     pub(crate) fn after(run_start: Instant) -> Self {
-        Self { end: Instant::now() + (run_start.elapsed() * RUN_TIME_FACTOR).min(COOLDOWN_MAX) }
+        Self::after_at_most(run_start, COOLDOWN_MAX)
+    }
+
+    /// The same for work that may be delayed for longer.
+    pub(crate) fn after_at_most(run_start: Instant, max: Duration) -> Self {
+        Self { end: Instant::now() + (run_start.elapsed() * RUN_TIME_FACTOR).min(max) }
     }
 
     /// Waits until the cooldown is over, and at least for `debounce`.

@@ -9,16 +9,17 @@ use fizz_node::{NOTIFICATIONS, NodeView};
 use futures_util::future::join_all;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tracing::debug;
+
+use crate::cooldown::Cooldown;
 
 /// What the first and the second holder get.
 const KINDS: [&[Kind]; 2] = [&[Kind::Audit, Kind::Exit, Kind::Event, Kind::Sample], &[Kind::Audit]];
 
 /// The pause after a round is a multiple of its time, within limits. Each batch costs a handshake, so a busy node sends fewer
 /// and larger ones.
-const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -71,7 +72,7 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
 async fn then_pause<T>(round: impl Future<Output = T>) -> T {
     let start = Instant::now();
     let result = round.await;
-    sleep((PAUSE_FACTOR * start.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    Cooldown::after_at_most(start, PAUSE_MAX).wait(PAUSE_MIN).await;
     result
 }
 
@@ -114,6 +115,8 @@ async fn send_all(
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
+
+    use tokio::time::sleep;
 
     use super::*;
 
