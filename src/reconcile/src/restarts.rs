@@ -81,7 +81,7 @@ fn replicas<'v, 'a>(view: &'v ServiceView<'a>) -> impl Iterator<Item = &'v Conta
     view.containers.iter().filter(|container| container.record.one_off.is_none())
 }
 
-/// What the container at a position of `pending` waits for, if `update_config.parallelism` replicas are away or come
+/// What the container at a position of `pending` waits for, if `update_config.parallelism` replicas are unavailable or come
 /// before it. One that does not serve waits for nothing.
 fn rolling_wait(
     view: &ServiceView<'_>,

@@ -134,7 +134,7 @@ impl Group {
     }
 
     /// The next record of a node. `takings` are its intents, and `busy` the members that it is stopping, pausing or
-    /// starting. It keeps the turn for these, as their records may not show yet that they are away.
+    /// starting. It keeps the turn for these, as their records may not show yet that they are missing.
     #[must_use]
     pub fn next_turn(
         &self,
