@@ -10,6 +10,7 @@ mod certificate;
 mod cluster_image;
 pub mod credential_text;
 mod device;
+mod dns_provider;
 pub mod federation;
 mod host;
 mod id;
@@ -34,6 +35,7 @@ pub use certificate::CertificateKind;
 pub use cluster_image::ClusterImage;
 pub use credential_text::{CredentialKind, CredentialTextError};
 pub use device::{ALL_DEVICES, Device, NVIDIA_GPU};
+pub use dns_provider::DnsProviderKind;
 pub use host::HostName;
 pub use id::{
     ChannelName, ClusterId, ContainerId, ContainerName, ContentHash, GrantName, GroupName, ImageId,

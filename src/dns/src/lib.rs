@@ -1,0 +1,1 @@
+//! Reads and changes the records of a zone at a DNS provider.
