@@ -1,1 +1,24 @@
 //! Reads and changes the records of a zone at a DNS provider.
+//!
+//! [`Zone`] is the entry point, with one small client for each provider behind it. The caller decides which records are
+//! its own, what to change, and when to try again.
+
+mod cloudflare;
+mod error;
+mod hetzner;
+mod http;
+mod record;
+mod rfc2136;
+mod route53;
+mod sigv4;
+mod tsig_key;
+mod txt;
+mod zone;
+
+pub use error::{DnsError, DnsErrorKind};
+pub use fizz_model::DnsProviderKind;
+pub use record::{Change, RecordKind, RecordSet};
+pub use zone::Zone;
+
+#[cfg(test)]
+mod tests;
