@@ -15,7 +15,7 @@ GET = ("wget", "-qO-", "http://127.0.0.1/")
 
 @dataclass(frozen=True)
 class Version:
-    """What differs between the files that the operator deploys. The texts are those of `plan.SETUP`."""
+    """What differs between the files that the operator deploys. The texts are those of `catalogue.SHOP_SETUP`."""
 
     repository: str
     standby: str

@@ -33,25 +33,37 @@ class Customer:
         self.rows = itertools.count(1)
         # The nodes that the site's name points to.
         self.entrances: set[str] = set()
-        self.requests: dict[str, list[Request]] = {node: [] for node in NODES}
+        self.requests: dict[str, list[Request]] = {entrance: [] for entrance in self.all_entrances()}
         self.acknowledged: list[Request] = []
-        for node in NODES:
-            judge.spawn(partial(self.order_through, node))
+        for entrance in self.requests:
+            judge.spawn(partial(self.order_through, entrance))
 
-    def order_through(self, node: str) -> None:
+    def all_entrances(self) -> tuple[str, ...]:
+        return NODES
+
+    def order_through(self, entrance: str) -> None:
         self.lab.enter_outside_network()
         while True:
             self.judge.sleep(PAUSE_SECONDS)
-            if node not in self.living_entrances():
-                continue
-            row = next(self.rows)
-            sent = time.time()
-            words = get(self.lab.address(node), row)
-            version, token = words[-2:] if words else (None, None)
-            request = Request(row, sent, time.time(), version, token)
-            self.requests[node].append(request)
-            if words:
-                self.acknowledged.append(request)
+            if entrance in self.living_entrances():
+                self.order(entrance)
+
+    def order(self, entrance: str) -> None:
+        row = next(self.rows)
+        sent = time.time()
+        words = self.ask(self.address(entrance), row)
+        version, token = words[-2:] if words else (None, None)
+        request = Request(row, sent, time.time(), version, token)
+        self.requests[entrance].append(request)
+        if words:
+            self.acknowledged.append(request)
+
+    def address(self, entrance: str) -> str:
+        return self.lab.address(entrance)
+
+    def ask(self, address: str, query: int | str) -> list[str] | None:
+        """Stores the row with a number, or lists the table with a name."""
+        return send(http.client.HTTPConnection(address, 80, timeout=REQUEST_SECONDS_MAX), "GET", query)
 
     def living_entrances(self) -> list[str]:
         return sorted(self.entrances - self.lab.off)
@@ -74,17 +86,17 @@ class Customer:
         failures = (next((it for it in reversed(requests) if not it.version), None) for requests in self.requests.values())
         return max((it.answered for it in failures if it), default=0)
 
-    def read(self, table: str) -> list[str] | None:
+    def read(self, table: str, address: str = "") -> list[str] | None:
         """The rows of a table as the site lists them, or `None` if it does not answer."""
         with ThreadPoolExecutor(1, initializer=self.lab.enter_outside_network) as outside:
-            words = outside.submit(get, self.lab.address(self.living_entrances()[0]), table).result()
+            words = outside.submit(self.ask, address or self.address(self.living_entrances()[0]), table).result()
         return words[:-2] if words else None
 
 
-def get(address: str, query: object) -> list[str] | None:
-    connection = http.client.HTTPConnection(address, 80, timeout=REQUEST_SECONDS_MAX)
+def send(connection: http.client.HTTPConnection, method: str, query: int | str) -> list[str] | None:
+    """The words of a complete answer."""
     try:
-        connection.request("GET", f"/cgi-bin/shop?{query}", headers={"Host": HOST})
+        connection.request(method, f"/cgi-bin/shop?{query}", headers={"Host": HOST})
         response = connection.getresponse()
         words = response.read().decode().split()
         return words[:-1] if response.status == 200 and words[-1:] == ["done"] else None

@@ -42,8 +42,8 @@ def script(failure: Outcome, settings: Settings) -> str:
     lines = ["#!/usr/bin/env bash", *comment(f"Seed {plan.seed} breaks {failure.violation}"), "steps=("]
     for step, actions in zip(plan.steps, failure.actions[1:]):
         lines += [f"    --step {shlex.quote(str(step))}", *(f"    #   {action}" for action in actions)]
-    words = [sys.argv[0], settings.fizz, "--database", settings.engine, "--seeds", plan.seed]
-    words += ["--setup", assignments(plan.setup)]
+    words = [sys.argv[0], settings.fizz, "--application", settings.application.name, "--database", settings.engine]
+    words += ["--seeds", plan.seed, "--setup", assignments(plan.setup)]
     words += ["--steps", 0] * (not plan.steps)
     return "\n".join([*lines, ")", f'{shlex.join(map(str, words))} "${{steps[@]}}"', ""])
 

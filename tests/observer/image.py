@@ -23,16 +23,21 @@ def build_image(lab: Lab, node: str, database: str) -> None:
     libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", execute("ldd", *programs).stdout)}
     with tarfile.open(lab.dir / "root.tar", "w", dereference=True) as archive:
         archive.add(Path(__file__).parent / "app", "app")
-        archive.add(find_program("busybox"), "bin/busybox")
         for path in [*programs, *libraries, *data]:
             archive.add(path)
-        for name in APPLETS:
-            archive.addfile(entry(f"bin/{name}", type=tarfile.SYMTYPE, linkname="busybox"))
-        archive.addfile(entry("tmp", type=tarfile.DIRTYPE, mode=0o1777))
-        for name, text in FILES.items():
-            archive.addfile(entry(name, size=len(text)), io.BytesIO(text.encode()))
+        add_base(archive, FILES)
     import_image(lab, node, database, IMAGE)
     lab.on(node, "docker", "save", "--output", lab.dir / "image.tar", IMAGE)
+
+
+def add_base(archive: tarfile.TarFile, files: dict[str, str]) -> None:
+    """Adds busybox, /tmp, and files with these texts."""
+    archive.add(find_program("busybox"), "bin/busybox")
+    for name in APPLETS:
+        archive.addfile(entry(f"bin/{name}", type=tarfile.SYMTYPE, linkname="busybox"))
+    archive.addfile(entry("tmp", type=tarfile.DIRTYPE, mode=0o1777))
+    for name, text in files.items():
+        archive.addfile(entry(name, size=len(text)), io.BytesIO(text.encode()))
 
 
 def import_image(lab: Lab, node: str, database: str, name: str) -> None:

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Callable
 
-RULES = {1: "Writes", 2: "One writer", 3: "Truth", 4: "Recovery", 5: "Success means done"}
+RULES = {1: "Writes", 2: "One writer", 3: "Truth", 4: "Recovery", 5: "Success means done", 6: "One holder", 7: "No loop"}
 # Beyond this load for each core, deadlines grow with the load, up to a limit.
 USUAL_LOAD = 4
 STRETCH_MAX = 4

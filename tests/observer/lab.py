@@ -101,6 +101,17 @@ class Lab:
         """The node's own view of the files, including its /proc."""
         return Path(f"/proc/{self.machines[node]['pid']}/root")
 
+    def boot_time(self, node: str) -> int | None:
+        """When the node's first process started, in clock ticks, or `None` if the node is off."""
+        try:
+            return int((self.root(node) / "proc/1/stat").read_text().rpartition(")")[2].split()[19])
+        except OSError:
+            return None
+
+    def floating_address(self) -> str:
+        """An unused address in the nodes' subnet."""
+        return self.address(NODES[0]).rpartition(".")[0] + ".200"
+
     def enter_outside_network(self) -> None:
         """Moves the calling thread, and the threads that it starts, to the outside machine's network."""
         with open(f"/proc/{self.machines[OUTSIDE]['pid']}/ns/net") as namespace:

@@ -22,11 +22,12 @@ from collections import Counter
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+from catalogue import APPLICATIONS
 from failure import script, shorten
 from lab import remove_abandoned_labs
-from plan import SETUP, Plan, describe_choices, draw_plan, parse_assignments, parse_kind, parse_step
+from outages import format_table
+from plan import Plan, describe_choices, draw_plan, parse_assignments, parse_kind, parse_step
 from run import INTERRUPTIONS, Settings, run_plan
-from table import KINDS
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -34,12 +35,13 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("fizz", type=Path, nargs="?", help="the binary to judge")
     add("--list", action="store_true", help="list the setups, steps and faults")
-    add("--database", choices=["sqlite", "postgres"], default="sqlite")
+    add("--application", choices=APPLICATIONS, default="shop", help="what the operator runs")
+    add("--database", choices=["sqlite", "postgres"], default="sqlite", help="the shop's database")
     add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
     add("--labs", type=int, default=1, help="how many seeds run side by side")
     add("--steps", type=int, default=10, help="how many steps each seed draws")
     add("--seconds", type=float, default=math.inf, help="begin no further step of a seed after this time")
-    add("--only", nargs="+", default=list(KINDS), metavar="KIND", help="draw only these steps and faults")
+    add("--only", nargs="+", metavar="KIND", help="draw only these steps and faults")
     add("--without", nargs="+", default=[], metavar="KIND", help="never draw these")
     add("--setup", default="", help="override what the seed draws: 'standby=5m start=cluster'")
     add("--step", action="append", default=[], help="take this step instead of drawing any; can be repeated")
@@ -48,6 +50,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
     add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
     args = parser.parse_args()
+    args.application = APPLICATIONS[args.application]
     if not args.list and not args.fizz:
         parser.error("name the binary to judge")
     try:
@@ -58,16 +61,18 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def plans(args: argparse.Namespace) -> list[Plan]:
-    excluded = [parse_kind(name) for name in args.without]
-    kinds = [kind for kind in map(parse_kind, args.only) if kind not in excluded]
+    table = args.application.kinds
+    excluded = [parse_kind(name, table) for name in args.without]
+    kinds = [kind for name in args.only or table if (kind := parse_kind(name, table)) not in excluded]
     seeds = args.seeds or random.sample(range(1000, 1000000), args.labs)
-    drawn = [draw_plan(seed, args.steps, kinds, parse_assignments(args.setup, SETUP)) for seed in dict.fromkeys(seeds)]
-    return [plan.with_steps([parse_step(text) for text in args.step]) if args.step else plan for plan in drawn]
+    setup = parse_assignments(args.setup, args.application.setup)
+    drawn = [draw_plan(args.application, seed, args.steps, kinds, setup) for seed in dict.fromkeys(seeds)]
+    return [plan.with_steps([parse_step(text, table) for text in args.step]) if args.step else plan for plan in drawn]
 
 
 def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
     """Runs in a process of its own, and exits with 0 if the seed has passed."""
-    settings = Settings(args.fizz.resolve(), args.database, args.patience, args.seconds)
+    settings = Settings(args.fizz.resolve(), args.application, args.database, args.patience, args.seconds)
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False
@@ -75,7 +80,7 @@ def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.Si
     while True:
         settings = dataclasses.replace(settings, seconds_max=deadline - time.monotonic())
         outcome = replay(plan)
-        results.put(outcome.figures + Counter(violations=int(bool(outcome.violation))))
+        results.put((outcome.figures + Counter(violations=int(bool(outcome.violation))), outcome.outages))
         if outcome.violation:
             has_failed = True
             settings = dataclasses.replace(settings, seconds_max=args.seconds)
@@ -94,19 +99,29 @@ def judge_seeds(args: argparse.Namespace) -> int:
     workers = [context.Process(target=judge_seed, args=(plan, args, results)) for plan in args.plans]
     waiting = list(workers)
     figures = Counter()
+    outages = []
+
+    def collect() -> None:
+        while not results.empty():
+            lab_figures, lab_outages = results.get()
+            figures.update(lab_figures)
+            outages.extend(lab_outages)
+
     try:
         while waiting or context.active_children():
             while waiting and len(context.active_children()) < args.labs:
                 waiting.pop(0).start()
             multiprocessing.connection.wait([worker.sentinel for worker in context.active_children()], timeout=1)
+            collect()
     finally:
         for worker in context.active_children():
             worker.terminate()
         for worker in context.active_children():
             worker.join()
         remove_abandoned_labs(args.fizz.resolve())
-        while not results.empty():
-            figures += results.get()
+        collect()
+        if outages:
+            print(format_table(outages))
         print(", ".join(f"{name}: {count}" for name, count in figures.items()))
     return sum(worker.exitcode != 0 for worker in workers)
 
@@ -121,8 +136,8 @@ def interrupt(*_: object) -> None:
 def main() -> None:
     args = parse_arguments()
     if args.list:
-        print(f"setup  {describe_choices(SETUP)}")
-        for kind in KINDS.values():
+        print(f"setup  {describe_choices(args.application.setup)}")
+        for kind in args.application.kinds.values():
             print(f"{'fault' if kind.is_fault else 'step':6} {kind.name} {describe_choices(kind.choices)}")
         return
     for number in INTERRUPTIONS:

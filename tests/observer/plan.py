@@ -3,21 +3,11 @@
 import random
 from dataclasses import dataclass, replace
 
-import steps  # noqa: F401 (fills the table)
-from table import KINDS, Kind
+from catalogue import Application
+from table import Kind, Table
 
-SETUP = {
-    "start": ("cluster", "cluster", "cluster", "standalone"),
-    "standby": ("5m", "5m", "5m", "20s", "20s", "none"),
-    "sharing": ("unset", "unset", "unset", "per_replica", "per_replica", "per_node", "shared"),
-    "spread": ("no", "no", "yes"),
-    "snapshot": ("no", "yes"),
-    "backups": ("manual", "manual", "scheduled"),
-    "restart": ("always", "always", "unless-stopped", "unless-stopped", "unset"),
-}
 # When a fault strikes: seconds after the step's commands begin, when the database is paused, or when they have ended.
 MOMENTS = ("0", "0.5", "1", "2", "4", "8", "paused", "end")
-FAULT_SHARE = 0.3
 
 
 @dataclass(frozen=True)
@@ -59,20 +49,20 @@ class Plan:
         return any(action and action.kind.name == name for step in self.steps for action in (step.action, step.fault))
 
 
-def draw_plan(seed: int, count: int, kinds: list[Kind], setup: dict[str, str]) -> Plan:
+def draw_plan(application: Application, seed: int, count: int, kinds: list[Kind], setup: dict[str, str]) -> Plan:
     """`setup` overrides what the seed draws."""
-    setup = draw_arguments(f"{seed} setup", SETUP) | setup
-    drawn = [draw_step(f"{seed} {index}", kinds) for index in range(count)]
+    setup = draw_arguments(f"{seed} setup", application.setup) | setup
+    drawn = [draw_step(f"{seed} {index}", kinds, application.fault_share) for index in range(count)]
     if setup["start"] == "standalone" and drawn:
-        drawn[min(seed % 3, count - 1)] = draw_step(f"{seed} init", [KINDS["init"]])
+        drawn[min(seed % 3, count - 1)] = draw_step(f"{seed} init", [application.kinds["init"]], 0)
     return Plan(seed, setup, drawn)
 
 
-def draw_step(key: str, kinds: list[Kind]) -> Step:
+def draw_step(key: str, kinds: list[Kind], fault_share: float) -> Step:
     action = draw_action(key, kinds)
     faults = [kind for kind in kinds if kind.is_fault and kind != action.kind]
     dice = random.Random(key)
-    if not faults or FAULT_SHARE <= dice.random():
+    if not faults or fault_share <= dice.random():
         return Step(action)
     return Step(action, draw_action(f"{key} fault", faults), dice.choice(MOMENTS))
 
@@ -87,27 +77,27 @@ def draw_arguments(key: str, choices: dict[str, tuple[str, ...]]) -> dict[str, s
     return {name: random.Random(f"{key} {name}=").choice(values) for name, values in choices.items()}
 
 
-def parse_step(text: str) -> Step:
+def parse_step(text: str, kinds: Table) -> Step:
     """Reads what `str(step)` prints. An argument that is left out has its first value."""
     actions, _, moment = text.partition("@")
     action, _, fault = actions.partition("+")
-    step = Step(parse_action(action), parse_action(fault) if fault else None, moment.strip() or "0")
+    step = Step(parse_action(action, kinds), parse_action(fault, kinds) if fault else None, moment.strip() or "0")
     if step.moment not in MOMENTS or (step.fault and not step.fault.kind.is_fault):
         raise ValueError(f"`{text}`: only a fault can follow `+`, at one of the moments {', '.join(MOMENTS)}")
     return step
 
 
-def parse_action(text: str) -> Action:
+def parse_action(text: str, kinds: Table) -> Action:
     name, _, arguments = text.strip().partition(" ")
-    kind = parse_kind(name)
+    kind = parse_kind(name, kinds)
     defaults = {key: values[0] for key, values in kind.choices.items()}
     return Action(kind, defaults | parse_assignments(arguments, kind.choices))
 
 
-def parse_kind(name: str) -> Kind:
-    if name not in KINDS:
+def parse_kind(name: str, kinds: Table) -> Kind:
+    if name not in kinds:
         raise ValueError(f"there is no step `{name}`; --list shows all")
-    return KINDS[name]
+    return kinds[name]
 
 
 def parse_assignments(text: str, choices: dict[str, tuple[str, ...]]) -> dict[str, str]:

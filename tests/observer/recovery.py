@@ -3,17 +3,16 @@
 import time
 
 from command_line import hinted_commands
+from installation import RECOVERY_SECONDS, Installation
 from judge import Violation, stretched
 from lab import NODES, LabError
-from shop import Shop
 
-RECOVERY_SECONDS = 60
 REPAIRS_MAX = 3
 # The hints that replace no data. Steps follow the others, because the ledger must know of them.
 HARMLESS_HINTS = ("start", "uncordon", "explain", "logs", "history", "ps", "notify test", "volume backup", "rollout resume")
 
 
-def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
+def recover(shop: Installation, is_complete: bool, follows_hints: bool) -> None:
     """Called after a step and its fault have ended. `is_complete` says whether all its commands succeeded."""
     boot_all(shop)
     faults_ended = time.time()
@@ -22,17 +21,17 @@ def recover(shop: Shop, is_complete: bool, follows_hints: bool) -> None:
         shop.truth.is_outage_planned = False
         is_served = shop.judge.wait(lambda: shop.customer.is_served(faults_ended), stretched(RECOVERY_SECONDS))
         if not is_served:
-            raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {status(shop)}")
+            raise Violation(4, f"the site does not answer {RECOVERY_SECONDS} s after the last fault; {shop.status()}")
     shop.judge.expect(4, shop.cluster.is_whole, "the nodes do not see each other alive after the last fault")
     if follows_hints:
         follow_hints(shop)
-    if not (is_complete and is_served and shop.judge.wait(lambda: has_all_servers(shop), RECOVERY_SECONDS / 2)):
+    if not (is_complete and is_served and shop.settles()):
         repair(shop)
     shop.truth.is_outage_planned = False
     shop.truth.expect_page()
 
 
-def boot_all(shop: Shop) -> None:
+def boot_all(shop: Installation) -> None:
     """Two faults at once may have got in each other's way."""
 
     def are_running() -> bool:
@@ -45,12 +44,7 @@ def boot_all(shop: Shop) -> None:
         raise LabError(f"the nodes {shop.lab.off} do not boot")
 
 
-def has_all_servers(shop: Shop) -> bool:
-    wanted = {"database": 1, "web": shop.version.webs, "member": shop.version.members}
-    return all(len(shop.servers.of_kind(kind)) == count for kind, count in wanted.items())
-
-
-def follow_hints(shop: Shop, error: str = "") -> None:
+def follow_hints(shop: Installation, error: str = "") -> None:
     """Follows the hints of `fizz status`, and those of a command's error."""
     for text in [error, *(problem["hint"] for problem in shop.cluster.problems())]:
         for words in hinted_commands(text):
@@ -59,7 +53,7 @@ def follow_hints(shop: Shop, error: str = "") -> None:
                 shop.fizz.attempt(*words)
 
 
-def repair(shop: Shop) -> None:
+def repair(shop: Installation) -> None:
     shop.edit_file(shop.version)
     for _ in range(REPAIRS_MAX):
         for node in shop.fizz.query("nodes") or []:
@@ -69,12 +63,8 @@ def repair(shop: Shop) -> None:
         if result.status == 0:
             shop.has_fault = False
             shop.expect_version()
-            shop.judge.expect(5, lambda: has_all_servers(shop), "`fizz up --wait` succeeded, but not each replica runs once")
+            shop.judge.expect(5, shop.has_all_servers, "`fizz up --wait` succeeded, but not each replica runs once")
             return
         follow_hints(shop, result.stderr)
-        shop.judge.wait(lambda: has_all_servers(shop), RECOVERY_SECONDS / 2)
-    raise Violation(4, f"not even the operator gets the shop running: {result}; {status(shop)}")
-
-
-def status(shop: Shop) -> str:
-    return "status says: " + " ".join(shop.fizz.ask("status").text.split())
+        shop.judge.wait(shop.has_all_servers, RECOVERY_SECONDS / 2)
+    raise Violation(4, f"not even the operator gets the shop running: {result}; {shop.status()}")

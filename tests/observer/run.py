@@ -10,18 +10,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from catalogue import Application
 from command_line import Refused, hinted_commands
+from installation import Installation
 from journal import Journal
 from judge import Judge, Violation, stretched
 from lab import Lab
+from outages import Outage, measure
 from plan import Action, Plan, Step, assignments
 from recovery import recover
-from shop import Shop
 from strike import strike
 from table import Skipped
 
 INTERRUPTIONS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
-COPY_SECONDS = 60
 RETRIES_MAX = 2
 LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --since 15m --until 0s")
 
@@ -29,6 +30,7 @@ LISTINGS = ("status", "nodes", "ps --all", "volume ls", "history", "events --sin
 @dataclass(frozen=True)
 class Settings:
     fizz: Path
+    application: Application
     engine: str
     patience_seconds: float
     # No step begins after this time.
@@ -44,6 +46,7 @@ class Outcome:
     # Also true for a violation that does not count.
     is_cut_short: bool = False
     figures: Counter = field(default_factory=Counter)
+    outages: list[Outage] = field(default_factory=list)
 
 
 def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
@@ -58,9 +61,9 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         lab.up()
         if plan.has("full-disk"):
             lab.give_nodes_small_disks()
-        shop = Shop(lab, judge, settings.engine, plan.setup)
+        shop = settings.application.installation(lab, judge, settings.engine, plan.setup)
         try:
-            play(shop, plan, outcome, deadline)
+            play(shop, plan, outcome, deadline, settings.application.reports_outages)
         except Violation as violation:
             outcome.is_cut_short = True
             judge.close()
@@ -84,17 +87,18 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     return outcome
 
 
-def play(shop: Shop, plan: Plan, outcome: Outcome, deadline: float) -> None:
+def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, reports_outages: bool) -> None:
     try:
         shop.install(plan.setup["start"] == "standalone")
     except Refused as refusal:
-        raise Violation(5, f"the shop can't be installed on fresh nodes: {refusal}") from None
+        raise Violation(5, f"the application can't be installed on fresh nodes: {refusal}") from None
     audit(shop)
     for number, step in enumerate(plan.steps, 1):
         if deadline < time.monotonic() and outcome.plan.steps:
             return
         outcome.plan.steps.append(step)
         shop.journal.begin_step(f"step {number}: {step}")
+        is_measured = reports_outages
         try:
             refusal = take_step(shop, step, plan.seed)
             # A fault excuses a failing command. So does a slow machine, but not every time.
@@ -105,21 +109,23 @@ def play(shop: Shop, plan: Plan, outcome: Outcome, deadline: float) -> None:
         except Skipped as reason:
             shop.journal.say(f"skipped: {reason}")
             outcome.figures["steps skipped"] += 1
+            is_measured = False
+        finally:
+            # Also after a violation, whose outage may be the longest.
+            if is_measured:
+                outcome.outages.append(measure(step.action.kind.name, str(step), shop.customer, shop.journal.step_began))
+                shop.journal.say(str(outcome.outages[-1]))
 
 
-def take_step(shop: Shop, step: Step, seed: int) -> Refused | None:
+def take_step(shop: Installation, step: Step, seed: int) -> Refused | None:
     require(shop, step.action)
     if step.fault and not is_possible(shop, step.fault):
         step = step.without_fault()
     # From the step and not from its position, so that a shortened plan makes the same choices.
     dice = random.Random(f"{seed} {step.action}")
     shop.fizz.nodes = dice.sample(sorted(shop.fizz.nodes), len(shop.fizz.nodes))
-    wants_copy = shop.is_cluster and shop.version.standby != "none"
-    if wants_copy and not shop.judge.wait(shop.cluster.standby_nodes, stretched(COPY_SECONDS)):
-        shop.journal.say(f"there is no standby copy after {COPY_SECONDS} s")
-    shop.nodes = shop.cluster.roles()
+    shop.prepare_step()
     shop.journal.log(assignments(shop.nodes))
-    shop.servers.recent_database_nodes = {shop.nodes["owner"]}
     shop.has_fault = step.has_fault
     shop.exposed = partial(strike, shop, step.fault, step.moment) if step.fault else nullcontext
     shop.commands_ended.set()
@@ -140,18 +146,17 @@ def take_step(shop: Shop, step: Step, seed: int) -> Refused | None:
     return refusal
 
 
-def require(shop: Shop, action: Action) -> None:
+def require(shop: Installation, action: Action) -> None:
     if not is_possible(shop, action):
         raise Skipped(f"it needs {' and '.join(action.kind.needs)}")
 
 
-def is_possible(shop: Shop, action: Action) -> bool:
+def is_possible(shop: Installation, action: Action) -> bool:
     return all(shop.is_cluster if need == "cluster" else shop.fizz.has(need) for need in action.kind.needs)
 
 
-def audit(shop: Shop) -> None:
-    shop.writes.audit(shop.servers.recent_database_nodes)
-    shop.members.audit()
+def audit(shop: Installation) -> None:
+    shop.audit()
     # The operator has read the notices about other things than lost writes, too, and spreads replicas when asked to.
     for problem in shop.cluster.problems():
         for words in hinted_commands(problem["hint"]):
@@ -159,7 +164,7 @@ def audit(shop: Shop) -> None:
                 shop.fizz.attempt(*words)
 
 
-def has_starved_a_node(shop: Shop) -> bool:
+def has_starved_a_node(shop: Installation) -> bool:
     """Whether a node was declared dead on a busy machine, in a step that did nothing to the machines."""
     if stretched(1) == 1 or shop.journal.step_began < shop.lab.last_act:
         return False
@@ -168,6 +173,6 @@ def has_starved_a_node(shop: Shop) -> bool:
     return any(re.search(r"node\.state \w+ dead", text) for text in events)
 
 
-def keep_listings(shop: Shop, logs: Path) -> None:
+def keep_listings(shop: Installation, logs: Path) -> None:
     listings = [f"$ fizz {words}\n{shop.fizz.ask(*words.split()).text}" for words in LISTINGS]
     (logs / "listings.txt").write_text("\n".join(listings))

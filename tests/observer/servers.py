@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -9,7 +10,17 @@ from judge import Judge, Violation
 from lab import NODES, Lab
 
 INTERVAL_SECONDS = 0.5
-COMMAND = b"/bin/sh\0/app/server\0"
+
+
+@dataclass(frozen=True)
+class Program:
+    """How to recognise a kind of server."""
+
+    kind: str
+    # Matches the start of its command line, whose words are joined by spaces.
+    pattern: str
+    # Its data, below its directory in /proc.
+    directory: str
 
 
 @dataclass(frozen=True)
@@ -24,16 +35,18 @@ class Server:
 
 
 class Servers:
-    def __init__(self, lab: Lab, judge: Judge) -> None:
+    def __init__(self, lab: Lab, judge: Judge, programs: list[Program], exclusive_kinds: set[str]) -> None:
         self.lab = lab
         self.judge = judge
+        self.programs = programs
+        self.exclusive_kinds = exclusive_kinds
         self.members_may_share = False
         self.recent_database_nodes: set[str] = set()
         judge.spawn(self.watch)
 
     def watch(self) -> None:
         while True:
-            kinds = ("database",) if self.members_may_share else ("database", "member")
+            kinds = self.exclusive_kinds - {"member"} if self.members_may_share else self.exclusive_kinds
             servers = [server for server in self.all() if server.kind in kinds]
             self.recent_database_nodes |= {server.node for server in servers if server.kind == "database"}
             for first, second in itertools.combinations(servers, 2):
@@ -63,12 +76,12 @@ class Servers:
     def inspect(self, node: str, pid: int) -> Server | None:
         process = Path(self.lab.root(node), "proc", str(pid))
         try:
-            command = (process / "cmdline").read_bytes()
-            if not command.startswith(COMMAND):
+            command = (process / "cmdline").read_bytes().rstrip(b"\0").replace(b"\0", b" ").decode(errors="replace")
+            program = next((it for it in self.programs if re.match(it.pattern, command)), None)
+            if program is None:
                 return None
-            directory = (process / "cwd").stat()
+            directory = (process / program.directory).stat()
             container = (process / "ns/pid").stat().st_ino
         except OSError:
             return None
-        kind = command.removeprefix(COMMAND).rstrip(b"\0").decode()
-        return Server(node, pid, kind, container, (directory.st_dev, directory.st_ino))
+        return Server(node, pid, program.kind, container, (directory.st_dev, directory.st_ino))

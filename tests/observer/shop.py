@@ -1,57 +1,38 @@
-"""The operator's installation: the lab with the shop on it, and everybody who watches it. Steps and faults act on it."""
+"""The shop: a website whose one database server has backups and a standby copy."""
 
-import itertools
 import json
 import subprocess
-import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
-from functools import partial
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from application import Version, compose_file
-from cluster import Cluster
-from command_line import CommandLine, Refused, Result
 from customer import Customer
 from image import build_image, load_image
-from judge import Judge, Violation
+from installation import Installation
+from judge import Judge, stretched
 from lab import NODES, OUTSIDE, Lab
 from ledger import Contents
 from members import Members
-from pager import Pager
-from servers import Servers
-from truth import Truth
+from servers import Program, Servers
 from writes import Failure, Writes
 
 BACKUP_PORT = 8000
+COPY_SECONDS = 60
+FAILOVER_SECONDS = 30
+FAULT_SECONDS_MAX = 75
+PROGRAMS = [Program(kind, f"/bin/sh /app/server {kind}$", "cwd") for kind in ("database", "member", "web")]
 
 
-class Shop:
+class Shop(Installation):
     def __init__(self, lab: Lab, judge: Judge, engine: str, setup: dict[str, str]) -> None:
-        self.lab = lab
-        self.judge = judge
-        self.journal = lab.journal
+        super().__init__(lab, judge, Customer(lab, judge), Servers(lab, judge, PROGRAMS, {"database", "member"}))
         self.engine = engine
-        self.fizz = CommandLine(lab, judge, lab.journal)
-        self.cluster = Cluster(lab, self.fizz)
-        # What the operator wants to run.
         self.version = self.first_version(setup)
-        self.numbers = itertools.count(2)
         self.backups: dict[str, Contents] = {}
-
-        self.customer = Customer(lab, judge)
-        self.pager = Pager(lab, judge, lab.journal)
-        self.servers = Servers(lab, judge)
         self.members = Members(self.cluster, self.servers, self.version)
         self.writes = Writes(judge, self.cluster, self.customer, self.pager)
         self.ledger = self.writes.ledger
-        self.truth = Truth(judge, self.cluster, self.customer, self.pager)
-
-        # Of the current step: the nodes by their roles, and the block of commands in which its fault strikes.
-        self.nodes: dict[str, str] = {}
-        self.exposed: Callable[[], AbstractContextManager] = nullcontext
-        self.has_fault = False
-        self.commands_ended = threading.Event()
 
     def first_version(self, setup: dict[str, str]) -> Version:
         """Leaves out the keys that this release does not know."""
@@ -81,8 +62,7 @@ class Shop:
             self.form_cluster()
         self.fizz.must("secret", "create", "token", stdin="1\n")
         self.fizz.must("secret", "create", "backup_password", stdin="observer")
-        self.fizz.must("notify", "add", "pager", "--type", "webhook", stdin=self.pager.url)
-        self.insist(lambda: self.fizz.must("notify", "test", "pager"))
+        self.add_pager()
         if is_standalone:
             self.version = self.version.changed(members=1)
         self.customer.entrances = set(self.fizz.nodes)
@@ -91,77 +71,35 @@ class Shop:
         self.expect_version()
         self.judge.spawn(self.truth.watch)
 
-    def form_cluster(self) -> None:
-        self.fizz.must("init")
-        for node in NODES[1:]:
-            self.insist(partial(self.join, node))
-
-    def join(self, node: str) -> None:
-        member = self.fizz.living_node(but=node)
-        token = self.fizz.must("token", "create", node=member).stdout.strip()
-        self.fizz.must("join", self.lab.address(member), "--token", "-", node=node, stdin=token)
-        self.fizz.nodes = [*self.fizz.nodes, node]
-        self.judge.expect(5, self.cluster.is_whole, f"{node} has joined, but the nodes do not see each other alive")
-
-    @property
-    def is_cluster(self) -> bool:
-        return len(self.fizz.nodes) > 1
-
-    def next_version(self, **changes: object) -> Version:
-        return self.version.changed(number=next(self.numbers), **changes)
-
-    def edit_file(self, version: Version) -> None:
-        if changes := [f"{key}={value}" for key, value in vars(version).items() if value != vars(self.version)[key]]:
-            self.journal.action(f": edit compose.yaml {' '.join(changes)}")
+    def write_file(self, version: Version) -> None:
         (self.lab.dir / "compose.yaml").write_text(json.dumps(compose_file(version, self.engine), indent=2))
 
-    def try_version(self, version: Version) -> Result:
-        """Runs `up` with a version that the operator does not mean to keep."""
-        self.edit_file(version)
-        result = self.fizz.attempt("up", "--wait")
-        self.edit_file(self.version)
-        return result
+    def prepare_step(self) -> None:
+        wants_copy = self.is_cluster and self.version.standby != "none"
+        if wants_copy and not self.judge.wait(self.cluster.standby_nodes, stretched(COPY_SECONDS)):
+            self.journal.say(f"there is no standby copy after {COPY_SECONDS} s")
+        self.nodes = self.cluster.roles()
+        self.servers.recent_database_nodes = {self.nodes["owner"]}
 
-    def deploy(self, version: Version, *options: str, node: str = "") -> None:
-        self.edit_file(version)
-        self.version = version
-        self.fizz.must("up", "--wait", *options, node=node)
+    def server_counts(self) -> dict[str, int]:
+        return {"database": 1, "web": self.version.webs, "member": self.version.members}
 
-    def expect_version(self) -> None:
-        self.expect_answers(version=str(self.version.number))
+    def audit(self) -> None:
+        self.writes.audit(self.servers.recent_database_nodes)
+        self.members.audit()
 
-    def expect_answers(self, **fields: str) -> None:
-        """Rule 5 after a command that has started or changed the site. An outage after a fault is left to rule 4."""
-        now = time.time()
-        if self.judge.wait(lambda: self.customer.is_served(now, **fields)):
+    def outlast(self, node: str, length: str) -> None:
+        if length == "brief" or not self.is_cluster:
             return
-        answers = [(request.version, request.token) for request in self.customer.latest(now)]
-        if not self.has_fault or self.customer.is_served(now):
-            raise Violation(5, f"the command succeeded, but the answers are not {fields}; versions and tokens: {answers}")
-
-    def insist(self, command: Callable[[], object]) -> None:
-        """Repeats a command that `fizz up` can't make up for, until it succeeds."""
-        refusals = []
-
-        def succeeds() -> bool:
-            try:
-                command()
-            except Refused as refusal:
-                refusals.append(refusal)
-                return False
-            return True
-
-        if not self.judge.wait(succeeds, interval=10):
-            raise Violation(5, f"nothing is broken, and yet a command keeps failing: {refusals[-1]}")
-
-    def take_orders(self) -> None:
-        """Waits for rows that no copy so far has."""
-        now = time.time()
-        self.judge.wait(lambda: self.customer.is_served(now))
-
-    def plan_outage(self) -> None:
-        """The operator is about to stop the site, and has to start it again."""
-        self.truth.is_outage_planned = True
+        self.judge.wait(lambda: self.cluster.is_dead(node), FAILOVER_SECONDS)
+        dead_since = time.time()
+        can_fail_over = node in self.servers.recent_database_nodes and self.version.standby != "none"
+        if length == "borderline" and can_fail_over:
+            self.judge.sleep(FAILOVER_SECONDS - 2)
+        elif length == "long":
+            has_taken_over = lambda: not can_fail_over or self.servers.database_nodes() - {node}
+            is_done = lambda: has_taken_over() and dead_since + 10 < self.customer.last_success()
+            self.judge.wait(is_done, FAULT_SECONDS_MAX if can_fail_over else FAILOVER_SECONDS)
 
     @contextmanager
     def failing(self, *nodes: str, has_lost_disk: bool = False) -> Iterator[None]:

@@ -7,13 +7,13 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from installation import Installation
 from judge import Over, Violation
 from plan import Action
-from shop import Shop
 
 
 @contextmanager
-def strike(shop: Shop, fault: Action, moment: str) -> Iterator[None]:
+def strike(shop: Installation, fault: Action, moment: str) -> Iterator[None]:
     """The fault strikes at its moment, or else when the block ends. The block is left only after the fault has ended."""
     block_ended = threading.Event()
     began = time.time()
@@ -40,7 +40,7 @@ def strike(shop: Shop, fault: Action, moment: str) -> Iterator[None]:
     shop.judge.sleep(0)
 
 
-def wait_for_pause(shop: Shop, since: float, block_ended: threading.Event) -> None:
+def wait_for_pause(shop: Installation, since: float, block_ended: threading.Event) -> None:
     """Fizz pauses the database for the final pass of a backup or a copy."""
     words = shop.lab.words_on(shop.nodes["owner"], "docker", "events", "--since", since, "--filter", "event=pause")
     with subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as events:

@@ -1,4 +1,4 @@
-"""The table of all steps and faults. A function enters it with `@step` or `@fault`."""
+"""Each application's table of steps and faults. A function enters it with `@step` or `@fault`."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -20,27 +20,28 @@ class Kind:
     is_fault: bool
 
 
-KINDS: dict[str, Kind] = {}
-
-
 class Skipped(Exception):
     """A step has nothing to act on."""
 
 
-def step(weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
-    """Declares what an operator does. The function puts the commands that a fault may strike into `with shop.exposed()`."""
-    return declare(weight, needs, choices, is_fault=False)
+class Table(dict[str, Kind]):
+    def step(self, weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
+        """Declares what an operator does. The function puts the commands that a fault may strike into `exposed()`."""
+        return self.declare(weight, needs, choices, is_fault=False)
+
+    def fault(self, weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
+        """Declares a fault, which is a step by itself or strikes during another one. It ends before the function does."""
+        return self.declare(weight, needs, choices, is_fault=True)
+
+    def declare(self, weight: float, needs: tuple[str, ...], choices: dict, is_fault: bool) -> Callable:
+        def register(function: Callable) -> Callable:
+            name = function.__name__.replace("_", "-")
+            self[name] = Kind(name, function, weight, choices, needs, is_fault)
+            return function
+
+        return register
 
 
-def fault(weight: float, needs: tuple[str, ...] = (), **choices: tuple[str, ...]) -> Callable:
-    """Declares a fault, which is a step by itself or strikes during another one. It has ended when the function returns."""
-    return declare(weight, needs, choices, is_fault=True)
-
-
-def declare(weight: float, needs: tuple[str, ...], choices: dict, is_fault: bool) -> Callable:
-    def register(function: Callable) -> Callable:
-        name = function.__name__.replace("_", "-")
-        KINDS[name] = Kind(name, function, weight, choices, needs, is_fault)
-        return function
-
-    return register
+SHOP_KINDS = Table()
+step = SHOP_KINDS.step
+fault = SHOP_KINDS.fault

@@ -120,6 +120,13 @@ class Writes:
             self.judge.expect(5, is_gone, "`fizz status` still shows the notice after `fizz alert ack`")
 
 
+class StrictWrites(Writes):
+    """For a database that replicates each commit: no failure of one node excuses a missing row."""
+
+    def judge_loss(self, missing: list[Request], failures: list[Failure]) -> None:
+        raise Violation(1, f"{describe(missing)} are missing, from row {missing[0].row} on")
+
+
 def is_notice(alert: dict) -> bool:
     return alert["kind"] == "writes_lost" and alert["subject"] == f"volume:{VOLUME}"
 

@@ -1,8 +1,5 @@
 """A floating address in front of the site."""
 
-from concurrent.futures import ThreadPoolExecutor
-
-from customer import get
 from judge import Violation
 from shop import Shop
 from table import ROLES, step
@@ -12,7 +9,7 @@ from table import ROLES, step
 def floating_address(shop: Shop, node: str, then: str) -> None:
     """Adds the address unless it exists. It stays for the later steps, unless this one removes it."""
     name = shop.nodes[node]
-    address = shop.lab.address(name).rsplit(".", 1)[0] + ".200"
+    address = shop.lab.floating_address()
     with shop.exposed():
         if not shop.fizz.query("address", "ls"):
             shop.fizz.must("address", "add", address)
@@ -36,5 +33,4 @@ def holders(shop: Shop, address: str) -> list[str]:
 
 
 def is_served(shop: Shop, address: str) -> bool:
-    with ThreadPoolExecutor(1, initializer=shop.lab.enter_outside_network) as outside:
-        return outside.submit(get, address, "orders").result() is not None
+    return shop.customer.read("orders", address) is not None

@@ -4,6 +4,7 @@ import time
 
 from application import DATA_PATH
 from command_line import Refused
+from installation import Installation
 from judge import Violation
 from shop import Shop
 from table import YES_OR_NO, Skipped, step
@@ -82,7 +83,7 @@ def change_mount(shop: Shop) -> None:
 
 
 @step(1.5)
-def rotate_secret(shop: Shop) -> None:
+def rotate_secret(shop: Installation) -> None:
     token = str(next(shop.numbers))
     with shop.exposed():
         shop.fizz.must("secret", "rotate", "token", stdin=f"{token}\n")

@@ -5,27 +5,26 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from installation import Installation
 from judge import Violation, stretched
 from lab import OUTSIDE
 from pager import PORT as PAGER_PORT
-from shop import BACKUP_PORT, Shop
+from shop import BACKUP_PORT, FAILOVER_SECONDS, FAULT_SECONDS_MAX, Shop
 from table import ROLES, fault
 
 # Over at once, until the node is dead, until about when the failover begins, or until that is done.
 LENGTHS = ("long", "long", "brief", "noticed", "borderline")
-FAILOVER_SECONDS = 30
-FAULT_SECONDS_MAX = 75
 SHUTDOWN_SECONDS = 60
 # Fizz gives up on a stalled pass after 10 s.
 FROZEN_SECONDS_MAX = 60
 
 
 @fault(4, node=ROLES, length=LENGTHS)
-def power_cut(shop: Shop, node: str, length: str) -> None:
+def power_cut(shop: Installation, node: str, length: str) -> None:
     name = shop.nodes[node]
     with shop.failing(name):
         shop.lab.power_off(name)
-        outlast(shop, name, length)
+        shop.outlast(name, length)
         shop.lab.boot(name)
 
 
@@ -39,24 +38,24 @@ def blackout(shop: Shop, last: str, length: str) -> None:
         for other in nodes:
             if other != name:
                 shop.lab.boot(other)
-        outlast(shop, name, length)
+        shop.outlast(name, length)
         shop.lab.boot(name)
 
 
 @fault(2, node=ROLES, length=LENGTHS)
-def reboot(shop: Shop, node: str, length: str) -> None:
+def reboot(shop: Installation, node: str, length: str) -> None:
     """The machine shuts down cleanly, but nobody has told Fizz."""
     name = shop.nodes[node]
     with shop.failing(name):
         end_program(shop, name, b"fizz\0daemon\0")
         end_program(shop, name, b"dockerd\0")
         shop.lab.power_off(name)
-        outlast(shop, name, length)
+        shop.outlast(name, length)
         shop.lab.boot(name)
 
 
 @fault(1.5, node=ROLES, program=("engine", "engine", "daemon"))
-def restart_program(shop: Shop, node: str, program: str) -> None:
+def restart_program(shop: Installation, node: str, program: str) -> None:
     name = shop.nodes[node]
     with shop.failing(name):
         end_program(shop, name, b"dockerd\0" if program == "engine" else b"fizz\0daemon\0")
@@ -64,14 +63,14 @@ def restart_program(shop: Shop, node: str, program: str) -> None:
 
 
 @fault(3, needs=("cluster",), node=ROLES, length=LENGTHS, direction=("both", "both", "in", "out"))
-def partition(shop: Shop, node: str, length: str, direction: str) -> None:
+def partition(shop: Installation, node: str, length: str, direction: str) -> None:
     """The customer still reaches both sides."""
     name = shop.nodes[node]
     others = ",".join(other for other in sorted(shop.fizz.nodes) if other != name)
     blocked = {"in": [f"{others}>{name}"], "out": [f"{name}>{others}"]}
     with shop.failing(name):
         shop.lab.act("partition", *blocked.get(direction, blocked["in"] + blocked["out"]))
-        outlast(shop, name, length)
+        shop.outlast(name, length)
         shop.lab.act("heal")
 
 
@@ -119,22 +118,7 @@ def backup_target_down(shop: Shop) -> None:
         shop.judge.wait(shop.commands_ended.is_set, FAILOVER_SECONDS)
 
 
-def outlast(shop: Shop, node: str, length: str) -> None:
-    """Waits while a node is off or cut off."""
-    if length == "brief" or not shop.is_cluster:
-        return
-    shop.judge.wait(lambda: shop.cluster.is_dead(node), FAILOVER_SECONDS)
-    dead_since = time.time()
-    can_fail_over = node in shop.servers.recent_database_nodes and shop.version.standby != "none"
-    if length == "borderline" and can_fail_over:
-        shop.judge.sleep(FAILOVER_SECONDS - 2)
-    elif length == "long":
-        has_taken_over = lambda: not can_fail_over or shop.servers.database_nodes() - {node}
-        is_done = lambda: has_taken_over() and dead_since + 10 < shop.customer.last_success()
-        shop.judge.wait(is_done, FAULT_SECONDS_MAX if can_fail_over else FAILOVER_SECONDS)
-
-
-def end_program(shop: Shop, node: str, command: bytes) -> None:
+def end_program(shop: Installation, node: str, command: bytes) -> None:
     """Ends one of a node's programs as its service manager would."""
 
     def is_program(pid: int) -> bool:

@@ -4,6 +4,7 @@ import time
 
 from application import MEMBER_VOLUME
 from image import load_image
+from installation import Installation
 from judge import Violation
 from shop import Shop
 from table import ROLES, Skipped, step
@@ -46,6 +47,32 @@ def power_off_for_maintenance(shop: Shop, node: str, with_others: bool = False) 
         shop.judge.sleep(MAINTENANCE_SECONDS) if has_data else shop.judge.wait(lambda: shop.cluster.is_dead(node))
     shop.lab.boot(node)
     shop.judge.wait(shop.cluster.is_whole)
+
+
+@step(1, needs=("cluster", "node reboot"), node=ROLES, count=("1", "1", "2"))
+def node_reboot(shop: Shop, node: str, count: str) -> None:
+    """A database that can't move stops meanwhile, but it loses no row."""
+    shop.plan_outage()
+    reboot_in_turn(shop, shop.nodes[node], int(count))
+    shop.expect_version()
+
+
+def reboot_in_turn(shop: Installation, first: str, count: int) -> None:
+    """Reboots so many nodes with `fizz node reboot`, which runs on a node that stays up."""
+    asked, *others = (node for node in shop.fizz.nodes if node != first)
+    boots = {node: shop.lab.boot_time(node) for node in [first, *others][:count]}
+    shop.lab.last_act = time.time()
+    with shop.exposed():
+        shop.fizz.must("node", "reboot", "--yes", *boots, node=asked)
+    if shop.has_fault:
+        return
+    shop.lab.refresh()
+    if stale := [node for node, boot in boots.items() if shop.lab.boot_time(node) in (boot, None)]:
+        raise Violation(5, f"`fizz node reboot` succeeded, but these nodes have not booted again: {stale}")
+    if closed := [it["name"] for it in shop.fizz.query("nodes", node=asked) or [] if it["availability"] != "open"]:
+        raise Violation(5, f"`fizz node reboot` succeeded, but these nodes take no containers: {closed}")
+    if not shop.has_all_servers():
+        raise Violation(5, f"`fizz node reboot` succeeded, but not each replica runs once; {shop.status()}")
 
 
 @step(1, needs=("cluster",))

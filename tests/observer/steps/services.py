@@ -1,5 +1,6 @@
 """Stopping, starting and scaling services."""
 
+from installation import Installation
 from judge import Violation
 from shop import Shop
 from table import step
@@ -112,7 +113,7 @@ def scale(shop: Shop, service: str, replicas: int) -> None:
 
 
 @step(1)
-def idle(shop: Shop) -> None:
+def idle(shop: Installation) -> None:
     with shop.exposed():
         shop.take_orders()
     if not shop.has_fault:

@@ -1,0 +1,38 @@
+"""The applications that the operator can run."""
+
+from dataclasses import dataclass
+
+import steps  # noqa: F401 (fills the shop's table)
+from ha_site.site import Site
+from ha_site.steps import SITE_KINDS
+from installation import Installation
+from shop import Shop
+from table import SHOP_KINDS, Table
+
+SHOP_SETUP = {
+    "start": ("cluster", "cluster", "cluster", "standalone"),
+    "standby": ("5m", "5m", "5m", "20s", "20s", "none"),
+    "sharing": ("unset", "unset", "unset", "per_replica", "per_replica", "per_node", "shared"),
+    "spread": ("no", "no", "yes"),
+    "snapshot": ("no", "yes"),
+    "backups": ("manual", "manual", "scheduled"),
+    "restart": ("always", "always", "unless-stopped", "unless-stopped", "unset"),
+}
+
+
+@dataclass(frozen=True)
+class Application:
+    name: str
+    installation: type[Installation]
+    kinds: Table
+    # The values of each setting that a seed draws once.
+    setup: dict[str, tuple[str, ...]]
+    # The share of the steps during which a fault strikes.
+    fault_share: float
+    # Whether its outages are measured. Those of the shop mostly last as long as the operator wants.
+    reports_outages: bool
+
+
+SHOP = Application("shop", Shop, SHOP_KINDS, SHOP_SETUP, fault_share=0.3, reports_outages=False)
+SITE = Application("site", Site, SITE_KINDS, {"start": ("cluster",)}, fault_share=0, reports_outages=True)
+APPLICATIONS = {application.name: application for application in (SHOP, SITE)}

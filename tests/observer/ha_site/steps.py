@@ -1,0 +1,157 @@
+"""The site's steps and faults. Those that are the same for the shop come from its files."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from command_line import hinted_commands
+from image import load_image
+from judge import Violation
+from steps import deployments, faults, nodes, services
+from table import Table
+
+from .project import Version
+from .site import Site
+
+SITE_KINDS = Table()
+step = SITE_KINDS.step
+fault = SITE_KINDS.fault
+
+# The node of the primary, of the synchronous standby, of the other standby, or of the floating address.
+ROLES = ("primary", "primary", "sync", "async", "holder")
+# Until the site answers without the node, over at once, or until the node is dead.
+LENGTHS = ("long", "long", "brief", "noticed")
+
+step(2)(deployments.rotate_secret)
+step(0.3)(services.idle)
+fault(3, node=ROLES, length=LENGTHS)(faults.power_cut)
+fault(2, node=ROLES, length=LENGTHS)(faults.reboot)
+fault(2, node=ROLES, length=LENGTHS, direction=("both",))(faults.partition)
+
+
+@step(2)
+def update_web(site: Site) -> None:
+    with site.exposed():
+        site.deploy(site.next_version())
+    site.expect_version()
+
+
+@step(2, what=("db", "db,etcd"))
+def update_database(site: Site, what: str) -> None:
+    kinds = what.split(",")
+    replace_servers(site, kinds, lambda: site.deploy(with_new_revisions(site, kinds)))
+
+
+@step(2, what=("web", "db"))
+def rollback(site: Site, what: str) -> None:
+    earlier = site.version
+    site.deploy(site.next_version() if what == "web" else with_new_revisions(site, [what]))
+    site.settles()
+    replace_servers(site, [what], lambda: site.fizz.must("rollback"))
+    site.edit_file(earlier)
+    site.version = earlier
+    site.expect_version()
+
+
+@step(2, what=("db", "etcd", "web", "all"))
+def restart(site: Site, what: str) -> None:
+    kinds = ["db", "etcd", "web"] if what == "all" else [what]
+    replace_servers(site, kinds, lambda: site.fizz.must("restart", *kinds))
+
+
+def with_new_revisions(site: Site, kinds: list[str]) -> Version:
+    return replace(site.version, **dict.fromkeys(kinds, next(site.numbers)))
+
+
+def replace_servers(site: Site, kinds: list[str], command: Callable[[], object]) -> None:
+    """Runs a command after which no earlier process of these services may be left."""
+    before = {server for server in site.servers.all() if server.kind in kinds}
+    with site.exposed():
+        command()
+    if not site.has_fault and (remaining := before & set(site.servers.all())):
+        raise Violation(5, f"the command succeeded, but these servers still run: {remaining}")
+
+
+@step(2, node=ROLES, members=("stop", "stop", "stay"))
+def drain(site: Site, node: str, members: str) -> None:
+    """The members can't leave their data, so they keep running unless the operator stops them."""
+    name = site.nodes[node]
+    options = ("--stop", "--yes") if members == "stop" else ()
+    with site.exposed():
+        result = site.fizz.must("drain", *options, name, accept=(0, nodes.SOME_REMAIN))
+    if not site.has_fault:
+        if result.status == 0 and (containers := site.cluster.containers_on(name)):
+            raise Violation(5, f"`{result.command}` succeeded, but these containers still run there: {containers}")
+        site.judge.expect(5, lambda: name not in site.holders.nodes(), f"{name} is drained, but keeps the address")
+        site.expect_service_without(name)
+    site.fizz.must("uncordon", name)
+    for words in hinted_commands(result.text):
+        if words[:1] == ["-p"] and words[2] == "start":
+            site.fizz.must(*words)
+
+
+@step(2)
+def move_address(site: Site) -> None:
+    with site.exposed():
+        move_address_to(site, next(node for node in site.fizz.nodes if node != site.nodes["holder"]))
+
+
+def move_address_to(site: Site, node: str) -> None:
+    result = site.fizz.must("address", "move", site.address, node)
+    if (holders := site.holders.nodes()) != [node]:
+        raise Violation(5, f"`{result.command}` succeeded, but these nodes have the address: {holders}")
+
+
+@step(1.5, needs=("node reboot",), node=ROLES, count=("1", "1", "2"))
+def node_reboot(site: Site, node: str, count: str) -> None:
+    nodes.reboot_in_turn(site, site.nodes[node], int(count))
+
+
+@fault(2, node=ROLES)
+def restart_daemon(site: Site, node: str) -> None:
+    faults.restart_program(site, node, "daemon")
+
+
+@fault(2, node=ROLES)
+def restart_engine(site: Site, node: str) -> None:
+    faults.restart_program(site, node, "engine")
+
+
+@fault(2, kind=("postgres", "db", "etcd", "web"), node=ROLES)
+def kill_process(site: Site, kind: str, node: str) -> None:
+    """`db` is Patroni. A node without a web server leaves the choice to another one."""
+    server = min(site.servers.of_kind(kind), key=lambda it: it.node != site.nodes[node])
+    site.lab.act_on(server.node, "kill", "-KILL", server.pid)
+
+
+@fault(1.5, node=ROLES, length=LENGTHS)
+def unplug(site: Site, node: str, length: str) -> None:
+    """Unlike in a partition, the node loses the customer and ARP, too."""
+    name = site.nodes[node]
+    chain = lambda hook: f"chain {hook}_side {{ type filter hook {hook} device eth0 priority 0; policy drop; }};"
+    site.holders.unplugged.add(name)
+    site.lab.act_on(name, "nft", f"table netdev cable {{ {chain('ingress')} {chain('egress')} }}")
+    site.outlast(name, length)
+    site.lab.act_on(name, "nft", "delete table netdev cable")
+    site.holders.unplugged.discard(name)
+
+
+@fault(2)
+def power_cut_primary_holder(site: Site) -> None:
+    """The node has both the primary and the floating address."""
+    if site.nodes["holder"] != site.nodes["primary"]:
+        move_address_to(site, site.nodes["primary"])
+        site.take_orders()
+    faults.power_cut(site, "primary", "long")
+
+
+@fault(1.5, node=ROLES)
+def replace_node(site: Site, node: str) -> None:
+    name = site.nodes[node]
+    site.lab.power_off(name)
+    site.fizz.nodes = [other for other in site.fizz.nodes if other != name]
+    site.outlast(name, "long")
+    site.insist(lambda: site.fizz.must("node", "rm", "--yes", name))
+    site.lab.erase_disk(name)
+    site.lab.boot(name)
+    load_image(site.lab, name)
+    site.insist(lambda: site.join(name))
