@@ -22,7 +22,7 @@ PACKAGES=(
     catatonit:catatonit runc:runc containerd:containerd ps:procps
     busybox:busybox-static openssl:openssl
     ip:iproute2 nft:nftables iptables:iptables
-    dig:bind9-dnsutils dnsmasq:dnsmasq-base age:age pebble:pebble
+    dig:bind9-dnsutils named:bind9 dnsmasq:dnsmasq-base age:age pebble:pebble
     rsync:rsync restic:restic rclone:rclone sqlite3:sqlite3 /usr/lib/postgresql:postgresql
     ssh:openssh-client /usr/sbin/sshd:openssh-server
     ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
@@ -123,6 +123,8 @@ DEEP=(
     cluster::contexts::a_context_skips
     # The simulator has the same faults for a floating address.
     lab::floating::
+    # The node's tests have the stages of a reboot and the choice of addresses, and fizz_dns changes a zone of BIND.
+    cluster::reboot::all_nodes cluster::http::dns_records::
 )
 
 running='' beside='' all='' e2e='' not_deep=() skipped=()

@@ -45,6 +45,7 @@ const PURE_FILES: &[&str] = &[
     "src/daemon/src/backup/data.rs",
     "src/daemon/src/backup/restore.rs",
     "src/daemon/src/containers/executor/request.rs",
+    "src/daemon/src/dns_records/plan.rs",
     "src/daemon/src/federation/gateway_config.rs",
     "src/daemon/src/http/routes.rs",
     "src/network/src/firewall/bridged.rs",

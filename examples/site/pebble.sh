@@ -5,6 +5,7 @@
 #     fizz cert account --email ops@example.com --directory https://ADDRESS:14000/dir --root DIRECTORY/server.pem
 #
 # ADDRESS is this machine's. All names lead to the address DEFAULT; pebble-challtestsrv(1) sets others, at port 8055.
+# To look names up at another server, set DNS_SERVER to its address and port.
 # Clients of the certificates trust DIRECTORY/root.pem. Run it on a node of a lab: it ends with the lab.
 set -euo pipefail
 directory=$1 address=$2 default=${3:-}
@@ -22,7 +23,7 @@ setsid -f pebble-challtestsrv -defaultIPv4 "$default" -defaultIPv6 '' -dns01 127
     -http01 '' -https01 '' -tlsalpn01 '' </dev/null >dns.log 2>&1
 # Without these variables it sleeps, refuses requests and reuses proofs at random, to try its clients.
 PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 \
-    setsid -f pebble -config pebble.json -dnsserver 127.0.0.1:8053 </dev/null >pebble.log 2>&1
+    setsid -f pebble -config pebble.json -dnsserver "${DNS_SERVER:-127.0.0.1:8053}" </dev/null >pebble.log 2>&1
 
 fetch() {
     curl -fsS --noproxy '*' --retry 300 --retry-delay 1 --retry-all-errors "$@" 2>curl.log || {

@@ -60,6 +60,11 @@ impl Assessment {
         self.add(subject, SubjectKind::Address, None, verdict);
     }
 
+    /// Adds a DNS zone.
+    pub(crate) fn dns_zone(&mut self, subject: String, verdict: Verdict) {
+        self.add(subject, SubjectKind::Dns, None, verdict);
+    }
+
     /// Adds a service or an import.
     pub(crate) fn member_of_project(
         &mut self,

@@ -16,6 +16,8 @@ mod confinement;
 mod connection;
 mod deploy;
 mod disclosure;
+#[doc(hidden)]
+pub mod dns_settings;
 pub mod events;
 mod exposition;
 mod extract;

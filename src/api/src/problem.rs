@@ -83,9 +83,9 @@ pub(super) enum ApiError {
         /// What to do.
         hint: String,
     },
-    /// A request about a floating address was refused.
+    /// A request was refused, and its route knows what to do.
     #[error("{detail}")]
-    Address {
+    Hinted {
         /// Why.
         detail: String,
         /// What to do.
@@ -275,7 +275,7 @@ impl ApiError {
             Self::Conflict(_) => (S::CONFLICT, K::Conflict, "invalid state", CHECK_STATE.into()),
             Self::ComposeProject { hint, .. } => compose_problem(hint),
             Self::BackupFailed(_) | Self::History(_) => failed_problem(NO_HINT),
-            Self::Address { hint, .. } => failed_problem(hint),
+            Self::Hinted { hint, .. } => failed_problem(hint),
             Self::Notification(_) => failed_problem(SEE_CHANNELS),
             Self::NoOtherNode => (S::CONFLICT, K::Conflict, "no other node", CREATE_CLUSTER.into()),
             Self::NoMesh => (S::CONFLICT, K::Conflict, "no mesh", ENABLE_MESH.into()),
@@ -416,10 +416,12 @@ fn not_found_problem(kind: &str, suggestion: Option<&str>) -> ProblemType {
             "channel" => "list channels with `fizz notify ls`".to_owned(),
             "neighbour" => "list neighbours with `fizz federation ls`".to_owned(),
             "floating address" => "list addresses with `fizz address ls`".to_owned(),
+            "DNS zone" => "list zones with `fizz dns provider ls`".to_owned(),
+            "job" => "deploy the job with `fizz up`, and name it as PROJECT/SERVICE".to_owned(),
             "silence" => "list silences with `fizz alert ls`".to_owned(),
             "notice" => "list notices with `fizz status`".to_owned(),
             "earlier copy" | "revert" => "list the copies with `fizz volume ls`".to_owned(),
-            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME, address:ADDRESS or `*`".to_owned(),
+            "subject" => "use PROJECT, PROJECT/SERVICE, node:NAME, volume:NAME, certificate:HOST, channel:NAME, neighbour:NAME, address:ADDRESS, dns:ZONE or `*`".to_owned(),
             "certificate" => "list certificates with `fizz cert ls`".to_owned(),
             "node" => "list nodes with `fizz nodes`".to_owned(),
             "label" => "list labels with `fizz node inspect`".to_owned(),

@@ -28,6 +28,8 @@ mod event_loop;
 mod evidence;
 mod federation;
 mod floating;
+mod dns_records;
+mod reboot;
 mod history;
 mod hook;
 mod host;

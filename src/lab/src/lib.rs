@@ -19,6 +19,7 @@ pub mod model;
 pub mod namespaces;
 pub mod node_state;
 pub mod process;
+mod reboot;
 pub mod record;
 mod resolver;
 pub mod spawn;

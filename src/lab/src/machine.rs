@@ -1,6 +1,7 @@
 //! `fizz lab machine`: the init process of a node, started in new namespaces. It sets the namespaces up like a machine,
 //! starts the runtime and the daemon, and reaps processes that have ended. When it is killed, the kernel kills all
-//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which keeps its namespace alive and runs the [`resolver`].
+//! processes of the node (pid_namespaces(7)). The switch has such a process, too, which keeps its namespace alive, runs the [`resolver`],
+//! and [reboots](reboot) nodes.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -21,6 +22,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     cgroups,
     model::{LabName, LabNode, Role},
+    reboot,
     record::{LabPaths, LabRecord},
     resolver,
     spawn::{empty_log, own_binary, search_path},
@@ -45,9 +47,17 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
     let paths = LabPaths::new(name);
     match role {
         Role::Switch => {
-            if let Err(error) = resolver::serve().await {
-                log(&format!("the resolver has failed: {error}"));
-            }
+            let resolve = async {
+                if let Err(error) = resolver::serve().await {
+                    log(&format!("the resolver has failed: {error}"));
+                }
+            };
+            let serve_reboots = async {
+                if let Err(error) = reboot::serve(&paths).await {
+                    log(&format!("nodes can't reboot: {error}"));
+                }
+            };
+            tokio::join!(resolve, serve_reboots);
             std::future::pending().await
         }
         Role::Wan(number) => wan::carry(&paths, number).await,
@@ -71,6 +81,7 @@ fn set_up_namespaces(paths: &LabPaths, node: LabNode, record: LabRecord) -> Resu
     sethostname(node.to_string()).map_err(failed("can't set the host name"))?;
     cgroups::create_and_enter(&paths.name, node)?;
     mount_run(&paths.node_run_dir(node)).map_err(Error::io("can't mount /run"))?;
+    reboot::install_command(paths, node).map_err(Error::io("can't install `reboot`"))?;
     resolver::select(record.number).map_err(Error::io("can't replace /etc/resolv.conf"))?;
     for dir in record.runtime.private_dirs() {
         mount_private_dir(Path::new(dir)).map_err(Error::io(format!("can't mount {dir}")))?;

@@ -20,16 +20,20 @@ use super::{
 /// The interval of checking a process that was just started.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The directory in a node with the programs that replace those of the machine.
+pub(crate) const NODE_PROGRAMS: &str = "/run/fizz-lab-bin";
+
 /// The path of this binary. It is valid even if the file was replaced or deleted.
 pub(crate) fn own_binary() -> PathBuf {
     let path = std::env::current_exe().ok().filter(|path| path.is_file());
     path.unwrap_or_else(|| "/proc/self/exe".into())
 }
 
-/// The `PATH` of a node's programs: the caller's, then the usual directories of root, which sudo may have removed, then
+/// The `PATH` of a node's programs: its own, the caller's, the usual directories of root, which sudo may have removed, and
 /// this binary's directory, for a `fizz` that is not installed.
 pub fn search_path() -> std::ffi::OsString {
-    let mut path = std::env::var_os("PATH").unwrap_or_default();
+    let mut path = std::ffi::OsString::from(format!("{NODE_PROGRAMS}:"));
+    path.push(std::env::var_os("PATH").unwrap_or_default());
     path.push(":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
     if let Some(dir) = own_binary().parent() {
         path.push(":");

@@ -1,7 +1,24 @@
 //! Validation of node labels.
 
+use std::net::IpAddr;
+
 /// The maximum length of a value.
 const VALUE_BYTES_MAX: usize = 256;
+
+/// The label with the addresses at which visitors reach a node.
+#[doc(hidden)]
+pub const PUBLIC_ADDRESS_LABEL: &str = "fizz.public-address";
+
+/// Parses the value of [`PUBLIC_ADDRESS_LABEL`].
+#[doc(hidden)]
+pub fn parse_public_addresses(value: &str) -> Result<Vec<IpAddr>, String> {
+    let parts = value.split(',').filter(|_| value != "none");
+    parts.map(|part| part.trim().parse()).collect::<Result<_, _>>().map_err(|_| {
+        format!(
+            "label `{PUBLIC_ADDRESS_LABEL}` must be `none`, or IP addresses separated by commas"
+        )
+    })
+}
 
 /// Checks the key of a label, and its value if there is one.
 pub fn check_label(key: &str, value: Option<&str>) -> Result<(), String> {
@@ -17,6 +34,7 @@ pub fn check_label(key: &str, value: Option<&str>) -> Result<(), String> {
                 "the value of label `{key}` is over {VALUE_BYTES_MAX} bytes or is not plain text: shorten it"
             ))
         }
+        Some(value) if key == PUBLIC_ADDRESS_LABEL => parse_public_addresses(value).map(drop),
         Some(_) | None => Ok(()),
     }
 }
@@ -34,5 +52,14 @@ mod tests {
         }
         assert!(check_label(&"k".repeat(129), None).is_err());
         assert!(check_label("k", Some(&"v".repeat(257))).is_err());
+    }
+
+    #[test]
+    fn the_public_address_is_a_list_of_addresses_or_none() {
+        assert_eq!(parse_public_addresses("none"), Ok(vec![]));
+        assert_eq!(parse_public_addresses("192.0.2.1, 2001:db8::1").unwrap().len(), 2);
+        for value in ["", "example.com", "192.0.2.1/32"] {
+            assert!(check_label(PUBLIC_ADDRESS_LABEL, Some(value)).is_err(), "{value}");
+        }
     }
 }

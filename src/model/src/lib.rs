@@ -2,6 +2,7 @@
 
 mod access;
 mod access_token;
+mod address;
 mod login_code;
 mod blob;
 mod budget;
@@ -28,6 +29,7 @@ pub mod url;
 
 pub use access::{AccessRole, ProjectPattern, ProjectSelector};
 pub use access_token::{AccessToken, CaFingerprint};
+pub use address::is_public_address;
 pub use blob::{BlobDigest, InvalidDigest};
 pub use budget::Budget;
 pub use causes::with_causes;
@@ -42,7 +44,7 @@ pub use id::{
     InvalidName, LinkId, NeighbourName, NodeId, NodeName, ProjectName, PublicKey, SecretName,
     SecretVersion, SecretsLockId, ServiceKey, ServiceName, Slot, TemplateHash, TokenId,
 };
-pub use label::check_label;
+pub use label::{PUBLIC_ADDRESS_LABEL, check_label, parse_public_addresses};
 pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent, NodeState};
 pub use local_resource::{LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path};
 pub use login_code::{InvalidLoginCode, LoginCode};

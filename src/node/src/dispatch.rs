@@ -13,10 +13,12 @@ use super::{
         migrate::migrate,
         rollout::{RollbackData, control_rollout, roll_back},
     },
+    dns::change_dns,
     federation::requests::change_federation,
     membership::{admit, readmit, remove_node, rotate_cluster_key, set_labels},
     notifications::change_channel,
     placement::{rebalance::rebalance, services::explain},
+    reboot::change_reboot,
     secrets::{
         locking::lock_secrets,
         requests::{put_secret, rotate_secret},
@@ -60,6 +62,11 @@ impl Node {
                 let view = self.view();
                 upgrade(&mut self.store, *request, &view, now)
             }
+            Request::Reboot(request) => {
+                let view = self.view();
+                change_reboot(&mut self.store, *request, &view, now)
+            }
+            Request::Dns(zone, request) => change_dns(store, zone, *request, now),
             Request::Record(request) => write_record(store, *request, now),
             Request::CreateGrant(name, grant) => {
                 write_record(store, RecordRequest::grant(name, Some(*grant)), now)

@@ -13,6 +13,8 @@ mod console;
 mod data;
 mod deployments;
 mod dispatch;
+#[doc(hidden)]
+pub mod dns;
 mod effect;
 mod event;
 mod federation;
@@ -28,6 +30,8 @@ mod notifications;
 mod placement;
 mod preflight;
 mod projects;
+#[doc(hidden)]
+pub mod reboot;
 mod refusal;
 mod request;
 mod response;

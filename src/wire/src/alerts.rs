@@ -71,6 +71,10 @@ text_enum! {
         TaskFailed = "task_failed",
         /// A floating address has no working holder, or a node can't hold it.
         AddressFailing = "address_failing",
+        /// The records of a DNS zone can't be updated, or a host has records that Fizz did not create.
+        DnsFailing = "dns_failing",
+        /// A rolling reboot has stopped at a failure.
+        RebootFailed = "reboot_failed",
     }
 }
 
@@ -94,7 +98,7 @@ pub struct Alert {
     /// Its severity.
     pub severity: AlertSeverity,
     /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST`, `channel:NAME`,
-    /// `neighbour:NAME` or `address:ADDRESS`.
+    /// `neighbour:NAME`, `address:ADDRESS` or `dns:ZONE`.
     pub subject: String,
     /// The project that it belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,6 +155,8 @@ text_enum! {
         Redundancy = "redundancy",
         /// A floating address.
         Address = "address",
+        /// A DNS zone with a provider.
+        Dns = "dns",
     }
 }
 
@@ -193,7 +199,7 @@ pub struct Status {
     /// The verdict, as a sentence without its full stop.
     #[serde(default)]
     pub headline: String,
-    /// All nodes, services, imports and floating addresses, and whatever else has a problem.
+    /// All nodes, services, imports, floating addresses and DNS zones, and whatever else has a problem.
     #[serde(default)]
     pub subjects: Vec<Subject>,
 }

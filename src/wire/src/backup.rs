@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 6;
+pub const BACKUP_VERSION: u32 = 7;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -69,6 +69,9 @@ pub struct Backup {
     /// The floating addresses. Since version 6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, SavedAddress>,
+    /// The providers of DNS zones. Since version 7.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dns_providers: BTreeMap<String, super::SetDnsProvider>,
 }
 
 /// A notification channel.

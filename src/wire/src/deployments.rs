@@ -171,6 +171,9 @@ pub struct Plan {
     /// The imports from other clusters that change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imports: Vec<ImportPlan>,
+    /// The records that new hosts get at DNS providers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dns_records: Vec<super::PlannedDnsRecord>,
 }
 
 /// The change of an import.

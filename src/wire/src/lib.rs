@@ -7,6 +7,8 @@
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
 mod addresses;
+mod dns_providers;
+mod reboot;
 mod alerts;
 mod anonymous_volumes;
 mod backup;
@@ -83,6 +85,10 @@ pub use deployments::{
     PlannedAction, RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack,
     ServicePlan, TiedService,
 };
+pub use dns_providers::{
+    AdoptDnsRecords, DnsHost, DnsProvider, DnsSettings, DnsTargets, DnsZoneState, PlannedDnsRecord,
+    SetDnsProvider,
+};
 pub use doctor::{
     BypassedRule, Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck,
     PeerCheckQuery,
@@ -111,6 +117,7 @@ pub use mesh::{MeshDriver, NameAnswer, NameOutcome, NameRecord, NodeMesh, Record
 pub use nodes::{Admission, Availability, Link, Node, NodeAvailability, NodeState};
 pub use operation::{Operation, OperationKind};
 pub use problem::{Problem, ProblemKind};
+pub use reboot::{NodeReboot, Reboot, RebootStage, RebootState, StartReboot};
 pub use rollouts::{
     ChangeKind, Explanation, Migrate, Move, NodeVerdict, Rebalance, ReplicaPlace, Revision,
     RevisionChange, Rollback, RolloutAction, RolloutVerb,

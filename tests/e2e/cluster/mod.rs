@@ -29,6 +29,7 @@ pub(crate) mod nodes;
 mod paused_passes;
 mod primary;
 mod recipes;
+mod reboot;
 mod replica_data;
 mod replicas;
 mod scrapes;

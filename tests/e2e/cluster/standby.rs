@@ -90,7 +90,7 @@ fn stops_and_drains_lose_no_row_although_the_regular_copies_are_old() {
 }
 
 /// The node and the time of a copy that is ready to take over from an owner.
-fn ready_copy(shop: &Shop, owner: &str) -> Option<(String, u64)> {
+pub(super) fn ready_copy(shop: &Shop, owner: &str) -> Option<(String, u64)> {
     let volumes = shop.nodes.run_json(owner, &["volume", "ls"]);
     let mut volumes = volumes.as_array()?.iter();
     let volume = volumes.find(|it| it["name"] == "shop_data" && it["node_name"] == owner)?;

@@ -218,7 +218,7 @@ fn a_floating_address_outlives_its_node() {
     });
     site.lab.shell("a", "fizz uncordon a");
     a_restart_keeps_connections(&site, "c");
-    a_partition_makes_no_second_holder(&site, "c");
+    a_partition_leaves_one_holder_in_the_majority(&site, "c");
 
     site.lab.run(&["pause", "c"]);
     site.expect_takeover("c");
@@ -300,13 +300,14 @@ fn a_restart_keeps_connections(site: &Site, node: &str) {
     assert!(lab.shell(CLIENT, &ask).contains("401"), "the API's certificate has the address");
 }
 
-fn a_partition_makes_no_second_holder(site: &Site, node: &str) {
+fn a_partition_leaves_one_holder_in_the_majority(site: &Site, node: &str) {
     let lab = &site.lab;
     // The lab's partitions drop IP packets, so ARP still works.
     lab.run(&["partition", "a,b/c,d"]);
-    lab.wait_until("the status has the problem", |_| {
-        assert_eq!((site.holders(site.v4), site.holders(site.v6)), (vec![node], vec![node]));
-        site.problems("a").contains("is on an unreachable node")
+    lab.wait_until("the majority has the addresses", |_| {
+        let holders = [site.holders(site.v4), site.holders(site.v6)];
+        assert!(holders.iter().all(|nodes| nodes.len() < 2), "{holders:?}");
+        holders.iter().all(|nodes| nodes.len() == 1 && nodes[0] != node)
     });
     lab.run(&["heal"]);
     site.move_to(node);

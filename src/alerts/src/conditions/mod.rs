@@ -1,7 +1,8 @@
-//! Gives every subject its state. Ordinary operations, such as rollouts, drains and upgrades, cause no problem.
+//! Gives every subject its state. Ordinary operations, such as rollouts, drains, upgrades and reboots, cause no problem.
 
 mod addresses;
 mod data;
+mod dns;
 mod federation;
 mod groups;
 mod nodes;
@@ -32,9 +33,10 @@ pub fn assess(
 ) -> Assessment {
     let mut assessment = Assessment::default();
     let index = ClusterIndex::new(view);
-    nodes::assess(view, &index.moving, &mut assessment);
+    nodes::assess(view, &index.moving, now, &mut assessment);
     assessment.own_problems(view.me, nodes::own_problems(view, facts, evidence));
     assessment.problems(nodes::failed_upgrade(view));
+    assessment.problems(nodes::failed_reboot(view, now));
     services::assess(view, &index, evidence, now, &mut assessment);
     groups::assess(view, &mut assessment);
     routes::assess(view, evidence, &mut assessment);
@@ -42,6 +44,7 @@ pub fn assess(
     assessment.problems(notices(view));
     federation::assess(view, evidence, now, &mut assessment);
     addresses::assess(view, &mut assessment);
+    dns::assess(view, now, &mut assessment);
     assessment.problems(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     assessment.problems(failing_channels(view));
     assessment

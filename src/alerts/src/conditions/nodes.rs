@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::{Availability, ContainerRecord};
 use fizz_doctor::Severity;
 use fizz_model::{CLOCK_ERROR_MAX, Millis, NodeId, ServiceKey, WallTime};
-use fizz_node::{NodeView, RuntimeStatus, UpgradeBlocker, UpgradeStep};
+use fizz_node::{NodeView, RuntimeStatus, UpgradeBlocker, UpgradeStep, reboot::RebootState};
 use fizz_wire::AlertKind;
 
 use crate::{
@@ -21,12 +21,20 @@ const BLOCKED_TIME_MAX: Millis = Millis::from_secs(5);
 const MAINTENANCE_TIME_MAX: Millis = Millis::from_secs(3_600);
 
 /// `moving` has the services whose data is being moved.
-pub(super) fn assess(view: &NodeView, moving: &BTreeSet<&ServiceKey>, assessment: &mut Assessment) {
+pub(super) fn assess(
+    view: &NodeView,
+    moving: &BTreeSet<&ServiceKey>,
+    now: WallTime,
+    assessment: &mut Assessment,
+) {
     let upgrade_step = view.state.upgrade().map(|upgrade| view.upgrade_step(upgrade));
     for (id, record) in view.state.members() {
         let node = Member { view, id, name: record.name.as_str() };
         let is_draining = record.settings.availability == Availability::Draining;
-        let verdict = if view.is_dead(id) {
+        // A reboot has deadlines of its own, and its failure is a problem.
+        let verdict = if view.is_rebooting(id, now) {
+            Verdict::Changing("it is being rebooted".to_owned(), None)
+        } else if view.is_dead(id) {
             node.dead().critical_if(!is_draining || !node.running().is_empty()).into()
         } else if upgrade_step == Some(UpgradeStep::Node(id)) {
             node.upgrading()
@@ -34,6 +42,8 @@ pub(super) fn assess(view: &NodeView, moving: &BTreeSet<&ServiceKey>, assessment
             let deadline =
                 Deadline { limit: STEP_TIME_MAX, progress: <_>::default(), overdue: node.dead() };
             Verdict::changing("it does not answer probes".to_owned(), deadline)
+        } else if let Some(summary) = node.reboot_summary() {
+            Verdict::Changing(summary, None)
         } else if is_draining {
             node.draining(moving)
         } else {
@@ -69,6 +79,16 @@ impl Member<'_> {
             "it does not answer probes: its machine, its network or its daemon is down",
             format!("start it again; if it is gone for good, run `fizz node rm {}`", self.name),
         )
+    }
+
+    /// What it waits for before or after a reboot.
+    fn reboot_summary(&self) -> Option<String> {
+        let progress =
+            self.view.state.node_reboots().get(&self.id).filter(|it| !it.stage.has_ended())?;
+        Some(match progress.detail.as_str() {
+            "" => "it is being rebooted".to_owned(),
+            awaited => format!("its reboot waits for {awaited}"),
+        })
     }
 
     fn upgrading(&self) -> Verdict {
@@ -133,6 +153,19 @@ pub(super) fn failed_upgrade(view: &NodeView) -> Option<Condition> {
     Some(
         Condition::new(AlertKind::UpgradeFailed, format!("node:{name}"), "upgrade", title)
             .because(&*why, hint),
+    )
+}
+
+pub(super) fn failed_reboot(view: &NodeView, now: WallTime) -> Option<Condition> {
+    let RebootState::Failed(node, why) = view.reboot_state(view.state.reboot()?, now) else {
+        return None;
+    };
+    let name = view.name_of(node);
+    let title = format!("the reboot has stopped at node {name}");
+    let hint = "run `fizz node reboot` again with the remaining nodes, or end it with `fizz node reboot --abort`";
+    Some(
+        Condition::new(AlertKind::RebootFailed, format!("node:{name}"), "reboot", title)
+            .because(why, hint),
     )
 }
 

@@ -69,8 +69,7 @@ async fn admit(
         Trust::Trusted => Vec::new(),
         Trust::Confined => find_violations(app, project, &request, spec).await?,
     };
-    let opened_routes =
-        spec.map(|spec| render::opened_routes(&app.backend.view(), spec)).unwrap_or_default();
+    let exposure = spec.map(|spec| exposure_of(app, spec)).unwrap_or_default();
     if parsed_compose.is_some() {
         request.model = Value::Null;
     }
@@ -114,11 +113,23 @@ async fn admit(
     planned.errors.extend(violations);
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
-    plan.routes = opened_routes;
+    (plan.routes, plan.dns_records) = exposure;
     plan.data.extend(other_options.into_iter().flatten());
     let warnings = routes_warning.into_iter().chain(placeholders_warning).chain(warnings);
     plan.warnings.extend(warnings.map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
+}
+
+/// The routes that a project opens, and the DNS records that it gets.
+fn exposure_of(
+    app: &App,
+    spec: &Arc<ProjectSpec>,
+) -> (Vec<wire::HttpRoute>, Vec<wire::PlannedDnsRecord>) {
+    let view = app.backend.view();
+    (
+        render::opened_routes(&view, spec),
+        render::planned_dns_records(&view, spec, (app.backend.clock)().wall),
+    )
 }
 
 /// Adds to a request the volumes that exist already, and the host ports and container names that programs other than

@@ -42,6 +42,7 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
         unplaced: planned.unplaced.into_iter().map(plan_error).collect(),
         warnings: planned.warnings.into_iter().map(plan_error).collect(),
         routes: vec![],
+        dns_records: vec![],
         imports: planned.imports.into_iter().map(import_plan).collect(),
         data: planned.data.into_iter().map(super::data::data_change).collect(),
     }

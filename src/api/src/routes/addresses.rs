@@ -167,7 +167,7 @@ fn with_hint(refusal: Refusal) -> ApiError {
 }
 
 fn conflict(detail: String, hint: &str) -> ApiError {
-    ApiError::Address { detail, hint: hint.to_owned() }
+    ApiError::Hinted { detail, hint: hint.to_owned() }
 }
 
 fn parse_address(text: &str) -> ApiResult<IpAddr> {

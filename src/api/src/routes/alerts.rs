@@ -197,6 +197,7 @@ fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
         (Some(("address", name)), _) => {
             view.all_floating().any(|it| it.address.to_string() == name)
         }
+        (Some(("dns", name)), _) => view.dns_zones().any(|zone| zone.name.as_str() == name),
         (Some(("certificate", name)), _) => {
             render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
         }

@@ -19,6 +19,8 @@ mod containers;
 mod data;
 mod deployments;
 mod doctor;
+mod dns_providers;
+mod reboot;
 mod events;
 pub(crate) mod federation;
 pub(crate) mod firewall;
@@ -84,9 +86,11 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(channels::routes());
     table.extend(http());
     table.extend(addresses::routes());
+    table.extend(dns_providers::routes());
     table.extend(federation::routes());
     table.extend(secrets());
     table.extend(upgrade::routes());
+    table.extend(reboot::routes());
     table.extend(meta());
     table
 }

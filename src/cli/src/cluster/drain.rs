@@ -20,7 +20,7 @@ use crate::{
     deployment::data_plan,
     error::CliError,
     invocation::Invocation,
-    networking::address::wait_for_handovers,
+    networking::{address::wait_for_handovers, dns_provider::wait_for_records},
     output::{
         progress_display::ProgressDisplay,
         progress_row::{Row, Severity},
@@ -135,6 +135,7 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
                 wait_for_last_copies(invocation, project, std::slice::from_ref(service)).await?;
             }
             let have_addresses_left = wait_for_handovers(invocation, &node.name).await?;
+            wait_for_records(invocation, &node.name).await?;
             if drain.unmovable.is_empty() && have_addresses_left {
                 output.note(&format!(
                     "Node `{0}` is drained; run `fizz uncordon {0}` to schedule containers on it again.",

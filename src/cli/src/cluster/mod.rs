@@ -8,6 +8,7 @@ pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod nodes;
 pub(crate) mod rebalance;
+mod reboot;
 pub(crate) mod restore;
 pub(crate) mod tokens;
 pub(crate) mod upgrade;

@@ -48,6 +48,8 @@ pub(crate) enum NodeCommand {
     Inspect(InspectArgs),
     /// Set (`key=value`) or remove (`key-`) node labels
     Label(LabelArgs),
+    /// Drain and reboot nodes, one at a time
+    Reboot(super::reboot::RebootArgs),
     /// Remove nodes from the cluster and rotate the cluster key
     #[command(visible_alias = "remove")]
     Rm(RmArgs),
@@ -125,6 +127,7 @@ pub(crate) async fn node(invocation: &Invocation, command: NodeCommand) -> Resul
         NodeCommand::Ls(args) => nodes(invocation, args).await,
         NodeCommand::Inspect(args) => inspect(invocation, &args).await,
         NodeCommand::Label(args) => change_labels(invocation, args).await,
+        NodeCommand::Reboot(args) => super::reboot::reboot(invocation, args).await,
         NodeCommand::Rm(args) => rm(invocation, &args).await,
     }
 }

@@ -1,6 +1,9 @@
 //! The section `Data:` of a plan: what a command does to data, and the confirmation that this needs on a terminal.
 
-use std::io::{self, IsTerminal};
+use std::{
+    collections::BTreeSet,
+    io::{self, IsTerminal},
+};
 
 use fizz_client::Route;
 use fizz_wire::{Data, DataChange, DataEffect, DataKind, DataState, Node};
@@ -13,6 +16,7 @@ use crate::{
         format::{ago, now},
         styled,
     },
+    projects::{deployments, force::is_in_group},
 };
 
 /// The recorded data of a project, or of all. A daemon of version 0.2 has no records.
@@ -101,10 +105,17 @@ pub(crate) async fn confirm_departure(
     yes: bool,
 ) -> Result<(), CliError> {
     let all = list_data(invocation, None).await?;
-    let changes = on_node(invocation, &all, node).await?.into_iter().map(|data| {
+    let lost = on_node(invocation, &all, node).await?;
+    let members = group_members(invocation, &lost).await;
+    let changes = lost.into_iter().map(|data| {
+        let is_member = |service: &String| members.contains(&(data.project.clone(), service.clone()));
         let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
         let waits = "waits until you restore, adopt or reset it";
         let consequence = match has_others || data.kind == DataKind::AnonymousVolume {
+            _ if !data.services.is_empty() && data.services.iter().all(is_member) => format!(
+                "its member of {} starts empty once the others are healthy and a node is free for it",
+                users(data)
+            ),
             true if data.replicas.is_empty() => format!("{} continues without it", users(data)),
             true => format!("{} {waits}", data.replicas.join(", ")),
             false => format!("{} {waits}", users(data)),
@@ -112,6 +123,18 @@ pub(crate) async fn confirm_departure(
         change(data, DataEffect::LeftBehind, format!("stays on {}; {consequence}", data.node_name))
     });
     show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
+}
+
+/// The services of the data's projects that are in a group, each with its project.
+async fn group_members(invocation: &Invocation, data: &[&Data]) -> BTreeSet<(String, String)> {
+    let mut members = BTreeSet::new();
+    for project in data.iter().map(|it| &it.project).collect::<BTreeSet<_>>() {
+        // A project that was taken down has no members.
+        let Ok(deployment) = deployments::get(&invocation.client, project).await else { continue };
+        let own = deployment.services.into_iter().filter(is_in_group);
+        members.extend(own.map(|service| (project.clone(), service.name)));
+    }
+    members
 }
 
 /// The lines of the section. None if nothing happens to data.

@@ -62,6 +62,10 @@ pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -
     lines.extend(
         plan.routes.iter().map(|route| marked_line(colour, GREEN, '+', &route_text(route))),
     );
+    lines.extend(plan.dns_records.iter().map(|record| {
+        let text = format!("DNS record {} -> {}", record.host, record.addresses.join(", "));
+        marked_line(colour, GREEN, '+', &text)
+    }));
     if !plan.orphans.is_empty() {
         lines.push(format!(
             "  orphaned services are kept: {} (remove them with --remove-orphans)",

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use fizz_client::Route;
 use fizz_wire::{NameAnswer, NameOutcome};
 
+use super::dns_provider::{self, ProviderCommand};
 use crate::{
     containers,
     error::CliError,
@@ -16,6 +17,9 @@ use crate::{
 pub(crate) enum DnsCommand {
     /// Show what a name resolves to for a container or a node
     Query(QueryArgs),
+    /// Manage the public DNS records of routes
+    #[command(subcommand)]
+    Provider(ProviderCommand),
 }
 
 /// `fizz dns query`.
@@ -38,7 +42,13 @@ pub(crate) struct QueryArgs {
 
 /// `fizz dns`.
 pub(crate) async fn dns(invocation: &Invocation, command: DnsCommand) -> Result<(), CliError> {
-    let DnsCommand::Query(args) = &command;
+    match command {
+        DnsCommand::Query(args) => query(invocation, &args).await,
+        DnsCommand::Provider(command) => dns_provider::run(invocation, command).await,
+    }
+}
+
+async fn query(invocation: &Invocation, args: &QueryArgs) -> Result<(), CliError> {
     let mut route = Route::new(&["names", &args.name]).with_optional("kind", args.kind.as_ref());
     if let Some(service) = &args.from {
         let project = invocation.project_name()?;

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod certificates;
 pub(crate) mod dns;
+pub(crate) mod dns_provider;
 pub(crate) mod federation;
 pub(crate) mod forward;
 pub(crate) mod http;

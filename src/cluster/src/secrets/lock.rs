@@ -91,6 +91,7 @@ pub fn secrets_lock_records(
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
         | SecretPath::Channel(_)
+        | SecretPath::DnsProvider(_)
         | SecretPath::PastVersion(..) => None,
     })
 }

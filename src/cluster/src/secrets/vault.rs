@@ -109,6 +109,11 @@ enum Plaintext<'a> {
         name: &'a str,
         value: &'a [u8],
     },
+    DnsProvider {
+        cluster: &'a str,
+        name: &'a str,
+        value: &'a [u8],
+    },
 }
 
 /// Seals values to one age identity, and opens them.
@@ -219,7 +224,8 @@ impl Vault {
             | Plaintext::External { value, .. }
             | Plaintext::Certificate { value, .. }
             | Plaintext::AcmeAccount { value, .. }
-            | Plaintext::Channel { value, .. } => value,
+            | Plaintext::Channel { value, .. }
+            | Plaintext::DnsProvider { value, .. } => value,
         };
         let expected = encode(&self.plaintext(path, value)?, decrypted.len())?;
         if *expected == *decrypted {
@@ -257,6 +263,9 @@ impl Vault {
             }
             SecretPath::AcmeAccount => Plaintext::AcmeAccount { cluster, value },
             SecretPath::Channel(name) => Plaintext::Channel { cluster, name: name.as_str(), value },
+            SecretPath::DnsProvider(zone) => {
+                Plaintext::DnsProvider { cluster, name: zone.as_str(), value }
+            }
             SecretPath::Lock(_) => return Err(VaultError::WrongPath),
             SecretPath::External(scope, name)
             | SecretPath::PastVersion(MountedSecret::External(scope, name), _) => {
@@ -319,9 +328,9 @@ impl Plaintext<'_> {
                 cluster.len() + project.len() + key.len()
             }
             Self::Registry { cluster, registry, .. } => cluster.len() + registry.len(),
-            Self::Certificate { cluster, name, .. } | Self::Channel { cluster, name, .. } => {
-                cluster.len() + name.len()
-            }
+            Self::Certificate { cluster, name, .. }
+            | Self::Channel { cluster, name, .. }
+            | Self::DnsProvider { cluster, name, .. } => cluster.len() + name.len(),
             Self::JoinToken { cluster, .. }
             | Self::ClusterKey { cluster, .. }
             | Self::AcmeAccount { cluster, .. } => cluster.len(),

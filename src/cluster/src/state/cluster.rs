@@ -362,6 +362,13 @@ impl ClusterState {
         self.upgrades().get(&())
     }
 
+    /// The last requested rolling reboot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reboot(&self) -> Option<&Arc<super::RebootRecord>> {
+        self.reboots().get(&())
+    }
+
     /// Where the web console is published, if it is.
     #[must_use]
     pub fn console(&self) -> Option<&Arc<super::ConsoleRecord>> {

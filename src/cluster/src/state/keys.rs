@@ -63,6 +63,11 @@ pub(super) enum RecordKeyEncoding {
     Replicas(String, String),
     Floating(IpAddr),
     Claim(IpAddr, u128),
+    DnsProvider(String),
+    DnsCredentials(String),
+    DnsStatus(String),
+    Reboot,
+    NodeReboot(u128),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,23 +101,7 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Revision(key) => {
                 Self::Revision(key.project.to_string(), key.version, key.content.0)
             }
-            RecordKey::Secret(SecretPath::Project(project, key)) => {
-                Self::ProjectSecret(project.to_string(), key.clone())
-            }
-            RecordKey::Secret(SecretPath::Registry(registry)) => {
-                Self::RegistrySecret(registry.clone())
-            }
-            RecordKey::Secret(SecretPath::JoinToken(id)) => Self::Token(id.0),
-            RecordKey::Secret(SecretPath::ClusterKey(epoch, node)) => {
-                Self::ClusterKey(*epoch, node.0)
-            }
-            RecordKey::Secret(SecretPath::External(scope, name)) => {
-                Self::ExternalSecret(scope.into(), name.to_string())
-            }
-            RecordKey::Secret(SecretPath::PastVersion(secret, version)) => {
-                Self::PastSecretVersion(secret.into(), version.0)
-            }
-            RecordKey::Secret(SecretPath::Lock(lock)) => Self::Lock(lock.0),
+            RecordKey::Secret(path) => path.into(),
             RecordKey::Container(id) => Self::Container(id.0),
             RecordKey::IpAllocation(allocation) => {
                 Self::IpAllocation(allocation.address, allocation.container.0)
@@ -120,12 +109,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Upgrade => Self::Upgrade,
             RecordKey::Grant(name) => Self::Grant(name.to_string()),
             RecordKey::Certificate(key) => Self::Certificate(key.into()),
-            RecordKey::Secret(SecretPath::Certificate(key)) => Self::CertificateSecret(key.into()),
-            RecordKey::Secret(SecretPath::AcmeAccount) => Self::AcmeAccount,
             RecordKey::Volume(name) => Self::Volume(name.clone()),
             RecordKey::Data(key) => Self::Data(key.name.clone(), key.node.0),
             RecordKey::Channel(name) => Self::Channel(name.to_string()),
-            RecordKey::Secret(SecretPath::Channel(name)) => Self::ChannelSecret(name.to_string()),
             RecordKey::Delivery(key) => Self::Delivery(key.channel.to_string(), key.alert.clone()),
             RecordKey::Silence(subject) => Self::Silence(subject.clone()),
             RecordKey::Console => Self::Console,
@@ -154,11 +140,40 @@ impl From<&RecordKey> for RecordKeyEncoding {
             }
             RecordKey::Floating(address) => Self::Floating(*address),
             RecordKey::Claim(key) => Self::Claim(key.address, key.node.0),
+            RecordKey::DnsProvider(zone) => Self::DnsProvider(zone.to_string()),
+            RecordKey::DnsStatus(zone) => Self::DnsStatus(zone.to_string()),
+            RecordKey::Reboot => Self::Reboot,
+            RecordKey::NodeReboot(node) => Self::NodeReboot(node.0),
+        }
+    }
+}
+
+impl From<&SecretPath> for RecordKeyEncoding {
+    fn from(path: &SecretPath) -> Self {
+        match path {
+            SecretPath::Project(project, key) => {
+                Self::ProjectSecret(project.to_string(), key.clone())
+            }
+            SecretPath::Registry(registry) => Self::RegistrySecret(registry.clone()),
+            SecretPath::JoinToken(id) => Self::Token(id.0),
+            SecretPath::ClusterKey(epoch, node) => Self::ClusterKey(*epoch, node.0),
+            SecretPath::External(scope, name) => {
+                Self::ExternalSecret(scope.into(), name.to_string())
+            }
+            SecretPath::PastVersion(secret, version) => {
+                Self::PastSecretVersion(secret.into(), version.0)
+            }
+            SecretPath::Lock(lock) => Self::Lock(lock.0),
+            SecretPath::Certificate(key) => Self::CertificateSecret(key.into()),
+            SecretPath::AcmeAccount => Self::AcmeAccount,
+            SecretPath::Channel(name) => Self::ChannelSecret(name.to_string()),
+            SecretPath::DnsProvider(zone) => Self::DnsCredentials(zone.to_string()),
         }
     }
 }
 
 impl RecordKeyEncoding {
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each kind of key")]
     pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
         Ok(match self {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
@@ -228,6 +243,11 @@ impl RecordKeyEncoding {
             Self::Replicas(project, name) => RecordKey::Replicas(service_key(&project, &name)?),
             Self::Floating(address) => RecordKey::Floating(address),
             Self::Claim(address, id) => RecordKey::Claim(ClaimKey { address, node: NodeId(id) }),
+            Self::DnsProvider(zone) => RecordKey::DnsProvider(zone.parse()?),
+            Self::DnsCredentials(zone) => RecordKey::Secret(SecretPath::DnsProvider(zone.parse()?)),
+            Self::DnsStatus(zone) => RecordKey::DnsStatus(zone.parse()?),
+            Self::Reboot => RecordKey::Reboot,
+            Self::NodeReboot(node) => RecordKey::NodeReboot(NodeId(node)),
         })
     }
 }

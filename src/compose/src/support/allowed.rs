@@ -1,7 +1,7 @@
 //! The values with which a key of a Compose file stays inside its project: it gives no access to the cluster's machines
 //! or to other projects. An access token without `--trusted` may deploy only these.
 
-use std::{fmt, net::IpAddr};
+use std::fmt;
 
 use fizz_model::{
     ProjectName,
@@ -143,7 +143,9 @@ impl AllowedValues {
                 let mut ends = text.split('-').map(str::parse::<u16>);
                 text == "0" || ends.all(|port| port.is_ok_and(|port| PORT_MIN <= port))
             }),
-            Self::PublicAddresses => items(&|text| text.parse().is_ok_and(is_public)),
+            Self::PublicAddresses => {
+                items(&|text| text.parse().is_ok_and(fizz_model::is_public_address))
+            }
             Self::NotNegative => text(&|text| text.parse::<u64>().is_ok()),
         }
     }
@@ -153,20 +155,6 @@ impl AllowedValues {
 fn could_be_id(image: &str) -> bool {
     let digits = image.strip_prefix("sha256:").unwrap_or(image);
     digits.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// Whether an address is public: neither local to a host nor of a private network (RFC 6890).
-fn is_public(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(v4) => {
-            let [first, second, ..] = v4.octets();
-            let is_shared = first == 100 && (64..128).contains(&second);
-            let is_special = first == 0 || 224 <= first || v4.is_loopback() || v4.is_link_local();
-            !(is_shared || is_special || v4.is_private())
-        }
-        // All global unicast addresses so far are in 2000::/3.
-        IpAddr::V6(v6) => v6.segments()[0] >> 13 == 1,
-    }
 }
 
 /// Joins words for a sentence: `a`, `b` or `c`.

@@ -20,6 +20,7 @@ use crate::{
         observer::Observer,
     },
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
+    dns_records::DnsRecords,
     federation::GatewayLoop,
     floating::{AddressJobs, FloatingAddresses},
     history::{copies, sampler::Sampler},
@@ -31,6 +32,7 @@ use crate::{
         metrics_listener,
     },
     members::{MemberListener, StartCheck, duplicate},
+    reboot::Rebooter,
     services::Services,
     tasks::Tasks,
     upgrade::{self, PendingCandidate, Upgrader},
@@ -115,6 +117,7 @@ impl Background {
         run.duty("certificates", Arc::new(CertificateManager::new(self.certificates)));
         let jobs = AddressJobs::new(services, addresses.job_results.clone());
         run.duty("address jobs", Arc::new(jobs));
+        run.duty("dns records", Arc::new(DnsRecords::new(services)));
         run.duty("image copies", Arc::new(ImageCopies::new(services)));
         run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
         let runtime = Arc::clone(&services.runtime);
@@ -139,6 +142,7 @@ impl Background {
             run.task("taken ports", SHORT, |it| alerts().watch_published_ports(mesh, it));
         }
         run.duty("notifications", alerts());
+        run.duty("reboot", Arc::new(Rebooter::new(services, alerts())));
     }
 }
 

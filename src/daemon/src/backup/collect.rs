@@ -38,6 +38,7 @@ pub(crate) fn collect(
 ) -> Result<Backup, String> {
     let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
     let (mut secrets, mut channels) = (SecretValues::new(), BTreeMap::new());
+    let mut dns_providers = BTreeMap::new();
     for (path, sealed) in state.secrets().iter() {
         let open_secret = |description: String| {
             let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
@@ -76,18 +77,15 @@ pub(crate) fn collect(
                 let secret = SecretValue(open_secret(format!("the channel `{name}`"))?);
                 channels.insert(name.to_string(), saved_channel(record, secret));
             }
+            SecretPath::DnsProvider(zone) => {
+                let credentials = SecretValue(open_secret(format!("the DNS provider of {zone}"))?);
+                dns_providers.extend(super::dns_providers::collect(state, zone, credentials));
+            }
             // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
             SecretPath::JoinToken(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
     }
-    let (external_secrets, mut project_secrets) = by_owner(secrets);
-    let deployments = state.deployments().iter();
-    let projects = deployments.filter(|(_, deployment)| deployment.removal.is_none());
-    let projects = projects.map(|(name, deployment)| {
-        let secrets = project_secrets.remove(name).unwrap_or_default();
-        (name.to_string(), saved_project(state, name, deployment, secrets))
-    });
-    let projects = projects.collect();
+    let (external_secrets, project_secrets) = by_owner(secrets);
     let grants = state.grants().iter();
     let nodes = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
     Ok(Backup {
@@ -99,14 +97,28 @@ pub(crate) fn collect(
         nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(record))).collect(),
         registries,
         secrets: external_secrets,
-        projects,
+        projects: saved_projects(state, project_secrets),
         grants: grants.map(|(name, record)| (name.to_string(), saved_grant(record))).collect(),
         certificates,
         acme_account,
         channels,
         addresses: super::addresses::collect(state),
+        dns_providers,
         data: super::data::collect(state),
     })
+}
+
+/// The projects that are not being removed.
+fn saved_projects(
+    state: &ClusterState,
+    mut secrets: BTreeMap<ProjectName, ProjectSecrets>,
+) -> BTreeMap<String, SavedProject> {
+    let deployments = state.deployments().iter().filter(|(_, it)| it.removal.is_none());
+    let projects = deployments.map(|(name, deployment)| {
+        let secrets = secrets.remove(name).unwrap_or_default();
+        (name.to_string(), saved_project(state, name, deployment, secrets))
+    });
+    projects.collect()
 }
 
 /// The current and the earlier values of each secret.

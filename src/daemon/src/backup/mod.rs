@@ -5,6 +5,7 @@
 mod addresses;
 mod collect;
 mod data;
+mod dns_providers;
 mod input;
 mod restore;
 #[cfg(test)]

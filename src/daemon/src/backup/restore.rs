@@ -64,6 +64,9 @@ pub(crate) fn restore(
     for (address, saved) in &backup.addresses {
         cluster_changes.push(super::addresses::restore(address, saved)?);
     }
+    for (zone, saved) in &backup.dns_providers {
+        cluster_changes.extend(super::dns_providers::restore(zone, saved, vault, restorer)?);
+    }
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
         let name: ProjectName = parse("projects", name)?;

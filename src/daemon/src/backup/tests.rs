@@ -121,7 +121,7 @@ fn cluster(vault: &Vault) -> ClusterState {
     let keys = WrappingKeys { cluster: &keys, locks: &LockKeys::default() };
     let earlier = rewrap(keys, None, earlier);
     let login = br#"{"registry":"https://index.docker.io/v1/","username":"me","password":"p","identity_token":""}"#;
-    let host = "shop.example.com".parse().unwrap();
+    let host: fizz_model::HostName = "shop.example.com".parse().unwrap();
     let mut changes = vec![
         Change::Node(NodeId(1), Some(node("kitchen", 1, "ssd"))),
         Change::Node(NodeId(2), Some(node("cellar", 2, "hdd"))),
@@ -149,6 +149,8 @@ fn cluster(vault: &Vault) -> ClusterState {
         secret(SecretPath::Channel("ops".parse().unwrap()), b"https://example.com/topic"),
         Change::Channel("ops".parse().unwrap(), Some(Arc::new(channel()))),
         Change::Floating([192, 0, 2, 50].into(), Some(Arc::new(floating()))),
+        Change::DnsProvider(host.clone(), Some(Arc::new(dns_provider(&host)))),
+        secret(SecretPath::DnsProvider(host.clone()), b"token"),
         secret(
             SecretPath::Certificate(CertificateId::managed(&host)),
             challenge_certificate(&host, &[0; 32]).unwrap().as_bytes(),
@@ -177,6 +179,29 @@ fn a_restored_cluster_has_the_floating_addresses() {
     let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
     let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "kitchen");
     assert_eq!(**restored.floating_addresses().get(&[192, 0, 2, 50].into()).unwrap(), floating());
+}
+
+fn dns_provider(zone: &fizz_model::HostName) -> fizz_cluster::state::DnsProviderRecord {
+    let settings = fizz_wire::DnsSettings {
+        kind: "rfc2136".to_owned(),
+        server: Some("ns.example.com".to_owned()),
+        targets: fizz_wire::DnsTargets::Fixed,
+        addresses: vec!["192.0.2.50".to_owned()],
+        exclude: vec![format!("mail.{zone}")],
+    };
+    fizz_api::dns_settings::parse_provider(zone, &settings, "original".to_owned(), NOW).unwrap()
+}
+
+#[test]
+fn a_restored_cluster_has_the_dns_providers_but_does_not_own_their_records() {
+    use fizz_api::dns_settings::settings_of;
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let restored = restore_state(&create_backup(&cluster(&vault), &vault), &vault, 50, "kitchen");
+    let (zone, provider) = restored.dns_providers().iter().next().unwrap();
+    assert_eq!(settings_of(provider), settings_of(&dns_provider(zone)));
+    assert_ne!(provider.owner, "original");
+    let path = SecretPath::DnsProvider(zone.clone());
+    assert_eq!(*vault.open(&path, restored.secrets().get(&path).unwrap()).unwrap(), b"token");
 }
 
 fn channel() -> fizz_cluster::state::ChannelRecord {

@@ -3,7 +3,7 @@
 
 mod account;
 mod store;
-mod dns_hook;
+mod dns_challenge;
 mod maintenance;
 mod order;
 

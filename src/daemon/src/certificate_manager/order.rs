@@ -11,11 +11,11 @@ use fizz_certificates::{
 };
 use fizz_cluster::state::{CertificateId, OrderAttempt, OrderError, OrderProblem, SecretPath};
 use fizz_model::{HostName, Millis, NodeId, ServiceKey};
-use fizz_node::{CertificateRequest, Issuer, ORDER_TIME_MAX};
+use fizz_node::{CertificateRequest, Issuer, ORDER_TIME_MAX, dns::provider_of};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{dns_hook::DnsRecord, store::CertificateStore};
+use super::{dns_challenge::DnsRecord, store::CertificateStore};
 use crate::hook::HookError;
 
 /// How long an order may take. It ends well before its claim does.
@@ -121,9 +121,18 @@ impl OrderJob {
             );
         }
         match dns_hook {
-            Some(hook) => self.prove_by_dns(&account, hook).await,
-            None => Ok(self.prove_by_proxy(&account).await?),
+            None if !self.uses_provider() => Ok(self.prove_by_proxy(&account).await?),
+            Some(_) | None => self.prove_by_dns(&account, dns_hook.as_ref()).await,
         }
+    }
+
+    /// Whether a DNS provider answers this order's challenge. The authority may not see the provider's zone, so after
+    /// a failure it alternates with the proxy, which can't answer for a wildcard.
+    fn uses_provider(&self) -> bool {
+        let (view, host) = (self.store.node.view(), &self.key.name);
+        let failure = view.state.certificates().get(&self.key).and_then(|it| it.failure.as_ref());
+        provider_of(&view.state, host).is_some()
+            && (host.wildcard_domain().is_some() || failure.is_none_or(|it| it.count % 2 == 0))
     }
 
     async fn begin(&self, account: &Account, kind: ChallengeKind) -> Result<Order, OrderError> {
@@ -171,7 +180,7 @@ impl OrderJob {
     async fn prove_by_dns(
         &mut self,
         account: &Account,
-        hook: &ServiceKey,
+        hook: Option<&ServiceKey>,
     ) -> Result<Bundle, Abort> {
         let mut order = self.begin(account, ChallengeKind::Dns).await?;
         if let Some(challenge) = order.challenge().await? {

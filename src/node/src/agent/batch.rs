@@ -153,6 +153,7 @@ impl ContainerAgent {
         self.hold_back_for_reverts(store, name, services, &mut plan, now);
         self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
         self.hold_back_second_writers(store, name, services, &mut plan);
+        self.hold_back_for_reboot(store, name, services, &mut plan, now);
         plan
     }
 

@@ -22,6 +22,7 @@ mod operations;
 mod primary_checks;
 mod primary_monitor;
 mod project_removal;
+mod reboot_gate;
 mod reconciliation;
 mod records;
 mod replica_gate;

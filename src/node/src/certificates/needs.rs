@@ -19,7 +19,7 @@ use fizz_cluster::{
 use fizz_model::{HostName, Millis, NodeId, ServiceKey, WallTime};
 use fizz_scheduler::Turn;
 
-use crate::{ClusterView, NodeView};
+use crate::{ClusterView, NodeView, dns::provider_of};
 
 /// How long a claim to an order lasts.
 pub const ORDER_TIME_MAX: Millis = Millis::from_secs(300);
@@ -48,7 +48,7 @@ pub enum CertificateSource {
     Ordered(Issuer),
     /// It gets none, as there is neither an ACME account nor an authority for its domain.
     NoAccount,
-    /// It gets none, as it is a wildcard without a job for DNS records.
+    /// It gets none, as it is a wildcard with neither a DNS provider nor a job for DNS records.
     NoDnsHook,
 }
 
@@ -59,7 +59,7 @@ pub enum Issuer {
     Authority(CertificateId),
     /// The authority of the ACME account.
     Acme {
-        /// The job that publishes DNS records. Without one, the proxy answers the challenge.
+        /// The job that publishes DNS records. Without one, a DNS provider or the proxy answers the challenge.
         dns_hook: Option<ServiceKey>,
     },
 }
@@ -93,7 +93,11 @@ impl CertificateSource {
         match (own, authority) {
             (Some((key, _)), _) => Self::Covered((*key).clone()),
             (None, Some((key, _))) => Self::Ordered(Issuer::Authority((*key).clone())),
-            (None, None) if host.wildcard_domain().is_some() && dns_hook.is_none() => {
+            (None, None)
+                if host.wildcard_domain().is_some()
+                    && dns_hook.is_none()
+                    && provider_of(state, host).is_none() =>
+            {
                 Self::NoDnsHook
             }
             (None, None) if state.secrets().get(&SecretPath::AcmeAccount).is_none() => {
@@ -113,8 +117,8 @@ impl CertificateSource {
                  certificate with `fizz cert add`",
             ),
             Self::NoDnsHook => Some(
-                "a wildcard certificate needs a DNS record: set the route's `certificate.dns` to a job that creates it, \
-                 or add a certificate with `fizz cert add`",
+                "a wildcard certificate needs a DNS record: run `fizz dns provider add`, set the route's `certificate.dns` \
+                 to a job that creates it, or add a certificate with `fizz cert add`",
             ),
         }
     }

@@ -192,10 +192,15 @@ impl<'a> Floating<'a> {
         })
     }
 
+    /// Whether the node that sees the address reaches less than half of the members.
+    pub(super) fn is_cut_off(&self) -> bool {
+        2 * self.reachable_members < self.members
+    }
+
     /// Whether the node that sees the address may have it moved. A provider obeys every node, so a node in a minority
     /// must not ask it.
     pub(super) fn may_move(&self) -> bool {
-        self.is_ready && (!self.record.is_routed || self.members <= 2 * self.reachable_members)
+        self.is_ready && !(self.record.is_routed && self.is_cut_off())
     }
 
     /// The term for which the node that sees the address must run its job now.

@@ -97,6 +97,8 @@ pub struct Keeper {
     conflict: Option<(MonotonicTime, MonotonicTime)>,
     last_stranger: MonotonicTime,
     last_minority: Option<MonotonicTime>,
+    /// Whether it has taken the address while it was cut off, and has been so since.
+    has_taken_cut_off: bool,
     /// Since when a living node has a newer claim to hold the address.
     superseded_since: Option<MonotonicTime>,
     /// When the current stage of a handover ends.
@@ -127,6 +129,7 @@ impl Keeper {
             conflict: None,
             last_stranger: now,
             last_minority: None,
+            has_taken_cut_off: false,
             superseded_since: None,
             stage_end: now,
             rivals: BTreeSet::new(),
@@ -171,6 +174,7 @@ impl Keeper {
         if 2 * floating.reachable_members <= floating.members {
             self.last_minority = Some(now);
         }
+        self.has_taken_cut_off &= floating.is_cut_off();
         self.claim.hardware.clone_from(&found.hardware);
         // A machine with two interfaces on one network hears itself.
         found.heard.retain(|(_, sender)| !found.hardware.contains(sender));
@@ -240,6 +244,7 @@ impl Keeper {
             return Some(AddressFrame::Probe);
         }
         self.give_up();
+        self.has_taken_cut_off = floating.is_cut_off();
         self.claim.stage = ClaimStage::Holding;
         self.claim.term = next_term(floating).max(self.claim.term.saturating_add(1));
         self.announce_anew(now);
@@ -267,6 +272,11 @@ impl Keeper {
         {
             return self.give_up();
         }
+        if self.is_awaited(floating, &found.heard) {
+            self.give_up();
+            self.vacant_from = Some(now + SETTLING_TIME);
+            return;
+        }
         if let Some((_, result)) = found.job.clone().filter(|(term, _)| *term == self.claim.term) {
             self.claim.job_term = if result.is_ok() { self.claim.term } else { 0 };
             self.claim.problem = result.err().map(ClaimProblem::JobFailed);
@@ -283,6 +293,19 @@ impl Keeper {
         } else {
             self.hand_over(found.is_deferring, now);
         }
+    }
+
+    /// Whether this node is cut off, and a node that it takes for dead asks for the address. That one is probably with
+    /// the majority, where the data is. If it is not, the address must not move back and forth.
+    fn is_awaited(&self, floating: &Floating<'_>, heard: &[Heard]) -> bool {
+        let is_of_dead_node = |sender| {
+            floating.claimants.iter().any(|it| it.is_dead && it.claim.hardware.contains(sender))
+        };
+        floating.is_cut_off()
+            && !self.has_taken_cut_off
+            && heard
+                .iter()
+                .any(|(frame, sender)| *frame == AddressFrame::Probe && is_of_dead_node(sender))
     }
 
     /// Defers new connections, lets the open ones finish, and then releases the address.

@@ -87,7 +87,7 @@ pub fn check_new_address(
     }
     match &record.on_move {
         Some(job) if state.services().get(job).is_none() => {
-            Err(Refusal::NotFound { what: "service", name: job.to_string() })
+            Err(Refusal::NotFound { what: "job", name: job.to_string() })
         }
         Some(_) | None => Ok(()),
     }

@@ -214,6 +214,24 @@ fn a_holder_from_a_minority_yields_first() {
 }
 
 #[test]
+fn a_holder_that_is_cut_off_leaves_the_address_once_to_a_node_that_asks_for_it() {
+    let mut cluster = Cluster::held_by(1);
+    let mut keeper = cluster.keeper();
+    let probe = |found: &mut Surroundings| found.heard = vec![(AddressFrame::Probe, hardware(0))];
+    (cluster.unreachable, cluster.dead) = (vec![0], vec![0]);
+    cluster.step(&mut keeper, probe);
+    assert_eq!(cluster.stage(), ClaimStage::Holding, "it is with the majority");
+    (cluster.unreachable, cluster.dead) = (vec![0, 2], vec![0, 2]);
+    cluster.run(&mut keeper, 5_000, None);
+    assert_eq!(cluster.stage(), ClaimStage::Holding, "nobody asks");
+    cluster.step(&mut keeper, probe);
+    assert_eq!(cluster.run(&mut keeper, 2_500, None), []);
+    cluster.run(&mut keeper, 2_500, None);
+    cluster.step(&mut keeper, probe);
+    assert_eq!(cluster.stage(), ClaimStage::Holding, "nobody has taken it");
+}
+
+#[test]
 fn a_handover_defers_new_connections_before_and_after_the_release() {
     let mut cluster = Cluster { drained: vec![1], ..Cluster::held_by(1) };
     let mut keeper = cluster.keeper();

@@ -2,8 +2,10 @@
 
 pub(super) mod certificate;
 pub(super) mod channel;
+pub(super) mod dns;
 pub(super) mod federation;
 pub(super) mod project;
+pub(super) mod reboot;
 pub(super) mod upgrade;
 pub(super) mod volume;
 
@@ -27,6 +29,8 @@ use super::{
     FederationRequest, MigrateToOverlayRequest, Refusal, RollbackRequest, RolloutVerb,
     RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
+use dns::DnsRequest;
+use reboot::RebootRequest;
 
 /// The id of a request, which the daemon assigns to match the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,6 +175,19 @@ requests! {
         FederationRequest::Add(..) => USER_CHANGE,
         FederationRequest::Remove(_) => REVOCATION,
         FederationRequest::Accepted(..) | FederationRequest::Roster(..) | FederationRequest::Gateway(_) => WRITE,
+    },
+    /// Change the provider of a DNS zone, or report an update of the zone.
+    Dns(zone: fizz_model::HostName, request: Box<DnsRequest>) => match **request {
+        DnsRequest::Add(..) | DnsRequest::Adopt(_) => USER_CHANGE,
+        DnsRequest::Remove => REVOCATION,
+        DnsRequest::Updated(..) | DnsRequest::Failed { .. } => WRITE,
+    },
+    /// Start or abort a rolling reboot, or take this node's next step in it.
+    Reboot(request: Box<RebootRequest>) => match **request {
+        RebootRequest::Start(_) => USER_CHANGE,
+        RebootRequest::Abort => REVOCATION,
+        // A node must start its containers again even if its disk is full.
+        RebootRequest::Check | RebootRequest::Step(_) => NO_WRITE,
     },
     /// Leave the cluster.
     Leave => WRITE,

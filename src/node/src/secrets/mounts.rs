@@ -217,7 +217,8 @@ pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretSc
         | SecretPath::Lock(_)
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
-        | SecretPath::Channel(_) => None,
+        | SecretPath::Channel(_)
+        | SecretPath::DnsProvider(_) => None,
     })
 }
 

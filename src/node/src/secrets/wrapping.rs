@@ -83,7 +83,8 @@ pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
         | SecretPath::Lock(_)
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
-        | SecretPath::Channel(_) => true,
+        | SecretPath::Channel(_)
+        | SecretPath::DnsProvider(_) => true,
         SecretPath::ClusterKey(..) => false,
     }
 }

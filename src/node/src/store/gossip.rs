@@ -250,7 +250,8 @@ impl Store {
             | SecretPath::Lock(_)
             | SecretPath::Certificate(_)
             | SecretPath::AcmeAccount
-            | SecretPath::Channel(_) => None,
+            | SecretPath::Channel(_)
+            | SecretPath::DnsProvider(_) => None,
         });
         for epoch in epochs {
             self.pending_output.extend(self.cluster.unwrap_key(epoch, &self.state));

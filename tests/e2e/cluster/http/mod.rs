@@ -1,6 +1,7 @@
 //! HTTP routes and their certificates, with a real ACME authority. `meshed::http` has the tests with replicas on several
 //! nodes.
 
+mod dns_records;
 mod orders;
 mod pebble;
 mod single_node;

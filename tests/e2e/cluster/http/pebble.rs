@@ -15,10 +15,18 @@ pub(super) struct Pebble<'a> {
 
 impl<'a> Pebble<'a> {
     pub(super) fn start(nodes: &'a Nodes, node: &'static str) -> Self {
+        Self::with_dns_server(nodes, node, "")
+    }
+
+    /// Like [`Self::start`], but it looks names up at this address and port, unless that is empty.
+    pub(super) fn with_dns_server(nodes: &'a Nodes, node: &'static str, server: &str) -> Self {
         let address = nodes.ip(node);
         let directory = nodes.data_dir(node).with_file_name("pebble").to_str().unwrap().to_owned();
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/site/pebble.sh");
-        nodes.lab("exec", &[node, "--", script, &directory, &address]);
+        nodes.lab(
+            "exec",
+            &[node, "--", "env", &format!("DNS_SERVER={server}"), script, &directory, &address],
+        );
         Self { nodes, node, address, directory }
     }
 

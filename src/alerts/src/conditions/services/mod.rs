@@ -128,6 +128,9 @@ impl Service<'_> {
         if !self.should_run() {
             return self.stopped_or_stopping();
         }
+        if let Some(summary) = self.waits_for_reboot() {
+            return Verdict::Changing(summary, None);
+        }
         let problem = match self.spec {
             Some(spec) if self.is_job() => self.failed_job(spec),
             Some(_) | None => self

@@ -120,6 +120,17 @@ impl Service<'_> {
         })
     }
 
+    /// If other replicas work and none fails, one that was stopped for the reboot of its node is no problem.
+    pub(super) fn waits_for_reboot(&self) -> Option<String> {
+        let is_stopped = |it: &&ContainerRecord| self.view.is_rebooting(it.node, self.now);
+        let container = self.lost.iter().chain(&self.live).copied().find(is_stopped)?;
+        let is_harmless = self.lost.iter().all(is_stopped)
+            && 0 < self.working_count()
+            && self.failing_replicas().is_none();
+        is_harmless
+            .then(|| format!("{} waits for the reboot of its node", self.name_and_node(container)))
+    }
+
     pub(super) fn missing_replicas(&self) -> Option<Condition> {
         if self.view.ready.contains(self.key) {
             return None;

@@ -12,12 +12,14 @@ mod console;
 mod container;
 mod data;
 mod deployment;
+mod dns;
 mod federation;
 mod floating;
 mod grant;
 mod node;
 mod notice;
 mod notification;
+mod reboot;
 mod replica_requests;
 mod secret;
 mod service;
@@ -40,6 +42,9 @@ pub use data::{
     DataLoss, DataRecord,
 };
 pub use deployment::{DeploymentRecord, Removal, RevisionKey, RevisionRecord};
+pub use dns::{
+    DNS_PROVIDERS, DnsConflict, DnsFailure, DnsProviderRecord, DnsStatusRecord, DnsTargets,
+};
 pub use federation::{
     GatewayRecord, ImportEndpoint, InvitationRecord, LinkSide, NeighbourRecord, PairingKey,
     PairingRecord,
@@ -56,6 +61,7 @@ pub use notice::{NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
 };
+pub use reboot::{NodeRebootRecord, REBOOTS, RebootRecord, RebootStage};
 pub use replica_requests::{ContainerRun, Forced, ReplicaRequests};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
@@ -73,12 +79,14 @@ pub(super) use {
     container::ContainerEncoding,
     data::DataEncoding,
     deployment::{DeploymentEncoding, RevisionEncoding},
+    dns::{DnsProviderEncoding, DnsStatusEncoding},
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
     floating::{ClaimEncoding, FloatingEncoding},
     grant::GrantEncoding,
     node::NodeEncoding,
     notice::NoticeEncoding,
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
+    reboot::{NodeRebootEncoding, RebootEncoding},
     replica_requests::ReplicaRequestsEncoding,
     secret::SecretEncoding,
     service::ServiceEncoding,
@@ -93,7 +101,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -284,6 +292,30 @@ macro_rules! record_kinds {
             Claim(key: ClaimKey) => ClaimRecord {
                 collection: pub claims as LwwMap, encoding: ClaimEncoding,
                 tag: 28, since: EncodingVersion(12), in_backups: false,
+                changed: None,
+            }
+            /// Sets the provider of a DNS zone, or removes it.
+            DnsProvider(zone: fizz_model::HostName) => DnsProviderRecord {
+                collection: pub dns_providers as LwwMap, encoding: DnsProviderEncoding,
+                tag: 29, since: EncodingVersion(13), in_backups: true,
+                changed: None,
+            }
+            /// Sets what was last written to a DNS zone, or forgets it.
+            DnsStatus(zone: fizz_model::HostName) => DnsStatusRecord {
+                collection: pub dns_statuses as LwwMap, encoding: DnsStatusEncoding,
+                tag: 30, since: EncodingVersion(13), in_backups: false,
+                changed: None,
+            }
+            /// Sets the cluster's rolling reboot, or removes it.
+            Reboot => RebootRecord {
+                collection: pub(super) reboots as LwwMap, encoding: RebootEncoding,
+                tag: 31, since: EncodingVersion(13), in_backups: false,
+                changed: None,
+            }
+            /// Sets a node's progress in a reboot, or forgets it.
+            NodeReboot(node: fizz_model::NodeId) => NodeRebootRecord {
+                collection: pub node_reboots as LwwMap, encoding: NodeRebootEncoding,
+                tag: 32, since: EncodingVersion(13), in_backups: false,
                 changed: None,
             }
         }

@@ -156,6 +156,25 @@ pub enum Availability {
     Draining,
 }
 
+impl Availability {
+    pub(super) fn encode(self) -> u8 {
+        match self {
+            Self::Schedulable => 0,
+            Self::Cordoned => 1,
+            Self::Draining => 2,
+        }
+    }
+
+    pub(super) fn decode(number: u8) -> Result<Self, CodecError> {
+        match number {
+            0 => Ok(Self::Schedulable),
+            1 => Ok(Self::Cordoned),
+            2 => Ok(Self::Draining),
+            other => Err(CodecError::Damaged(format!("availability {other}"))),
+        }
+    }
+}
+
 impl fmt::Display for Availability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -246,11 +265,7 @@ impl From<&NodeRecord> for NodeEncoding {
             version: node.version.clone(),
             labels: List::from(&node.labels),
             user_labels: List::from(&node.settings.labels),
-            availability: match node.settings.availability {
-                Availability::Schedulable => 0,
-                Availability::Cordoned => 1,
-                Availability::Draining => 2,
-            },
+            availability: node.settings.availability.encode(),
             local_resources: List(node.local_resources.iter().cloned().collect()),
             cpus: node.cpus,
             memory_bytes: node.memory_bytes,
@@ -317,12 +332,7 @@ impl NodeEncoding {
             5 => NodeState::JoinFailed,
             other => return Err(CodecError::Damaged(format!("node state {other}"))),
         };
-        let availability = match self.availability {
-            0 => Availability::Schedulable,
-            1 => Availability::Cordoned,
-            2 => Availability::Draining,
-            other => return Err(CodecError::Damaged(format!("availability {other}"))),
-        };
+        let availability = Availability::decode(self.availability)?;
         Ok(NodeRecord {
             name: self.name.parse()?,
             state,

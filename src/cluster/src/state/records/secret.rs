@@ -1,8 +1,8 @@
 //! The records of secrets.
 
 use fizz_model::{
-    ChannelName, NodeId, ProjectName, SecretName, SecretScope, SecretVersion, SecretsLockId,
-    TokenId,
+    ChannelName, HostName, NodeId, ProjectName, SecretName, SecretScope, SecretVersion,
+    SecretsLockId, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,8 @@ pub enum SecretPath {
     AcmeAccount,
     /// The URL of a notification channel, and the key that signs its messages.
     Channel(ChannelName),
+    /// The credentials for the provider of a DNS zone.
+    DnsProvider(HostName),
 }
 
 /// A secret that services mount.
@@ -69,7 +71,8 @@ impl SecretPath {
             | Self::Lock(_)
             | Self::Certificate(_)
             | Self::AcmeAccount
-            | Self::Channel(_) => None,
+            | Self::Channel(_)
+            | Self::DnsProvider(_) => None,
         }
     }
 
@@ -86,7 +89,8 @@ impl SecretPath {
             | Self::Lock(_)
             | Self::Certificate(_)
             | Self::AcmeAccount
-            | Self::Channel(_) => None,
+            | Self::Channel(_)
+            | Self::DnsProvider(_) => None,
         }
     }
 
@@ -104,7 +108,8 @@ impl SecretPath {
             | Self::Lock(_)
             | Self::Certificate(_)
             | Self::AcmeAccount
-            | Self::Channel(_) => None,
+            | Self::Channel(_)
+            | Self::DnsProvider(_) => None,
         }
     }
 
@@ -118,6 +123,7 @@ impl SecretPath {
             Self::Lock(_) => EncodingVersion(4),
             Self::Certificate(_) | Self::AcmeAccount => EncodingVersion(5),
             Self::Channel(_) => EncodingVersion(8),
+            Self::DnsProvider(_) => EncodingVersion(13),
         }
     }
 }

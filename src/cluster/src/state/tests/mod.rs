@@ -5,6 +5,7 @@
 
 mod tombstones;
 mod encodings;
+mod dns_and_reboot_samples;
 mod group_samples;
 mod laws;
 mod oracle;

@@ -16,6 +16,7 @@ export type ApiEvent = Schemas["Event"];
 export type EventPage = Schemas["EventPage"];
 export type Explanation = Schemas["Explanation"];
 export type Federation = Schemas["Federation"];
+export type DnsProvider = Schemas["DnsProvider"];
 export type FloatingAddress = Schemas["FloatingAddress"];
 export type HttpRoute = Schemas["HttpRoute"];
 export type NodeLink = Schemas["Link"];

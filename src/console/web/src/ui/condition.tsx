@@ -44,6 +44,9 @@ const KNOWN: Record<string, [Tone, string]> = {
   unheld: ["bad", "No node"],
   in_use: ["bad", "In use"],
   job_failed: ["bad", "Job failed"],
+  current: ["good", "Up to date"],
+  failing: ["bad", "Failing"],
+  no_records: ["idle", "Certificates only"],
 };
 
 /** The condition for a state of the API. A newer node may know other states. */
@@ -88,6 +91,7 @@ const PROBLEMS: Record<string, string> = {
   out_of_memory: "Out of memory",
   runtime_down: "Runtime down",
   drain_blocked: "Drain blocked",
+  reboot_failed: "Reboot failed",
 };
 
 export function ofProblem(alert: Alert): Condition {

@@ -15,6 +15,7 @@ import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { Addresses } from "./addresses";
 import { Neighbours } from "./neighbours";
+import { Zones } from "./zones";
 
 function distance(node: ApiNode): string {
   if (node.is_self) return "this node";
@@ -90,6 +91,7 @@ export function Nodes(): JSX.Element {
     <Page title="Nodes">
       <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} />}</Loaded>
       {hasAllProjects() && <Addresses />}
+      {hasAllProjects() && <Zones />}
       {hasAllProjects() && <Neighbours />}
       {hasAllProjects() && <Usage />}
     </Page>

@@ -9,7 +9,13 @@ import { Icon } from "../ui/icon";
 import { Command, Prose, When } from "../ui/text";
 
 function pathOf(subject: string, project?: string | null): string | undefined {
-  const views: Record<string, string> = { node: "/nodes", address: "/nodes", volume: "/data", certificate: "/routes" };
+  const views: Record<string, string> = {
+    node: "/nodes",
+    address: "/nodes",
+    dns: "/nodes",
+    volume: "/data",
+    certificate: "/routes",
+  };
   if (subject.startsWith("redundancy:")) return pathOf(subject.slice("redundancy:".length), project);
   if (subject.includes(":")) return views[subject.split(":")[0] ?? ""];
   if (subjectOf(subject)?.kind === "import") return views.node;

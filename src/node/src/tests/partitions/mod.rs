@@ -21,6 +21,8 @@ mod failover;
 mod api_events;
 mod deployments;
 mod devices;
+mod dns_records;
+mod reboots;
 mod volume_moves;
 
 use proptest::{prelude::*, test_runner::TestRunner};

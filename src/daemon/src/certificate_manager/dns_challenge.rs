@@ -1,6 +1,6 @@
-//! Runs the user's job that publishes the TXT record of a DNS-01 challenge (RFC 8555, section 8.4).
+//! Publishes the TXT record of a DNS-01 challenge (RFC 8555, section 8.4), at a DNS provider or with a user's job.
 //!
-//! The job runs as with `fizz run JOB present NAME VALUE`, and afterwards with `cleanup`. These are the arguments of
+//! A job runs as with `fizz run JOB present NAME VALUE`, and afterwards with `cleanup`. These are the arguments of
 //! the `exec` provider of the ACME client lego, so that its scripts work unchanged.
 
 use std::path::Path;
@@ -15,13 +15,18 @@ use tracing::warn;
 
 use super::store::CertificateStore;
 use crate::{
+    dns_records::set_challenge,
     hook::{Hook, HookError, RUN_TIMEOUT},
     mesh::RESOLV_CONF,
 };
 
-/// The TXT record of a challenge, and the job that manages it.
+/// The verb that publishes a record.
+const PRESENT: &str = "present";
+
+/// The TXT record of a challenge.
 pub(super) struct DnsRecord {
-    job: ServiceKey,
+    /// The job that manages it. Without one, it is in the zone of a provider.
+    job: Option<ServiceKey>,
     /// The record's name, with a final dot.
     name: String,
     value: String,
@@ -30,16 +35,16 @@ pub(super) struct DnsRecord {
 
 impl DnsRecord {
     /// The record for a host. As with lego, it belongs at the target if `_acme-challenge.HOST` is an alias.
-    pub(super) async fn new(job: &ServiceKey, host: &HostName, value: String) -> Self {
+    pub(super) async fn new(job: Option<&ServiceKey>, host: &HostName, value: String) -> Self {
         let dns = ChallengeDns::new(read_resolvers(Path::new(RESOLV_CONF)).unwrap_or_default());
         let name = format!("_acme-challenge.{}.", host.wildcard_domain().unwrap_or(host.as_str()));
-        Self { job: job.clone(), name: dns.follow_aliases(&name).await, value, dns }
+        Self { job: job.cloned(), name: dns.follow_aliases(&name).await, value, dns }
     }
 
     /// Publishes the record, and waits until its name servers have it. Both together may take as long as one run.
     pub(super) async fn present(&self, store: &CertificateStore) -> Result<(), HookError> {
         let started = Instant::now();
-        self.run(store, "present").await?;
+        self.run(store, PRESENT).await?;
         let limit = RUN_TIMEOUT.saturating_sub(started.elapsed());
         if !self.dns.wait_for_record(&self.name, &self.value, limit).await {
             warn!(
@@ -62,7 +67,13 @@ impl DnsRecord {
             definition.insert("command".to_owned(), json!([verb, self.name, self.value]));
         };
         let CertificateStore { node, runtime, vault, .. } = store;
-        let hook = Hook { job: &self.job, node, runtime: &**runtime, vault };
+        let Some(job) = &self.job else {
+            let changed =
+                set_challenge(&node.view(), vault, (&self.name, &self.value), verb == PRESENT)
+                    .await;
+            return changed.map_err(HookError::Failed);
+        };
+        let hook = Hook { job, node, runtime: &**runtime, vault };
         hook.run(set_command, &CancellationToken::new()).await
     }
 }

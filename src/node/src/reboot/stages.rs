@@ -1,0 +1,169 @@
+//! Takes this node through the stages of its reboot.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{Availability, Change, NodeRebootRecord, RebootRecord, RebootStage};
+use fizz_model::Millis;
+
+use super::{RebootState, obstacles};
+use crate::{NodeView, Now, RuntimeStatus, request::reboot::MachineReport, store::Store};
+
+/// How long a node is back before it trusts the status. Until then its containers may not have failed yet.
+const RECOVERY_TIME_MIN: Millis = Millis::from_secs(10);
+
+/// How often the timeout starts anew while data is moving.
+const EXTENSION_INTERVAL: Millis = Millis::from_secs(15);
+
+/// What follows a stage.
+enum Next {
+    /// The node waits for this, until the timeout.
+    Wait(String),
+    /// It waits for this, however long that takes.
+    Extend(String),
+    Enter(RebootStage),
+    Fail(String),
+}
+
+/// Takes the next step, if it is this node's turn.
+pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, now: Now) {
+    let reboot = store.state.reboot().cloned();
+    let own = store.state.node_reboots().get(&store.me).filter(|it| !it.stage.has_ended());
+    let Some(mut progress) = own.map(|it| NodeRebootRecord::clone(it)) else {
+        return reboot.into_iter().for_each(|reboot| begin(store, view, &reboot, &report, now));
+    };
+    let reboot = reboot.filter(|it| it.started == progress.reboot);
+    let is_overdue = reboot.as_ref().is_some_and(|it| progress.since + it.timeout < now.wall);
+    let next = match (next(store, view, &progress, &report, now), reboot) {
+        (Next::Wait(what), Some(reboot)) if is_overdue => {
+            Next::Fail(format!("it has waited {} for {what}", reboot.timeout))
+        }
+        (Next::Enter(RebootStage::Recovering), Some(reboot))
+            if is_overdue && progress.stage == RebootStage::Rebooting =>
+        {
+            Next::Fail(format!("it took longer than {} to come back", reboot.timeout))
+        }
+        // Once the machine has been told to reboot, that can't be taken back.
+        (next, Some(reboot)) if !reboot.is_aborted || progress.stage == RebootStage::Rebooting => {
+            next
+        }
+        (_, Some(_) | None) => Next::Fail("the reboot was aborted".to_owned()),
+    };
+    let before = progress.stage;
+    match next {
+        Next::Wait(what) => progress.detail = what,
+        Next::Extend(what) if progress.since + EXTENSION_INTERVAL < now.wall => {
+            (progress.detail, progress.since) = (what, now.wall);
+        }
+        Next::Extend(what) => progress.detail = what,
+        Next::Enter(stage) => (progress.stage, progress.detail) = (stage, String::new()),
+        Next::Fail(why) => (progress.stage, progress.detail) = (RebootStage::Failed, why),
+    }
+    if progress.stage != before {
+        progress.since = now.wall;
+        follow_stage(store, before, &mut progress, now);
+    }
+    progress.boot = report.boot;
+    write(store, progress, now);
+}
+
+fn begin(
+    store: &mut Store,
+    view: &NodeView,
+    reboot: &RebootRecord,
+    report: &MachineReport,
+    now: Now,
+) {
+    let RebootState::Turn(node, since) = view.reboot_state(reboot, now.wall) else { return };
+    if node != store.me {
+        return;
+    }
+    // A node that was away at its turn must not surprise its users days later.
+    let (stage, detail) = match since + reboot.timeout < now.wall {
+        true => (RebootStage::Failed, format!("it has not begun within {}", reboot.timeout)),
+        false => (RebootStage::Checking, String::new()),
+    };
+    let progress = NodeRebootRecord {
+        reboot: reboot.started,
+        stage,
+        since: now.wall,
+        detail,
+        availability: availability(store),
+        boot: report.boot.clone(),
+    };
+    write(store, progress, now);
+}
+
+fn next(
+    store: &Store,
+    view: &NodeView,
+    progress: &NodeRebootRecord,
+    report: &MachineReport,
+    now: Now,
+) -> Next {
+    let runtime =
+        || (view.runtime != RuntimeStatus::Up).then(|| "its container runtime".to_owned());
+    let unhealthy = || obstacles::missing_node(view).or_else(runtime).or(report.awaited.clone());
+    let then = |awaited: Option<String>, stage| awaited.map_or(Next::Enter(stage), Next::Wait);
+    if progress.stage.stops_containers() && progress.boot != report.boot {
+        return Next::Enter(RebootStage::Recovering);
+    }
+    if let Some(why) = &report.failure {
+        return Next::Fail(why.clone());
+    }
+    match progress.stage {
+        RebootStage::Checking => then(unhealthy(), RebootStage::Draining),
+        RebootStage::Draining | RebootStage::Stopping
+            if store.cluster.is_joined() && availability(store) != Availability::Draining =>
+        {
+            Next::Fail("somebody has ended its drain".to_owned())
+        }
+        RebootStage::Draining | RebootStage::Stopping
+            if let Some(moving) = obstacles::moving_data(store) =>
+        {
+            Next::Extend(moving)
+        }
+        RebootStage::Draining => {
+            let awaited =
+                obstacles::undrained(store, view, now).or_else(|| obstacles::missing_node(view));
+            then(awaited, RebootStage::Stopping)
+        }
+        RebootStage::Stopping => {
+            let awaited =
+                obstacles::running_container(store, view).or_else(|| obstacles::missing_node(view));
+            then(awaited, RebootStage::Rebooting)
+        }
+        RebootStage::Rebooting => Next::Wait("its machine to reboot".to_owned()),
+        RebootStage::Recovering => {
+            let is_early = now.wall < progress.since + RECOVERY_TIME_MIN;
+            let early = || is_early.then(|| "its containers to prove stable".to_owned());
+            then(unhealthy().or_else(early), RebootStage::Done)
+        }
+        RebootStage::Done | RebootStage::Failed => Next::Enter(progress.stage),
+    }
+}
+
+/// Begins or ends the drain when the stage has changed.
+fn follow_stage(store: &mut Store, before: RebootStage, progress: &mut NodeRebootRecord, now: Now) {
+    let drains = |stage: RebootStage| stage == RebootStage::Draining || stage.stops_containers();
+    let current = availability(store);
+    let next = match (drains(before), drains(progress.stage)) {
+        (false, true) if store.cluster.is_joined() => {
+            progress.availability = current;
+            Availability::Draining
+        }
+        (true, false) if current == Availability::Draining => progress.availability,
+        (_, _) => current,
+    };
+    store.update_own_record(now, |node| node.settings.availability = next);
+    store.work_queue.enqueue_all();
+}
+
+fn availability(store: &Store) -> Availability {
+    store.state.nodes().get(&store.me).map(|it| it.settings.availability).unwrap_or_default()
+}
+
+fn write(store: &mut Store, progress: NodeRebootRecord, now: Now) {
+    if store.state.node_reboots().get(&store.me).is_none_or(|current| **current != progress) {
+        store.write(Change::NodeReboot(store.me, Some(Arc::new(progress))), now);
+    }
+}
