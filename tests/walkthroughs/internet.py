@@ -43,13 +43,13 @@ def serve_bucket(machines: Machines) -> None:
     start_server(machines, host, f"{rclone} serve s3 {listener} --auth-key {S3_ACCESS_KEY},{S3_SECRET_KEY} {buckets}")
 
 
-def serve_certificates(machines: Machines, site: str, node: str) -> None:
-    """Starts Pebble, with its directory at the URL of Let's Encrypt's, and points the site's name at a node."""
+def serve_certificates(machines: Machines, site: str, site_address: str) -> None:
+    """Starts Pebble, with its directory at the URL of Let's Encrypt's, and points the site's name at an address."""
     host = "acme-v02.api.letsencrypt.org"
     pebble = machines.dir / "pebble"
     address = add_host(machines, host)
-    machines.resolve(site, machines.address(node))
-    machines.shell(machines.internet, f"{CHECKOUT}/examples/site/pebble.sh {pebble} {address} {machines.address(node)}")
+    machines.resolve(site, site_address)
+    machines.shell(machines.internet, f"{CHECKOUT}/examples/site/pebble.sh {pebble} {address} {site_address}")
     machines.trust(pebble / "server.pem")
     machines.trust(pebble / "root.pem")
     machines.shell(machines.internet, f"curl -fsS -o directory https://{address}:14000/dir")
@@ -60,7 +60,7 @@ def serve_certificates(machines: Machines, site: str, node: str) -> None:
 def add_host(machines: Machines, host: str) -> str:
     """Gives a name an address of its own, as each server needs port 443."""
     own = machines.address(machines.internet)
-    address = f"{own.rpartition('.')[0]}.{200 + HOSTS.index(host)}"
+    address = f"{own.rpartition('.')[0]}.{210 + HOSTS.index(host)}"
     interface = json.loads(machines.shell(machines.internet, f"ip -json -oneline address show to {own}"))
     device = next(it["dev"] for link in interface for it in link["addr_info"] if it)
     machines.shell(machines.internet, f"ip address add {address}/32 dev {device}")

@@ -9,7 +9,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     machines.start(1)
     serve_images(machines, "nginx:alpine")
     reader.note("steps 1 and 2: the lab has no DNS provider and no firewall")
-    serve_certificates(machines, "www.example.com", "a")
+    serve_certificates(machines, "www.example.com", machines.address("a"))
     visitor = machines.internet
 
     reader.run("a", "fizz cert account")
