@@ -12,9 +12,11 @@ bootstrap:
     ttl: 20
     loop_wait: 1
     retry_timeout: 8
-    # A commit returns only when a second node has it, and only such a node becomes the primary.
+    # A commit returns only when another node has it, and only such a node becomes the primary.
     synchronous_mode: true
     synchronous_mode_strict: true
+    # It waits for both replicas while they run. Then the one that is ahead is promoted, and the other needs no rewind.
+    synchronous_node_count: 2
     # The primary keeps its role without etcd, as long as it reaches all replicas.
     failsafe_mode: true
     postgresql:
@@ -23,6 +25,10 @@ bootstrap:
         wal_keep_size: 1GB
         # A dead replica cannot fill the disks of the others.
         max_slot_wal_keep_size: 10GB
+        # Commits wait this long for a replica whose node has died.
+        wal_sender_timeout: 10s
+        # A replica may reach a new primary before its slot exists. Commits wait until it tries again.
+        wal_retrieve_retry_interval: 200ms
   initdb: [data-checksums, {encoding: UTF8}, {locale: C.UTF-8}]
 
 postgresql:

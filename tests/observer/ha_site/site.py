@@ -21,8 +21,6 @@ PROGRAMS = [
 ]
 # In one step. A fault explains one restart, and a few more while a member can't reach the others.
 RESTARTS_MAX = 3
-# Longer than Patroni's `ttl`, and than the outage that rule 3 judges.
-ISOLATION_SECONDS = 40
 
 
 class Site(Installation):
@@ -73,10 +71,12 @@ class Site(Installation):
         self.judge.expect(4, self.find_roles, "the database has no primary with two standbys, or the address no holder")
 
     def find_roles(self) -> bool:
-        """Sets `nodes`, if PostgreSQL streams to two standbys and one of them is synchronous."""
-        standbys = dict(reversed(it.split("=")) for it in self.customer.read("standbys") or [])
-        if standbys.keys() != {"sync", "async"}:
+        """Sets `nodes`, if PostgreSQL streams to two synchronous standbys."""
+        listed = sorted(self.customer.read("standbys") or [])
+        names = [it.removesuffix("=sync") for it in listed if it.endswith("=sync")]
+        if len(names) != MEMBERS - 1:
             return False
+        standbys = dict(zip(("standby", "other"), names))
         members = {f"db{it['slot']}": it["node_name"] for it in self.containers() if it["service"] == "db"}
         holders = self.holders.nodes()
         if len(members) != MEMBERS or len(holders) != 1:
@@ -120,13 +120,7 @@ class Site(Installation):
         if length == "brief":
             return
         self.judge.expect(3, lambda: self.cluster.is_dead(node), f"{node} is away, but is not listed as dead")
-        if length == "noticed":
-            return
-        if self.holders.nodes() == [node]:
-            # A holder that only the other nodes can't reach keeps the address, so this outage lasts as long as the fault.
-            now = time.time()
-            self.judge.wait(lambda: self.customer.is_served(now), ISOLATION_SECONDS)
-        else:
+        if length != "noticed":
             self.expect_service_without(node)
 
     def expect_service_without(self, node: str) -> None:

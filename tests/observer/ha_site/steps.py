@@ -16,8 +16,8 @@ SITE_KINDS = Table()
 step = SITE_KINDS.step
 fault = SITE_KINDS.fault
 
-# The node of the primary, of the synchronous standby, of the other standby, or of the floating address.
-ROLES = ("primary", "primary", "sync", "async", "holder")
+# The node of the primary, of a standby, of the other standby, or of the floating address.
+ROLES = ("primary", "primary", "standby", "other", "holder")
 # Until the site answers without the node, over at once, or until the node is dead.
 LENGTHS = ("long", "long", "brief", "noticed")
 
