@@ -29,7 +29,7 @@ PACKAGES=(
 )
 DEEP_PACKAGES=(
     etcd:etcd-server etcdctl:etcd-client patroni:patroni /usr/lib/python3/dist-packages/etcd:python3-etcd
-    redis-server:redis-server redis-sentinel:redis-sentinel
+    redis-server:redis-server redis-sentinel:redis-sentinel mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev
 )
 
 # Tests that only --all runs. Each takes about a minute or more. Its comment says what covers the same code by default.
@@ -269,6 +269,7 @@ observer() {
     else
         tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2
         tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres
+        tests "observer on a site" "${observe[@]}" --seeds 60 --steps 6 --application site
     fi
 }
 

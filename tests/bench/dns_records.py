@@ -3,8 +3,8 @@
 
     sudo tests/bench/dns_records.py [--rounds 3] target/release/fizz
 
-Needs Debian's bind9. BIND runs on a further machine of the lab, where `dig` asks it. The rounds cut the power of each node in
-turn, and so also that of the node that updates the zone. Each round waits a minute until the node is in the records again.
+Needs Debian's bind9. BIND runs on a further machine of the lab, where `dig` asks it. The rounds cut the power of each node
+in turn, and so also that of the node that updates the zone. Each round waits a minute for the node to be named again.
 """
 
 import argparse
@@ -22,7 +22,9 @@ CONFIG = """
 include "key";
 controls {};
 options { pid-file none; session-keyfile none; recursion no; dnssec-validation no; notify no; };
-zone bench.test { type primary; file "zone"; allow-transfer { key fizz; }; update-policy { grant fizz zonesub A AAAA TXT; }; };
+zone bench.test {
+    type primary; file "zone"; allow-transfer { key fizz; }; update-policy { grant fizz zonesub A AAAA TXT; };
+};
 """
 
 
@@ -54,11 +56,12 @@ def main() -> None:
         named = "setsid -f named -g -n 1 -c named.conf </dev/null >named.log 2>&1"
         lab.on(server, "sh", "-c", f"cd {lab.dir} && tsig-keygen fizz >key && {named}")
         lab.deploy({"expose": [80], "stop_signal": "SIGKILL", "x-fizz": {"http": [{"host": HOST, "tls": "off"}]}})
-        provider = ("bench.test", lab.dir / "key", "--type", "rfc2136", "--server", lab.machine(server)["address"])
-        wait_until("BIND accepts the key", lambda: lab.attempt("dns", "provider", "add", *provider, "--private").returncode == 0)
+        add = ("dns", "provider", "add", "bench.test", lab.dir / "key", "--type", "rfc2136", "--private", "--server")
+        wait_until("BIND accepts the key", lambda: lab.attempt(*add, lab.machine(server)["address"]).returncode == 0)
         rounds = [cut_power(lab, server, nodes[number % NODES]) for number in range(args.rounds)]
-    print(f"median {statistics.median(rounds):.2f} s, {min(rounds):.2f} to {max(rounds):.2f} s")
-    report_figure(f"a dead node leaves the records within {max(rounds):.2f} s", f"{GOAL_SECONDS} s", max(rounds) <= GOAL_SECONDS)
+    longest = max(rounds)
+    print(f"median {statistics.median(rounds):.2f} s, {min(rounds):.2f} to {longest:.2f} s")
+    report_figure(f"a dead node leaves the records within {longest:.2f} s", f"{GOAL_SECONDS} s", longest <= GOAL_SECONDS)
 
 
 if __name__ == "__main__":
