@@ -55,7 +55,8 @@ def main() -> None:
         (lab.dir / "zone").write_text(ZONE)
         named = "setsid -f named -g -n 1 -c named.conf </dev/null >named.log 2>&1"
         lab.on(server, "sh", "-c", f"cd {lab.dir} && tsig-keygen fizz >key && {named}")
-        lab.deploy({"expose": [80], "stop_signal": "SIGKILL", "x-fizz": {"http": [{"host": HOST, "tls": "off"}]}})
+        route = {"http": [{"host": HOST, "tls": "off"}]}
+        lab.deploy({"deploy": {"mode": "global"}, "expose": [80], "stop_signal": "SIGKILL", "x-fizz": route})
         add = ("dns", "provider", "add", "bench.test", lab.dir / "key", "--type", "rfc2136", "--private", "--server")
         wait_until("BIND accepts the key", lambda: lab.attempt(*add, lab.machine(server)["address"]).returncode == 0)
         rounds = [cut_power(lab, server, nodes[number % NODES]) for number in range(args.rounds)]

@@ -23,7 +23,7 @@ mod tracker;
 
 pub use assessment::{Assessment, Deadlines, Report};
 pub use condition::{Condition, LocalFacts};
-pub use conditions::{assess, conditions, missing_port, notices, sort_by_urgency};
+pub use conditions::{assess, conditions, id_with_kind, missing_port, notices, sort_by_urgency};
 pub use destination::{Destination, Rejection};
 pub use email::{Email, MailRoute, MailSecurity};
 pub use evidence::{

@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use fizz_alerts::Report;
+use fizz_alerts::{Report, id_with_kind};
 use fizz_api::Alerts;
 use fizz_cluster::state::{RebootRecord, RebootStage};
 use fizz_model::WallTime;
 use fizz_node::{
-    NodeView, Request,
+    NodeView, Refusal, Request,
     reboot::{MachineReport, RebootRequest},
 };
 use fizz_wire::{SubjectKind, SubjectState};
@@ -62,22 +62,21 @@ impl Duty for Rebooter {
             .state
             .reboot()
             .and_then(|it| unhealthy(&self.alerts.report(), it, &view.name_of(view.me)));
-        let report = match boot_id() {
-            Ok(boot) => MachineReport {
-                failure: self.reboot_if_due(&view, &boot).await.err(),
-                boot,
-                awaited,
-            },
-            Err(error) => {
-                let failure =
-                    Some(format!("it can't tell whether its machine has rebooted: {error}"));
-                MachineReport { failure, ..MachineReport::default() }
-            }
+        let boot = boot_id()
+            .map_err(|error| format!("it can't tell whether its machine has rebooted: {error}"));
+        let report =
+            MachineReport { boot: boot.clone().unwrap_or_default(), awaited, failure: None };
+        let attempt = async {
+            boot?;
+            self.step(report.clone())
+                .await
+                .map_err(|why| format!("it can't record its progress: {why}"))?;
+            self.reboot_if_due(&view, &report.boot).await
         };
-        if let Err(error) =
-            self.node.request(Request::Reboot(Box::new(RebootRequest::Step(report)))).await
+        if let Err(why) = attempt.await
+            && let Err(error) = self.step(MachineReport { failure: Some(why), ..report }).await
         {
-            warn!(%error, "can't take the next step of a reboot");
+            warn!(%error, "can't record the failure of a reboot");
         }
         Some(STEP_INTERVAL)
     }
@@ -93,13 +92,19 @@ impl Rebooter {
         }
     }
 
-    async fn reboot_if_due(&self, view: &NodeView, boot: &str) -> Result<(), String> {
-        let progress = view.state.node_reboots().get(&view.me);
-        let Some(progress) =
-            progress.filter(|it| it.stage == RebootStage::Rebooting && it.boot == boot)
-        else {
-            return Ok(());
+    async fn step(&self, report: MachineReport) -> Result<(), Refusal> {
+        self.node.request(Request::Reboot(Box::new(RebootRequest::Step(report)))).await.map(drop)
+    }
+
+    /// Reboots if the node was in that stage `before` its last step, and still is. Then the stage is on its disk, and has not
+    /// timed out.
+    async fn reboot_if_due(&self, before: &NodeView, boot: &str) -> Result<(), String> {
+        let due = |view: &NodeView| {
+            let progress = view.state.node_reboots().get(&view.me)?;
+            (progress.stage == RebootStage::Rebooting && progress.boot == boot)
+                .then(|| Arc::clone(progress))
         };
+        let Some(progress) = due(before).and(due(&self.node.view())) else { return Ok(()) };
         let previous =
             self.commanded.lock().unwrap_or_else(PoisonError::into_inner).replace(progress.reboot);
         if previous == Some(progress.reboot) {
@@ -128,7 +133,7 @@ fn unhealthy(report: &Report, reboot: &RebootRecord, me: &str) -> Option<String>
     let subjects = report.subjects().into_iter().filter(|it| kinds.contains(&it.kind));
     let mut awaited = subjects.filter_map(|subject| {
         let mut problems = report.problems.iter().filter(|it| it.subject == subject.name);
-        let problem = problems.find(|it| !reboot.known_alerts.contains(&it.id));
+        let problem = problems.find(|it| !reboot.known_alerts.contains(&id_with_kind(it)));
         let is_changing = subject.state == SubjectState::Changing && subject.name != own;
         let name = subject.name.replacen(':', " ", 1);
         problem

@@ -66,6 +66,7 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
                     }
                     DnsConflict::Alias => "remove that record at your provider".to_owned(),
                     DnsConflict::Delegated => "add a provider for the delegated zone".to_owned(),
+                    DnsConflict::TooLong => "choose a shorter name".to_owned(),
                 };
                 let title = format!("Fizz does not update the DNS records of {host}");
                 Condition::new(AlertKind::DnsFailing, subject.clone(), host.as_str(), title)

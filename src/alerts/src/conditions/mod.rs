@@ -61,6 +61,13 @@ pub fn conditions(
     assess(view, certificates, facts, &Evidence::default(), now).take_conditions()
 }
 
+/// Identifies a problem until it changes its kind, as when a degraded service goes down.
+#[doc(hidden)]
+#[must_use]
+pub fn id_with_kind(alert: &Alert) -> String {
+    format!("{} {}", alert.id, alert.kind)
+}
+
 /// Sorts critical alerts first. Among those of one severity, nodes come first, as they may be the cause of the others.
 pub fn sort_by_urgency(alerts: &mut [Alert]) {
     alerts.sort_by_cached_key(|alert| {

@@ -68,7 +68,7 @@ async fn start(
     let known = problems
         .iter()
         .filter(|it| !(it.subject.starts_with("node:") && it.severity == AlertSeverity::Critical));
-    let known_alerts = known.clone().map(|it| it.id.clone()).collect();
+    let known_alerts = known.clone().map(fizz_alerts::id_with_kind).collect();
     let reboot = RebootRecord { started: now, nodes, timeout, known_alerts, is_aborted: false };
     if !payload.dry_run {
         send(&app, RebootRequest::Start(reboot)).await?;
@@ -105,10 +105,11 @@ fn nodes_in_order(view: &NodeView, payload: &wire::StartReboot) -> ApiResult<Vec
     Ok(nodes)
 }
 
-/// The services whose replicas all run on a node, and that neither another node nor a standby copy can take.
+/// The services whose working replicas all run on a node, and that neither another node nor a standby copy can take.
 async fn interrupted_services(app: &App, view: &NodeView, node: NodeId) -> ApiResult<Vec<String>> {
     let mut is_only_here: BTreeMap<&ServiceKey, bool> = BTreeMap::new();
-    for container in view.state.containers().filter(|it| it.state.is_up() && it.one_off.is_none()) {
+    let replicas = view.state.containers().filter(|it| it.state.is_up() && it.one_off.is_none());
+    for container in replicas.filter(|it| it.node == node || it.is_serving()) {
         *is_only_here.entry(&container.service).or_insert(true) &= container.node == node;
     }
     let has_standby = |key: &DataKey| {

@@ -89,7 +89,7 @@ pub(crate) async fn reboot(invocation: &Invocation, args: RebootArgs) -> Result<
         if args.dry_run {
             return show(&planned);
         }
-        confirm(invocation, &planned, args.yes)?;
+        confirm(invocation, &planned, args.yes).await?;
         client.post(&route(), &StartReboot { dry_run: false, ..request }).await?
     };
     if args.detach {
@@ -99,8 +99,12 @@ pub(crate) async fn reboot(invocation: &Invocation, args: RebootArgs) -> Result<
     conclude(invocation, &ended, args.abort)
 }
 
-fn confirm(invocation: &Invocation, planned: &Reboot, yes: bool) -> Result<(), CliError> {
-    let risks = risks(planned);
+async fn confirm(invocation: &Invocation, planned: &Reboot, yes: bool) -> Result<(), CliError> {
+    let mut risks = risks(planned);
+    if super::upgrade::loses_lock_key(invocation).await {
+        risks.push("the secrets are locked, and no other node keeps their key: services with secrets stay down until three \
+                    people run `fizz secret unlock`".to_owned());
+    }
     risks.iter().for_each(|risk| invocation.output.warn(risk));
     if yes
         || risks.is_empty()

@@ -105,7 +105,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
 
 /// Whether a restart of the only living node would lose the key of locked secrets, which nodes keep only in memory
 /// (`fizz secret lock`). Older daemons have no lock.
-async fn loses_lock_key(invocation: &Invocation) -> bool {
+pub(super) async fn loses_lock_key(invocation: &Invocation) -> bool {
     if !secrets_lock::status(invocation).await.is_ok_and(|lock| lock.locked) {
         return false;
     }

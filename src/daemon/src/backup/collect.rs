@@ -94,7 +94,7 @@ pub(crate) fn collect(
         created_ms: origin.now.0,
         cluster: origin.cluster,
         secrets_key: SecretValue(Zeroizing::new(vault.identity().as_bytes().to_vec())),
-        nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(record))).collect(),
+        nodes: nodes.map(|(id, record)| (id.to_string(), saved_node(state, *id, record))).collect(),
         registries,
         secrets: external_secrets,
         projects: saved_projects(state, project_secrets),
@@ -184,11 +184,13 @@ fn parse_login(json: &[u8]) -> Result<RegistryCredentials, String> {
     serde_json::from_slice(json).map_err(|error| error.to_string())
 }
 
-fn saved_node(record: &NodeRecord) -> SavedNode {
+fn saved_node(state: &ClusterState, id: fizz_model::NodeId, record: &NodeRecord) -> SavedNode {
+    // Nothing would end the drain of a reboot in the restored cluster.
+    let reboot = state.node_reboots().get(&id).filter(|it| it.stage.drains());
     SavedNode {
         name: record.name.to_string(),
         labels: record.settings.labels.clone(),
-        availability: match record.settings.availability {
+        availability: match reboot.map_or(record.settings.availability, |it| it.availability) {
             Availability::Schedulable => NodeAvailability::Open,
             Availability::Cordoned => NodeAvailability::Cordoned,
             Availability::Draining => NodeAvailability::Draining,

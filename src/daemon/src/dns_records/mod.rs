@@ -11,7 +11,7 @@ use std::{
 
 pub(crate) use client::set_challenge;
 use fizz_cluster::state::{DnsConflict, DnsProviderRecord};
-use fizz_dns::{Change, DnsError, DnsErrorKind};
+use fizz_dns::{Change, DnsError, DnsErrorKind, Zone};
 use fizz_model::{HostName, Millis};
 use fizz_node::{
     NodeView, Request,
@@ -35,8 +35,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// if `up` followed `down` at once.
 const REMOVAL_DELAY: Duration = Duration::from_secs(10 * 60);
 
-/// The most changes in one request to a provider.
-const BATCH_MAX: usize = 10;
+/// The most hosts in one request to a provider. Each has up to three changes.
+const BATCH_HOSTS_MAX: usize = 5;
 
 /// The duty to update DNS zones.
 pub(crate) struct DnsRecords {
@@ -148,42 +148,73 @@ impl DnsRecords {
                 &desired.addresses,
                 may_adopt && provider.adopted.contains(host),
             ) {
-                Ok(own) => changes.extend(own),
+                Ok(own) => changes.push(own),
                 Err(conflict) => drop(conflicts.insert(host.clone(), conflict)),
             }
         }
         changes.extend(self.removals(zone, provider, &listing, desired));
-        for batch in changes.chunks(BATCH_MAX) {
+        changes.retain(|own| !own.is_empty());
+        let mut refusal = None;
+        for batch in changes.chunks(BATCH_HOSTS_MAX) {
             if unlisted.is_cancelled() {
                 return Ok(None);
             }
-            client.apply(batch).await?;
-            info!(%zone, changes = batch.len(), addresses = ?desired.addresses, "changed DNS records");
+            refusal = refusal.or(apply(&client, batch).await?);
+        }
+        if let Some(refusal) = refusal {
+            return Err(refusal.into());
+        }
+        if !changes.is_empty() {
+            info!(%zone, hosts = changes.len(), addresses = ?desired.addresses, "changed DNS records");
         }
         Ok(Some(conflicts))
     }
 
-    /// The changes for the hosts that have this cluster's mark, but should have no records.
+    /// The changes for each host that has this cluster's mark, but should have no records.
     fn removals(
         &self,
         zone: &HostName,
         provider: &DnsProviderRecord,
         listing: &Listing<'_>,
         desired: &DesiredRecords,
-    ) -> Vec<Change> {
+    ) -> Vec<Vec<Change>> {
         let unwanted = &listing.owned_hosts() - &desired.hosts;
         let (excluded, unrouted): (BTreeSet<_>, BTreeSet<_>) =
             unwanted.into_iter().partition(|it| provider.excluded.contains(it));
-        let mut changes: Vec<Change> =
-            excluded.iter().filter_map(|host| listing.release(host)).collect();
+        let mut changes: Vec<_> =
+            excluded.iter().map(|host| Vec::from_iter(listing.release(host))).collect();
         let mut zones = self.unrouted();
         let since = zones.entry(zone.clone()).or_default();
         since.retain(|host, _| desired.is_complete && unrouted.contains(host));
         for host in unrouted.into_iter().filter(|_| desired.is_complete) {
             if REMOVAL_DELAY <= since.entry(host.clone()).or_insert_with(Instant::now).elapsed() {
-                changes.extend(listing.remove(&host));
+                changes.push(listing.remove(&host));
             }
         }
         changes
     }
+}
+
+/// Applies the changes of some hosts. If the provider refuses them, tries each host by itself, so that one does not keep the
+/// others on a dead node. Returns the first such refusal; an error concerns the whole zone.
+async fn apply(client: &Zone, hosts: &[Vec<Change>]) -> Result<Option<DnsError>, DnsError> {
+    let attempt = async |changes: &[Change]| match client.apply(changes).await {
+        Err(error)
+            if matches!(
+                error.kind,
+                DnsErrorKind::RateLimited(_) | DnsErrorKind::Unavailable | DnsErrorKind::NoZone
+            ) =>
+        {
+            Err(error)
+        }
+        result => Ok(result.err()),
+    };
+    let mut refusal = attempt(&hosts.concat()).await?;
+    if refusal.is_some() && 1 < hosts.len() {
+        refusal = None;
+        for changes in hosts {
+            refusal = refusal.or(attempt(changes).await?);
+        }
+    }
+    Ok(refusal)
 }

@@ -84,7 +84,9 @@ impl<'a> Listing<'a> {
         let mut below_zone =
             [name].into_iter().chain(parents).filter(|it| self.zone.as_str().len() < it.len());
         let mark = self.get(&mark_name(host), RecordKind::Txt);
-        if below_zone.any(|it| self.get(it, RecordKind::Ns).is_some()) {
+        if mark_name(host).parse::<HostName>().is_err() {
+            Some(DnsConflict::TooLong)
+        } else if below_zone.any(|it| self.get(it, RecordKind::Ns).is_some()) {
             Some(DnsConflict::Delegated)
         } else if self.get(name, RecordKind::Cname).is_some()
             || self.addresses(host).chain(mark).any(|it| it.is_special)
@@ -221,6 +223,12 @@ mod tests {
                 "{conflict:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_host_that_is_too_long_for_its_mark_is_a_conflict() {
+        let host = format!("{}z.test", format!("{}.", "a".repeat(60)).repeat(4));
+        assert_eq!(publish(&[], &host, "192.0.2.1", true), Err(DnsConflict::TooLong));
     }
 
     #[test]

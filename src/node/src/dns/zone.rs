@@ -74,6 +74,7 @@ pub fn describe_conflict(conflict: DnsConflict) -> &'static str {
         }
         DnsConflict::Alias => "it has a CNAME or an alias record",
         DnsConflict::Delegated => "it is delegated to other name servers",
+        DnsConflict::TooLong => "its name leaves no room for the prefix of Fizz's TXT record",
     }
 }
 

@@ -7,7 +7,8 @@ use fizz_model::WallTime;
 
 use super::{RebootState, stages::step};
 use crate::{
-    NodeView, Now, Refusal, Response, UpgradeStep, request::reboot::RebootRequest, store::Store,
+    NodeView, Now, Refusal, Response, UpgradeBlocker, UpgradeStep, request::reboot::RebootRequest,
+    store::Store,
 };
 
 /// Carries out a request about a reboot.
@@ -58,10 +59,12 @@ fn check_start(view: &NodeView, now: Now) -> Result<(), Refusal> {
             "node {0} does not answer; start it, or remove it with `fizz node rm {0}`",
             node.name
         )
-    } else if state
-        .upgrade()
-        .is_some_and(|it| matches!(view.upgrade_step(it), UpgradeStep::Node(_)))
-    {
+    } else if state.upgrade().is_some_and(|it| {
+        matches!(
+            view.upgrade_step(it),
+            UpgradeStep::Node(_) | UpgradeStep::Blocked(UpgradeBlocker::NotReady(_))
+        )
+    }) {
         "a cluster upgrade is in progress; wait until it has finished".to_owned()
     } else {
         return Ok(());

@@ -37,9 +37,8 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
         (Next::Wait(what), Some(reboot)) if is_overdue => {
             Next::Fail(format!("it has waited {} for {what}", reboot.timeout))
         }
-        (Next::Enter(RebootStage::Recovering), Some(reboot))
-            if is_overdue && progress.stage == RebootStage::Rebooting =>
-        {
+        // The other nodes may have called it failed already, so it must not continue, however well it is now.
+        (Next::Enter(_) | Next::Extend(_), Some(reboot)) if is_overdue => {
             Next::Fail(format!("it took longer than {} to come back", reboot.timeout))
         }
         // Once the machine has been told to reboot, that can't be taken back.
@@ -144,9 +143,8 @@ fn next(
 
 /// Begins or ends the drain when the stage has changed.
 fn follow_stage(store: &mut Store, before: RebootStage, progress: &mut NodeRebootRecord, now: Now) {
-    let drains = |stage: RebootStage| stage == RebootStage::Draining || stage.stops_containers();
     let current = availability(store);
-    let next = match (drains(before), drains(progress.stage)) {
+    let next = match (before.drains(), progress.stage.drains()) {
         (false, true) if store.cluster.is_joined() => {
             progress.availability = current;
             Availability::Draining

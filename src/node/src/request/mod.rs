@@ -30,7 +30,7 @@ use super::{
     RotateSecretRequest, RunRequest, ServiceVerb, UpgradeRequest, VolumeRequest,
 };
 use dns::DnsRequest;
-use reboot::RebootRequest;
+use reboot::{MachineReport, RebootRequest};
 
 /// The id of a request, which the daemon assigns to match the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -186,7 +186,8 @@ requests! {
     Reboot(request: Box<RebootRequest>) => match **request {
         RebootRequest::Start(_) => USER_CHANGE,
         RebootRequest::Abort => REVOCATION,
-        // A node must start its containers again even if its disk is full.
+        // A node whose disk is full must not go on, but must start its containers again.
+        RebootRequest::Step(MachineReport { failure: None, .. }) => WRITE,
         RebootRequest::Check | RebootRequest::Step(_) => NO_WRITE,
     },
     /// Leave the cluster.

@@ -11,7 +11,7 @@ use fizz_model::{NodeId, WallTime};
 use super::order::participants;
 use crate::{
     NodeView, Now, Refusal, Response, UpgradeBlocker, UpgradeRequest, UpgradeStart, UpgradeStep,
-    UpgradeVerb, store::Store,
+    UpgradeVerb, reboot::RebootState, store::Store,
 };
 
 /// Upgrades need version 2 of the replicated state's encoding on all nodes.
@@ -28,7 +28,16 @@ pub(crate) fn upgrade(
     view: &NodeView,
     now: Now,
 ) -> Result<Response, Refusal> {
+    let is_rebooting = store
+        .state
+        .reboot()
+        .is_some_and(|it| matches!(view.reboot_state(it, now.wall), RebootState::Turn(..)));
     match request {
+        UpgradeRequest::Start(_) | UpgradeRequest::Control(UpgradeVerb::Resume) if is_rebooting => {
+            Err(Refusal::Conflict(
+                "nodes are being rebooted: wait with `fizz node reboot --wait`".to_owned(),
+            ))
+        }
         UpgradeRequest::Start(start) => start_upgrade(store, start, view, now),
         UpgradeRequest::Control(verb) => control_upgrade(store, verb, view, now),
         UpgradeRequest::Report(started, progress) => {

@@ -88,6 +88,8 @@ pub enum DnsConflict {
     Alias,
     /// Other name servers answer for it.
     Delegated,
+    /// The name of its mark would be longer than DNS allows.
+    TooLong,
 }
 
 /// A series of failed attempts to update a zone.

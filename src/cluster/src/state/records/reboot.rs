@@ -30,7 +30,7 @@ pub struct RebootRecord {
     pub nodes: Vec<NodeId>,
     /// How long each stage of a node may take.
     pub timeout: Millis,
-    /// The ids of the alerts that existed at the start, and so are not waited for.
+    /// The ids and kinds of the alerts that existed at the start, and so are not waited for.
     pub known_alerts: BTreeSet<String>,
     /// Whether a user has ended it.
     pub is_aborted: bool,
@@ -79,6 +79,12 @@ impl RebootStage {
     #[must_use]
     pub fn has_ended(self) -> bool {
         matches!(self, Self::Done | Self::Failed)
+    }
+
+    /// Whether the node is drained for its reboot.
+    #[must_use]
+    pub fn drains(self) -> bool {
+        self == Self::Draining || self.stops_containers()
     }
 
     /// Whether no container may run on the node.

@@ -17,7 +17,7 @@ const DOWN_SECONDS: u32 = 30;
 
 struct Machines {
     cluster: Cluster,
-    /// How often each has rebooted, in order.
+    /// The machines that have rebooted, in order.
     reboots: Vec<usize>,
     /// The machine that is off, and for how many more seconds.
     down: Option<(usize, u32)>,
@@ -168,6 +168,31 @@ fn a_node_that_comes_back_too_late_ends_the_reboot() {
     assert!(matches!(machines.run(60), RebootState::Failed(_, why) if why.contains("took longer")));
     assert_eq!((&machines.reboots[..], machines.cluster.running()), (&[0][..], vec![0, 1, 2]));
     assert_eq!(machines.availabilities(), [Availability::Schedulable; 3]);
+}
+
+#[test]
+fn a_node_that_loses_power_in_any_stage_does_not_continue_after_the_timeout() {
+    use RebootStage::{Checking, Draining, Recovering, Stopping};
+    for stage in [Checking, Draining, Stopping, Recovering] {
+        let mut machines = Machines::new(pinned_group());
+        machines.start();
+        while machines.stage(0) != Some(stage) {
+            machines.tick();
+            while machines.down.is_some() {
+                machines.tick();
+            }
+        }
+        machines.cluster.power_off(0);
+        machines.reboots.push(0);
+        machines.down = Some((0, 130));
+        let before = machines.reboots.len();
+        assert!(matches!(machines.run(170), RebootState::Failed(..)), "{stage:?}");
+        assert_eq!(
+            (machines.reboots.len(), machines.cluster.running()),
+            (before, vec![0, 1, 2]),
+            "{stage:?}"
+        );
+    }
 }
 
 #[test]
