@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz_io::{connect::connect, http_client, tls};
+use fizz_io::{connect::send_to_url, tls};
 use fizz_model::with_causes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -16,11 +16,10 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT},
     http::request::Builder,
 };
-use hyper_util::client::proxy::matcher::Matcher;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::{sync::OnceCell, task::spawn_blocking, time::timeout};
-use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
+use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 use crate::{DnsError, DnsErrorKind};
@@ -82,7 +81,7 @@ impl Api {
     pub(crate) fn request(&self, method: Method, path: &str) -> Builder {
         Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.url.path().trim_end_matches('/')))
+            .uri(format!("{}{path}", self.url.to_string().trim_end_matches('/')))
             .header(HOST, self.url.authority().map_or("", |authority| authority.as_str()))
             .header(USER_AGENT, concat!("fizz/", env!("CARGO_PKG_VERSION")))
     }
@@ -119,16 +118,11 @@ impl Api {
 
     async fn exchange(&self, request: Builder, body: String) -> Result<Response<String>, AnyError> {
         let request = request.body(Full::new(Bytes::from(body)))?;
-        let response = if self.url.scheme_str() == Some("https") {
-            let connector = self.tls.get_or_try_init(tls_connector).await?;
-            let name = ServerName::try_from(host(&self.url).to_owned())?;
-            let stream = connect(&self.url, &Matcher::from_env()).await?;
-            http_client::send(connector.connect(name, stream).await?, request).await?
-        } else {
-            let no_proxies = Matcher::builder().build();
-            http_client::send(connect(&self.url, &no_proxies).await?, request).await?
+        let tls = match self.url.scheme_str() == Some("https") {
+            true => Some(self.tls.get_or_try_init(tls_connector).await?),
+            false => None,
         };
-        let (parts, body) = response.into_parts();
+        let (parts, body) = send_to_url(request, tls).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         Ok(Response::from_parts(parts, String::from_utf8_lossy(&body).into_owned()))
     }

@@ -1,14 +1,21 @@
-//! TCP connections to servers outside the cluster: directly, or through the proxy in `HTTPS_PROXY`.
+//! Connections and HTTP requests to servers outside the cluster: directly, or through the proxy in `HTTPS_PROXY`.
 
 use std::{error::Error, time::Duration};
 
-use hyper::Uri;
+use hyper::{
+    Request, Response, Uri,
+    body::{Body, Bytes},
+    header::HOST,
+};
 use hyper_util::client::{
     legacy::connect::{HttpConnector, proxy::Tunnel},
     proxy::matcher::Matcher,
 };
 use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 use tower::ServiceExt;
+
+use crate::http_client::{self, ResponseBody};
 
 /// How long all addresses of one family may take together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,6 +40,31 @@ pub async fn connect(
     }
     let stream = tunnel.oneshot(uri.clone()).await;
     Ok(stream.map_err(|error| format!("through the proxy {}: {error}", proxy.uri()))?.into_inner())
+}
+
+/// Sends a request to the server in its URL, on a new connection. `tls` is for an `https://` URL.
+#[doc(hidden)]
+pub async fn send_to_url<B>(
+    mut request: Request<B>,
+    tls: Option<&TlsConnector>,
+) -> Result<Response<ResponseBody>, Box<dyn Error + Send + Sync>>
+where
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let uri = request.uri().clone();
+    let authority = uri.authority().ok_or("the URL has no host")?;
+    request.headers_mut().insert(HOST, authority.as_str().parse()?);
+    *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
+    if uri.scheme_str() != Some("https") {
+        // Proxies tunnel only HTTPS. A server without it is in the local network.
+        return Ok(
+            http_client::send(connect(&uri, &Matcher::builder().build()).await?, request).await?
+        );
+    }
+    let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned())?;
+    let tls = tls.ok_or("no certificate authority is trusted")?;
+    let stream = tls.connect(name, connect(&uri, &Matcher::from_env()).await?).await?;
+    Ok(http_client::send(stream, request).await?)
 }
 
 #[cfg(test)]

@@ -7,21 +7,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz_io::{connect::connect, http_client, tls};
+use fizz_io::{connect::send_to_url, tls};
 use fizz_model::with_causes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
-use hyper::{
-    Request,
-    header::{HOST, RETRY_AFTER},
-    http::uri::Scheme,
-};
-use hyper_util::client::proxy::matcher::Matcher;
+use hyper::{Request, header::RETRY_AFTER, http::uri::Scheme};
 use instant_acme::{BodyWrapper, BytesResponse};
 use tokio::time::timeout;
 use tokio_rustls::{
     TlsConnector,
-    rustls::pki_types::{CertificateDer, ServerName, pem::PemObject},
+    rustls::pki_types::{CertificateDer, pem::PemObject},
 };
 
 /// How long one request may take.
@@ -66,17 +61,12 @@ impl HttpClient {
 
     async fn send(
         &self,
-        mut request: Request<BodyWrapper<Bytes>>,
+        request: Request<BodyWrapper<Bytes>>,
     ) -> Result<BytesResponse, Box<dyn Error + Send + Sync>> {
-        let uri = request.uri().clone();
-        let authority = uri.authority().filter(|_| uri.scheme() == Some(&Scheme::HTTPS));
-        let authority = authority.ok_or("the ACME URL must start with `https://`")?;
-        let host = authority.host().trim_matches(['[', ']']).to_owned();
-        let stream = connect(&uri, &Matcher::from_env()).await?;
-        let stream = self.tls.connect(ServerName::try_from(host)?, stream).await?;
-        request.headers_mut().insert(HOST, authority.as_str().parse()?);
-        *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
-        let (parts, body) = http_client::send(stream, request).await?.into_parts();
+        if request.uri().scheme() != Some(&Scheme::HTTPS) {
+            return Err("the ACME URL must start with `https://`".into());
+        }
+        let (parts, body) = send_to_url(request, Some(&self.tls)).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         let retry_after = parts.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
         *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) =

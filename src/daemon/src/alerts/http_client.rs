@@ -3,13 +3,11 @@
 use std::{error::Error, time::Duration};
 
 use bytes::Bytes;
-use fizz_io::{connect::connect, http_client, tls};
+use fizz_io::{connect::send_to_url, tls};
 use fizz_model::with_causes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Request, Response, header::HOST};
-use hyper_util::client::proxy::matcher::Matcher;
+use hyper::{Request, Response};
 use tokio::time::timeout;
-use tokio_rustls::rustls::pki_types::ServerName;
 
 /// It is shorter than a node's turn, so that a slow receiver does not get a message from two nodes.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,22 +32,12 @@ async fn exchange(
     request: Request<Vec<u8>>,
     reads_successes: bool,
 ) -> Result<Response<Vec<u8>>, Box<dyn Error + Send + Sync>> {
-    let (uri, mut request) =
-        (request.uri().clone(), request.map(|body| Full::new(Bytes::from(body))));
-    let authority = uri.authority().ok_or("the URL has no host")?;
-    request.headers_mut().insert(HOST, authority.as_str().parse()?);
-    *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse()?;
-    let is_https = uri.scheme_str() == Some("https");
-    // Proxies tunnel only HTTPS. A receiver without it is in the local network.
-    let proxies = if is_https { Matcher::from_env() } else { Matcher::builder().build() };
-    let stream = connect(&uri, &proxies).await?;
-    let response = if is_https {
-        let name = ServerName::try_from(authority.host().trim_matches(['[', ']']).to_owned())?;
-        let connector = tls::connector(crate::tasks::blocking(tls::system_roots).await?, NO_ROOTS)?;
-        http_client::send(connector.connect(name, stream).await?, request).await?
-    } else {
-        http_client::send(stream, request).await?
+    let tls = match request.uri().scheme_str() == Some("https") {
+        true => Some(tls::connector(crate::tasks::blocking(tls::system_roots).await?, NO_ROOTS)?),
+        false => None,
     };
+    let response =
+        send_to_url(request.map(|body| Full::new(Bytes::from(body))), tls.as_ref()).await?;
     let (parts, body) = response.into_parts();
     if parts.status.is_success() && !reads_successes {
         return Ok(Response::from_parts(parts, vec![]));
