@@ -158,6 +158,12 @@ pub trait Cluster: Send + Sync {
     fn remove(&self, node: NodeId, force: bool, rotate: bool)
     -> BoxFuture<'_, Result<(), Refusal>>;
 
+    /// Decrypts a stored secret.
+    #[doc(hidden)]
+    fn open_secret(&self, _path: &SecretPath) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+        Ok(None)
+    }
+
     /// Whether the cluster's secrets are locked.
     fn lock_status(&self) -> LockStatus;
 

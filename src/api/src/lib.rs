@@ -43,6 +43,7 @@ mod rights;
 mod rollouts;
 mod route_map;
 mod routes;
+mod secret_variables;
 mod server;
 mod table;
 mod token_status;

@@ -39,6 +39,8 @@ pub mod normalise;
 mod tree_query;
 #[doc(hidden)]
 pub mod placeholders;
+#[doc(hidden)]
+pub mod secret_variables;
 pub mod print;
 pub mod problem;
 pub mod project;

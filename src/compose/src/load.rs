@@ -16,6 +16,7 @@ use super::{
     proxy_labels,
     reader::{File, Folder, Reader, Scope},
     request::LoadRequest,
+    secret_variables,
     select::ServiceSelection,
     transform,
     tree::{self, Entry, Node, Position},
@@ -203,6 +204,9 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     variables::read_service_files(reader, model, &loaded.environment, |name| {
         selected.contains(name)
     });
+    if options.produces_canonical_model() {
+        secret_variables::grant_referenced(model);
+    }
     // A route can depend on the labels of any service, so this is done while all of them are in the model.
     if options.produces_canonical_model()
         && options.resolve_environment

@@ -3,11 +3,12 @@
 //! A node expands those of a service only if its definition has `x-fizz.placeholders`. A deployment adds that key once
 //! all nodes know it. So an upgrade changes no container, and all containers of one template get the same treatment.
 
-use fizz_model::spec::{Placeholder, swarm_service_name};
+use fizz_model::spec::{Placeholder, SecretReference, swarm_service_name};
 use serde_json::{Value, json};
 
 use crate::{
     problem::Problems,
+    secret_variables,
     tree::{Node, PathRef},
     tree_query::section,
 };
@@ -51,10 +52,20 @@ fn set_default(owner: &mut Value, key: &str, value: Value) -> bool {
 fn has_placeholders(service: &Value) -> bool {
     let items = |key: &str| service[key].as_array().into_iter().flatten();
     let environments = items("pre_start").chain([service]).map(|owner| &owner["environment"]);
-    let variables = environments.filter_map(Value::as_object).flat_map(|it| it.values());
+    let variables: Vec<&Value> =
+        environments.filter_map(Value::as_object).flat_map(|it| it.values()).collect();
+    let is_about_secret = |text: &str| {
+        !SecretReference::all_in(text).is_empty() || SecretReference::has_malformed(text)
+    };
+    if variables.iter().filter_map(|it| it.as_str()).any(is_about_secret) {
+        return true;
+    }
     let targets = items("volumes").map(|mount| &mount["target"]);
-    let mut texts =
-        variables.chain(targets).chain([&service["hostname"]]).filter_map(Value::as_str);
+    let mut texts = variables
+        .into_iter()
+        .chain(targets)
+        .chain([&service["hostname"]])
+        .filter_map(Value::as_str);
     texts.any(|text| !Placeholder::all_in(text).is_empty())
 }
 
@@ -101,6 +112,7 @@ pub fn check(root: &Node, problems: &mut Problems) {
 }
 
 fn check_service(service: &Node, path: &PathRef<'_>, problems: &mut Problems) {
+    secret_variables::check_places(service, path, problems);
     warn_of_unknown(service.get("hostname"), &path.key("hostname"), problems);
     for (name, value) in section(service, "environment") {
         warn_of_unknown(Some(value), &path.key("environment").key(name), problems);

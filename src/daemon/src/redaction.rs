@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use fizz_cluster::state::{MountedSecret, SecretPath};
-use fizz_model::{ContainerId, ProjectName};
+use fizz_model::{ContainerId, ProjectName, spec::SecretReference};
 use fizz_node::NodeView;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -75,6 +75,10 @@ impl Redactor {
                 lines()
                     .filter(|line| bytes_min <= line.len())
                     .map(|line| Zeroizing::new(line.to_owned())),
+            );
+            let in_url = Zeroizing::new(SecretReference::url_value(&value));
+            texts.extend(
+                (VALUE_BYTES_MIN <= value.trim().len() && in_url.contains('%')).then_some(in_url),
             );
         }
         Self(Some(texts))

@@ -21,7 +21,7 @@ use super::{
     reboot::change_reboot,
     secrets::{
         locking::lock_secrets,
-        requests::{put_secret, rotate_secret},
+        requests::{generate_secret, put_secret, rotate_secret},
     },
     store::Store,
     upgrade::requests::upgrade,
@@ -30,6 +30,7 @@ use super::{
 
 impl Node {
     /// Carries out a request.
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each request")]
     pub(super) fn handle_request(
         &mut self,
         request: Request,
@@ -49,6 +50,9 @@ impl Node {
             }
             Request::Rotate(rotation) => rotate_cluster_key(store, *rotation, now),
             Request::PutSecret(path, sealed) => put_secret(store, path, sealed, now),
+            Request::GenerateSecret(project, name, sealed) => {
+                generate_secret(store, project, name, sealed, now)
+            }
             Request::RotateSecret(request) => rotate_secret(store, &request, now),
             Request::LockSecrets(request) => lock_secrets(store, gc, &request, now),
             Request::UnlockSecrets(lock, key) => self.accept_lock_key(lock, key),

@@ -60,7 +60,7 @@ pub use data::{
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
-    identity::PLACEHOLDERS,
+    identity::{PLACEHOLDERS, SECRET_VARIABLES},
     rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };
@@ -99,8 +99,8 @@ pub use response::{
 };
 pub use secrets::{
     mounts::{
-        deployments_for_rotation, external_secrets, pin_secret_versions, secret_of_container,
-        services_using_secret,
+        deployments_for_rotation, external_secret, external_secrets, pin_secret_versions,
+        secret_of_container, services_using_secret,
     },
     wrapping::EXTERNAL_SECRETS,
 };

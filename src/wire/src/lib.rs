@@ -124,8 +124,8 @@ pub use rollouts::{
 };
 pub use secret_value::SecretValue;
 pub use secrets::{
-    CreateSecret, GiveShare, LockSecrets, LockShares, RotateSecret, Secret, SecretRotated,
-    SecretsLock,
+    CreateSecret, GiveShare, LockSecrets, LockShares, RevealedSecret, RotateSecret, Secret,
+    SecretRotated, SecretsLock,
 };
 pub use services::{
     Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,

@@ -71,6 +71,15 @@ pub struct SecretsLock {
     pub shares_needed: usize,
 }
 
+/// The value of a generated secret.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct RevealedSecret {
+    /// The value.
+    #[schema(value_type = String)]
+    pub value: SecretValue,
+}
+
 /// A request to lock the cluster's secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

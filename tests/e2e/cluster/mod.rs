@@ -33,6 +33,7 @@ mod reboot;
 mod replica_data;
 mod replicas;
 mod scrapes;
+mod secret_variables;
 mod standby;
 mod stateful_services;
 mod volume_moves;

@@ -58,6 +58,8 @@ async fn admit(
     adopt: bool,
 ) -> ApiResult<wire::Deployed> {
     let dry_run = request.dry_run;
+    let secret_warnings =
+        super::generated_secrets::create_missing(app, project, &mut request).await?;
     let state = &app.backend.view().state;
     pin_secret_versions(state, project, &mut request.model, &request.secrets);
     let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
@@ -97,14 +99,8 @@ async fn admit(
         planned.errors.extend(errors);
     }
     if let Some(spec) = spec.filter(|_| violations.is_empty()) {
-        warnings.extend(http_checks::warnings(app, spec).await);
-        warnings.extend(federation::warnings(state, spec));
-        warnings.extend(federation::port_warnings(app, spec).await);
-        if dry_run && planned.overlay {
-            warnings.extend(firewall::warnings(app, spec).await);
-        }
+        warnings.extend(network_warnings(app, spec, dry_run && planned.overlay).await);
     }
-    // About standby copies, which volumes can have on other nodes for failover.
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
     // After violations, the data may be that of other projects.
     let other_options =
@@ -115,9 +111,28 @@ async fn admit(
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
     (plan.routes, plan.dns_records) = exposure;
     plan.data.extend(other_options.into_iter().flatten());
-    let warnings = routes_warning.into_iter().chain(placeholders_warning).chain(warnings);
+    let warnings = routes_warning
+        .into_iter()
+        .chain(placeholders_warning)
+        .chain(secret_warnings)
+        .chain(warnings);
     plan.warnings.extend(warnings.map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
+}
+
+/// What keeps traffic from a project's routes, exports and ports. Only a dry run in the mesh reads the firewall.
+async fn network_warnings(
+    app: &App,
+    spec: &Arc<ProjectSpec>,
+    reads_firewall: bool,
+) -> Vec<fizz_node::FieldError> {
+    let mut warnings = http_checks::warnings(app, spec).await;
+    warnings.extend(federation::warnings(&app.backend.view().state, spec));
+    warnings.extend(federation::port_warnings(app, spec).await);
+    if reads_firewall {
+        warnings.extend(firewall::warnings(app, spec).await);
+    }
+    warnings
 }
 
 /// The routes that a project opens, and the DNS records that it gets.

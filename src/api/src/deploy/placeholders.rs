@@ -2,6 +2,7 @@
 
 use fizz_cluster::state::ClusterState;
 use fizz_compose::placeholders;
+use fizz_model::spec::SecretReference;
 use fizz_node::{DeployRequest, FieldError, PLACEHOLDERS};
 
 /// Has the placeholders of a request expanded, or returns a warning if some nodes are too old for that. The rotation of
@@ -14,6 +15,14 @@ pub(super) fn enable(state: &ClusterState, request: &mut DeployRequest) -> Optio
         placeholders::enable(&mut request.model);
         return None;
     };
+    // The node refuses references to secrets, which must not become passwords.
+    let services = request.model["services"].as_object().into_iter().flat_map(|it| it.values());
+    let variables = services.filter_map(|service| service["environment"].as_object());
+    let mut texts = variables.flat_map(|it| it.values()).filter_map(|value| value.as_str());
+    if texts.any(|text| !SecretReference::all_in(text).is_empty()) {
+        placeholders::enable(&mut request.model);
+        return None;
+    }
     let message = format!(
         "containers get the text of their placeholders, because {error}; deploy again after the upgrade"
     );

@@ -92,8 +92,12 @@ pub(super) async fn inspect(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> ApiResult<Json<Value>> {
+    let view = app.backend.view();
+    let container = lookup::container(&view, &id)?;
     let (_, id) = lookup::created_container(&app, &id)?;
-    Ok(Json(app.backend.runtime.inspect(&id).await?))
+    let mut description = app.backend.runtime.inspect(&id).await?;
+    crate::secret_variables::hide(&view.state, &container, &mut description);
+    Ok(Json(description))
 }
 
 pub(super) async fn pause(

@@ -457,6 +457,10 @@ fn secrets() -> Vec<Route> {
             .summary("Changes a secret's value, and replaces the containers that use it")
             .json_body::<wire::RotateSecret>()
             .response::<wire::SecretRotated>("200", "The resulting changes"),
+        Route::post("/v1/secrets/{name}/reveal", ADMIN, secrets::reveal)
+            .summary("Returns the value of a generated secret")
+            .query::<secrets::SecretQuery>()
+            .response::<wire::RevealedSecret>("200", "The value"),
         // While secrets are locked, decrypting them needs a key that is on no disk. Users keep Shamir shares of it.
         Route::get("/v1/cluster/lock", ADMIN, secrets_lock::show)
             .summary("Shows whether the cluster's secrets are locked")

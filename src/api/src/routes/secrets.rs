@@ -1,5 +1,5 @@
-//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. No route returns a value: values are
-//! sealed on arrival. A secret's *scope* says who may mount it: all services, those of a project, or one.
+//! `/v1/secrets`: the secrets that `fizz secret create` stores in the cluster. Values are sealed on arrival, and only
+//! a generated one is ever returned. A secret's *scope* says who may mount it: all services, those of a project, or one.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,7 @@ use utoipa::IntoParams;
 
 use crate::{
     app::App,
+    deploy::generated_secrets::generated_in,
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
@@ -101,6 +102,31 @@ pub(super) async fn rotate(
     let plans = plans.into_iter();
     let plans = plans.map(|(project, planned)| render::plan(&view, project.to_string(), planned));
     Ok(Json(wire::SecretRotated { plans: plans.collect(), event }))
+}
+
+/// A `POST`, so that the audit trail records who has read the value.
+pub(super) async fn reveal(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    QueryParams(payload): QueryParams<SecretQuery>,
+) -> ApiResult<Json<wire::RevealedSecret>> {
+    let view = app.backend.view();
+    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    let deployment = scope.project().and_then(|project| view.state.deployments().get(project));
+    let model = deployment.and_then(|it| it.model.parse().ok()).unwrap_or_default();
+    if generated_in(&model).iter().all(|secret| secret.name != name) {
+        return Err(ApiError::Hinted {
+            detail: format!(
+                "`{name}` is not a generated secret of a deployed project, so its value is not shown"
+            ),
+            hint: format!("give it a new value with `fizz secret rotate {name}`"),
+        });
+    }
+    let opened = app.backend.cluster.open_secret(&SecretPath::External(scope, name.clone()));
+    let opened = opened.map_err(|why| ApiError::Encryption { name: name.to_string(), why })?;
+    let value =
+        opened.ok_or_else(|| ApiError::NotFound { kind: "secret", name: name.to_string() })?;
+    Ok(Json(wire::RevealedSecret { value: wire::SecretValue(value) }))
 }
 
 pub(super) async fn remove(

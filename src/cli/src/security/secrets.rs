@@ -34,8 +34,15 @@ pub(crate) enum SecretCommand {
     /// List secrets
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show which services use secrets; values are never shown
+    /// Show which services use secrets, without their values
     Inspect(NamesArgs),
+    /// Print the value of a generated secret
+    Show {
+        /// Name of the secret
+        name: String,
+        #[command(flatten)]
+        scope: Scope,
+    },
     /// Change a secret's value and replace the containers that use it, one at a time
     Rotate(RotateArgs),
     /// Remove unused secrets
@@ -133,6 +140,7 @@ pub(crate) async fn secret(
         SecretCommand::Create(args) => create(invocation, args).await,
         SecretCommand::Ls(args) => ls(invocation, &args).await,
         SecretCommand::Inspect(args) => inspect(invocation, &args).await,
+        SecretCommand::Show { name, scope } => show(invocation, &name, &scope).await,
         SecretCommand::Rotate(args) => rotate(invocation, args).await,
         SecretCommand::Rm(args) => rm(invocation, &args).await,
         SecretCommand::Lock(args) => secrets_lock::lock(invocation, args).await,
@@ -216,6 +224,18 @@ async fn inspect(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliErr
         found.push(invocation.client.get(&route).await?);
     }
     invocation.output.json(&found)
+}
+
+/// Only a terminal gets a line break, so that a file or a pipe has exactly the value.
+async fn show(invocation: &Invocation, name: &str, scope: &Scope) -> Result<(), CliError> {
+    let route =
+        Route::new(&["secrets", name, "reveal"]).with_optional("scope", scope.text()?.as_ref());
+    let (secret, _): (fizz_wire::RevealedSecret, _) =
+        invocation.client.post_with_warnings(&route).await?;
+    match io::stdout().is_terminal() {
+        true => invocation.output.line(&String::from_utf8_lossy(&secret.value.0)),
+        false => invocation.output.bytes(&secret.value.0),
+    }
 }
 
 /// Removes each secret. A secret that cannot be removed does not stop the others, but the command fails.

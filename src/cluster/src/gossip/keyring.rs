@@ -20,6 +20,7 @@ const ENTRY_INFO: &[u8] = b"fizz entry v1";
 const ROOT_HASH_INFO: &[u8] = b"fizz epoch v1";
 const STREAM_INFO: &[u8] = b"fizz stream v1";
 const SECRETS_INFO: &[u8] = b"fizz secrets v1";
+const GENERATION_INFO: &[u8] = b"fizz generated secrets v1";
 
 /// The info string of a member's datagram keys, which are derived from the gossip key.
 const DATAGRAM_INFO: &[u8] = b"fizz gossip datagram v1";
@@ -149,6 +150,13 @@ impl Keyring {
     #[must_use]
     pub fn secrets_key(&self, epoch: Epoch) -> Option<Key> {
         self.derive_key(epoch, SECRETS_INFO)
+    }
+
+    /// The newest of the keys from which generated secrets are derived.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn generation_key(&self) -> Option<Key> {
+        self.derive_key(self.newest(), GENERATION_INFO)
     }
 
     /// The epochs that match a datagram's tag, the newest first.

@@ -99,6 +99,7 @@ pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> C
 }
 
 pub(super) fn secret(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> SecretSpec {
+    crate::x_fizz::secret::check(cursor);
     SecretSpec {
         name: name(cursor, project, key),
         external: is_external(cursor),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     lexical::clean,
+    secret_variables,
     tree::{Entry, Map, Node, Position, Value},
     tree_query,
 };
@@ -12,6 +13,7 @@ use crate::{
 /// named. Without an `environment`, those variables stay without values. The function is idempotent.
 pub fn normalise(root: &mut Node, project: &str, environment: Option<&BTreeMap<String, String>>) {
     join_default_network(root);
+    secret_variables::mark_generated(root);
     tree_query::visit_each(root, "services.*", &mut |node, _| {
         let position = node.position;
         if let Some(service) = node.as_map_mut() {

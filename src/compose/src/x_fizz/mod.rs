@@ -11,6 +11,7 @@ pub(super) mod group;
 pub(super) mod http;
 mod keys;
 mod primary;
+pub(super) mod secret;
 pub(super) mod volume;
 
 use std::collections::BTreeMap;

@@ -15,6 +15,7 @@ mod limits;
 mod mount;
 mod network_mode;
 mod placeholder;
+mod secret_reference;
 mod placement;
 mod port;
 mod resource;
@@ -48,6 +49,7 @@ pub use resource::{
     ConfigSpec, IpamPool, IpamSpec, NetworkSpec, SecretSpec, VolumeSpec, bind_source,
     is_node_local_volume, replica_of_volume, replica_volume_name,
 };
+pub use secret_reference::SecretReference;
 pub use security::{DEFAULT_CAPABILITIES, NamespaceMode, Security};
 pub use volume_backup::{
     BackupCredential, BackupHook, BackupRepository, BackupRepositoryKind, BackupSpec, S3Options,

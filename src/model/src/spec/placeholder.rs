@@ -48,17 +48,7 @@ impl<'a> Placeholder<'a> {
 
     /// Replaces the placeholders of a text for which `value_of` has a value.
     pub fn expand(text: &'a str, mut value_of: impl FnMut(Self) -> Option<String>) -> String {
-        let mut expanded = String::with_capacity(text.len());
-        for part in text.split_inclusive("}}") {
-            let braces = part.strip_suffix("}}").and_then(|part| part.rsplit_once("{{"));
-            let value =
-                braces.and_then(|(before, action)| Some((before, value_of(Self::parse(action)?)?)));
-            match value {
-                Some((before, value)) => expanded.extend([before, &value]),
-                None => expanded.push_str(part),
-            }
-        }
-        expanded
+        expand_actions(text, |action| value_of(Self::parse(action)?))
     }
 
     /// The placeholders of a text.
@@ -82,6 +72,22 @@ impl<'a> Placeholder<'a> {
             }
         }
     }
+}
+
+/// Replaces each `{{ACTION}}` of a text for which `value_of` has a value. Values are not searched again.
+pub(super) fn expand_actions<'a>(
+    text: &'a str,
+    mut value_of: impl FnMut(&'a str) -> Option<String>,
+) -> String {
+    let mut expanded = String::with_capacity(text.len());
+    for part in text.split_inclusive("}}") {
+        let braces = part.strip_suffix("}}").and_then(|part| part.rsplit_once("{{"));
+        match braces.and_then(|(before, action)| Some((before, value_of(action)?))) {
+            Some((before, value)) => expanded.extend([before, &value]),
+            None => expanded.push_str(part),
+        }
+    }
+    expanded
 }
 
 /// The name that Swarm gives the service of a stack: `shop_db`.

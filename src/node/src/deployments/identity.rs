@@ -1,7 +1,8 @@
 //! Whether the cluster can give the replicas of a deployment their placeholders and their roles.
 
 use fizz_cluster::state::{EncodingVersion, Feature, PRIMARY_CHECKS};
-use fizz_model::spec::{NetworkMode, Placeholder, ProjectSpec, ServiceSpec};
+use fizz_compose::suggest::did_you_mean;
+use fizz_model::spec::{NetworkMode, Placeholder, ProjectSpec, SecretReference, ServiceSpec};
 
 use super::overlay::overlay_unavailable_reason;
 use crate::{FieldError, store::Store};
@@ -11,6 +12,14 @@ use crate::{FieldError, store::Store};
 pub const PLACEHOLDERS: Feature = Feature {
     name: "Swarm's placeholders",
     encoding_version: EncodingVersion(12),
+    first_release: "0.5",
+};
+
+/// `{{secret "KEY"}}` and `x-fizz.generate`. An older node would give containers the reference as their password.
+#[doc(hidden)]
+pub const SECRET_VARIABLES: Feature = Feature {
+    name: "secrets in variables and generated secrets",
+    encoding_version: EncodingVersion(13),
     first_release: "0.5",
 };
 
@@ -29,12 +38,35 @@ pub(super) fn identity_errors(
         let unsupported = too_old.clone().filter(|_| spec.x_fizz.placeholders);
         errors.extend(unsupported.map(|message| error("placeholders", message)));
         errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
+        errors.extend(reference_errors(store, project, spec));
     }
     for (key, volume) in &project.volumes {
         let unsupported = too_old.clone().filter(|_| volume.name.contains(Placeholder::SLOT));
         errors.extend(unsupported.map(|it| FieldError::new(&["volumes", key, "name"], it)));
     }
     errors
+}
+
+/// References to secrets that no node could fill in.
+fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) -> Vec<FieldError> {
+    let is_granted = |key: &str| spec.container.secrets.iter().any(|mount| mount.source == key);
+    let variables = spec.container.environment.iter().filter(|_| spec.x_fizz.placeholders);
+    let errors = variables.filter_map(|(name, value)| {
+        let text = value.as_deref()?;
+        let references = SecretReference::all_in(text);
+        let problem = if SecretReference::has_malformed(text) {
+            "write a reference to a secret as `{{secret \"NAME\"}}` or `{{secret \"NAME\" | urlquery}}`".to_owned()
+        } else if let Some(SecretReference { key, .. }) = references.iter().find(|it| !is_granted(it.key)) {
+            let suggestion = did_you_mean(key, project.secrets.keys().map(String::as_str));
+            format!("the service has no secret `{key}`{suggestion}; declare it under the top-level `secrets`")
+        } else {
+            references.first()?;
+            store.state.supports(SECRET_VARIABLES).err()?.to_string()
+        };
+        let message = format!("{problem}; if the text is meant for the program, set `x-fizz.placeholders: false`");
+        Some(FieldError::new(&["services", spec.name.as_str(), "environment", name], message))
+    });
+    errors.collect()
 }
 
 fn primary_error(store: &Store, spec: &ServiceSpec, overlay: bool) -> Option<String> {

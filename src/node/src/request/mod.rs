@@ -136,6 +136,8 @@ requests! {
     /// Store an encrypted secret, or remove it.
     PutSecret(path: SecretPath, secret: Option<SealedSecret>) =>
         if secret.is_some() { USER_CHANGE } else { USER_REMOVAL },
+    /// Store a generated secret for a project, unless the project has one with this name.
+    GenerateSecret(project: ProjectName, name: fizz_model::SecretName, secret: SealedSecret) => USER_CHANGE,
     /// Give a secret a new value, and roll out the services that mount it.
     RotateSecret(request: Box<RotateSecretRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
     /// Lock the cluster's secrets with a new key that is on no disk, as Swarm's autolock does, or remove the lock.

@@ -9,7 +9,7 @@ use fizz_cluster::state::{Change, SealedSecret, SecretPath};
 use fizz_model::{ProjectName, SecretName, SecretScope, ServiceName, spec::BackupCredential};
 
 use super::{
-    mounts::{drop_unused_secrets, external_secret, with_earlier_value},
+    mounts::{drop_unused_secrets, external_secret, external_secrets, with_earlier_value},
     wrapping::{is_wrapped_by_keys, require_secrets_lock_key, wrap_secret},
 };
 use crate::{
@@ -17,6 +17,33 @@ use crate::{
     RotateSecretRequest, deployments::deploy::deploy, preflight, services_using_secret,
     store::Store, volumes::backups::backup_using_secret,
 };
+
+/// The most external secrets that a project can have before it gets no more generated ones.
+const GENERATED_MAX: usize = 256;
+
+/// Stores a generated secret. It never replaces a value, not even one that a user has set in another partition.
+pub(crate) fn generate_secret(
+    store: &mut Store,
+    project: ProjectName,
+    name: SecretName,
+    sealed: SealedSecret,
+    now: Now,
+) -> Result<Response, Refusal> {
+    if external_secret(&store.state, &project, name.as_str()).is_some() {
+        return Ok(Response::Done);
+    }
+    require_secrets_lock_key(store)?;
+    let own = external_secrets(&store.state).filter(|(scope, _)| scope.project() == Some(&project));
+    if GENERATED_MAX <= own.count() {
+        return Err(Refusal::Conflict(format!(
+            "`{project}` has {GENERATED_MAX} secrets in the cluster: remove unused ones with `fizz secret rm`"
+        )));
+    }
+    let path = SecretPath::External(SecretScope::Project(project), name);
+    let wrapped = Arc::new(wrap_secret(store, &path, sealed));
+    store.write_low_priority(Change::Secret(path, Some(wrapped)), now);
+    Ok(Response::Done)
+}
 
 /// Stores a sealed secret, or removes it with its earlier values.
 pub(crate) fn put_secret(

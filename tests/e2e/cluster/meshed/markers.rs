@@ -31,7 +31,7 @@ services:
   web:
     <<: *idle
     deploy: {mode: global}
-    environment: {PLAIN: $VALUE, DB_PASSWORD: $PASSWORD}
+    environment: {PLAIN: $VALUE, DB_PASSWORD: $PASSWORD, FILLED: '{{secret "key"}}'}
     labels: {app.basicauth.users: $PASSWORD}
     volumes: ["data:/data"]
     pre_stop: [{command: [sh, -c, "cat /run/secrets/key; exit 1"]}]

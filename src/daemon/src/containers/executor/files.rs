@@ -15,7 +15,7 @@ use std::{
 
 use fizz_io::atomic_file;
 use fizz_model::{ContainerId, spec::FileMount};
-use fizz_node::{Failure, Launch, NodeView, secret_of_container};
+use fizz_node::{Failure, Launch, NodeView};
 use fizz_runtime::{MountedFile, is_mount_point};
 use nix::{
     errno::Errno,
@@ -26,7 +26,7 @@ use rustix::fs::{XattrFlags, fsetxattr};
 use tracing::{debug, warn};
 use zeroize::Zeroizing;
 
-use super::failure::{permanent_failure, secret_failure};
+use super::{failure::permanent_failure, secrets};
 use crate::{persistence::disk, shared_vault::SharedVault, tasks};
 
 /// The mount options of the tmpfs for secrets. The size limits all secrets of a node together.
@@ -165,14 +165,7 @@ impl MountFiles {
         vault: &SharedVault,
     ) -> Result<Vec<FileContent>, Failure> {
         let open_secret = |(index, mount): (usize, &FileMount)| {
-            let key = &mount.source;
-            let spec = launch.project.secrets.get(key).cloned().unwrap_or_default();
-            let (path, sealed) = secret_of_container(&view.state, &launch.service, key, &spec)
-                .map_err(permanent_failure)?;
-            // A secret is encrypted twice: first with the vault's key (an `age` identity), then with the cluster's key.
-            let opened = view.unwrap_secret(sealed).and_then(|sealed| vault.open(&path, &sealed));
-            let bytes =
-                opened.map_err(|error| secret_failure(&format!("secret `{key}`"), &error))?;
+            let bytes = secrets::open(launch, &mount.source, view, vault)?;
             Ok(file_content(&self.secrets_dir, launch.container, index, mount, bytes))
         };
         launch.spec.secrets.iter().enumerate().map(open_secret).collect()

@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use super::{
     ExecutorState,
     failure::{permanent_failure, runtime_failure},
-    request,
+    request, secrets,
 };
 use crate::{containers::commands, host::port_holders, redaction::Redactors, tasks};
 
@@ -157,6 +157,7 @@ impl ExecutorState {
         self.ensure_volumes(launch).await?;
         let files = self.write_files(launch).await?;
         let mut request = request::container_request(self.me, launch, files)?;
+        secrets::fill_in(&mut request.spec.environment, launch, &self.node.view(), &self.vault)?;
         let options = &mut request.spec.security.options;
         self.files.write_seccomp_profile(launch.container, options).await?;
         if let Some(image) = image {

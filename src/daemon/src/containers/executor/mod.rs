@@ -16,6 +16,7 @@ mod login;
 mod network_volumes;
 mod pull;
 mod request;
+mod secrets;
 mod sandbox;
 mod shared_pulls;
 mod start_check;

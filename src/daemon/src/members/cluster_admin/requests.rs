@@ -184,6 +184,13 @@ pub(super) fn new_cluster(name: String) -> (Credentials, Zeroizing<String>) {
 }
 
 impl api::Cluster for ClusterAdmin {
+    fn open_secret(
+        &self,
+        path: &fizz_cluster::state::SecretPath,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, fizz_cluster::secrets::VaultError> {
+        self.vault.open_stored(&self.node.view(), path)
+    }
+
     fn name_and_id(&self) -> (String, Option<ClusterId>) {
         match &self.credentials {
             Some(credentials) => (credentials.name.clone(), Some(credentials.id)),
