@@ -1,11 +1,12 @@
 """The site's steps and faults. Those that are the same for the shop come from its files."""
 
+import shutil
 from collections.abc import Callable
 from dataclasses import replace
 
 from command_line import hinted_commands
 from image import load_image
-from judge import Violation
+from judge import Violation, stretched
 from steps import deployments, faults, nodes, services
 from table import Table
 
@@ -20,6 +21,7 @@ fault = SITE_KINDS.fault
 ROLES = ("primary", "primary", "standby", "other", "holder")
 # Until the site answers without the node, over at once, or until the node is dead.
 LENGTHS = ("long", "long", "brief", "noticed")
+UPGRADE_SECONDS_MAX = 300
 
 step(2)(deployments.rotate_secret)
 step(0.3)(services.idle)
@@ -104,6 +106,21 @@ def move_address_to(site: Site, node: str) -> None:
 @step(1.5, needs=("node reboot",), node=ROLES, count=("1", "1", "2"))
 def node_reboot(site: Site, node: str, count: str) -> None:
     nodes.reboot_in_turn(site, site.nodes[node], int(count))
+
+
+@step(1.5)
+def cluster_upgrade(site: Site) -> None:
+    """Bytes at the end of the program make it another one."""
+    program = shutil.copy(site.lab.fizz, site.lab.dir / "upgrade")
+    with open(program, "a") as file:
+        file.write(f"upgrade {next(site.numbers)}")
+    before = set(site.servers.all())
+    site.fizz.must("cluster", "upgrade", "--file", program)
+    is_done = lambda: (site.fizz.query("cluster", "upgrade", "status") or {}).get("state") == "done"
+    if not site.judge.wait(is_done, stretched(UPGRADE_SECONDS_MAX), interval=1):
+        raise Violation(5, f"the upgrade does not finish: {site.fizz.ask('cluster', 'upgrade', 'status').text}")
+    if ended := before - set(site.servers.all()):
+        raise Violation(5, f"the upgrade has ended these servers: {ended}")
 
 
 @fault(2, node=ROLES)
