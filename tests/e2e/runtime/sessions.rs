@@ -84,8 +84,9 @@ async fn the_size_of_a_terminal_can_change() {
     let fixture = Fixture::new();
     let id = fixture.run(&fixture.request("web")).await;
     // In BusyBox 1.38, `read` returns no more input once a signal has interrupted it.
-    let script = "trap 'stty size; resized=yes' WINCH; echo ready; until [ $resized ]; do sleep 0.05; done; \
-                  [ $(head -n 1) = end ] && exit 3";
+    // The first size may arrive late, and send a signal, too.
+    let script = "trap 'size=$(stty size); echo $size' WINCH; echo ready; \
+                  until [ \"$size\" = '22 77' ]; do sleep 0.05; done; [ $(head -n 1) = end ] && exit 3";
     let request =
         ExecRequest { stdin: true, tty: Some((101, 31)), ..exec_request(&["sh", "-c", script]) };
     let mut exec = fixture.runtime.exec(&id, request).await.unwrap();
