@@ -30,6 +30,7 @@ PACKAGES=(
 DEEP_PACKAGES=(
     etcd:etcd-server etcdctl:etcd-client patroni:patroni /usr/lib/python3/dist-packages/etcd:python3-etcd
     redis-server:redis-server redis-sentinel:redis-sentinel mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev
+    /usr/lib/python3/dist-packages/pip:python3-pip
 )
 
 # Tests that only --all runs. Each takes about a minute or more. Its comment says what covers the same code by default.
@@ -270,6 +271,9 @@ observer() {
         tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2
         tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres
         tests "observer on a site" "${observe[@]}" --seeds 60 --steps 6 --application site
+        # The partition ends right after the failover, while the former primary may not know of it yet.
+        tests "observer on a split site" "${observe[@]}" --application site \
+            --step 'partition node=primary length=long direction=both'
     fi
 }
 

@@ -1,4 +1,4 @@
-"""Stand-ins for the image debian:12-slim and for Debian's archive, so that a Dockerfile can install packages in a lab."""
+"""Stand-ins for the image debian:13-slim and for Debian's archive, so that a Dockerfile can install packages in a lab."""
 
 import re
 import shutil
@@ -8,7 +8,7 @@ from lab import execute
 from machines import Machines, wait_until
 from tools import MissingTool
 
-IMAGE = "debian:12-slim"
+IMAGE = "debian:13-slim"
 ARCHIVE_PORT = 8081
 # The slim image has no documentation, and starts no services.
 EXCLUDED = ("doc", "info", "locale", "man")
@@ -33,7 +33,7 @@ def serve_debian(machines: Machines, dockerfile: Path) -> None:
     ]
     options = [f"--customize-hook={hook}" for hook in hooks]
     options += [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in EXCLUDED]
-    execute("mmdebstrap", "--variant=minbase", *options, "bookworm", root, "http://deb.debian.org/debian")
+    execute("mmdebstrap", "--variant=minbase", *options, "trixie", root, "http://deb.debian.org/debian")
     machines.shell(host, f"cd {archive} && dpkg-scanpackages . >Packages && busybox httpd -p {ARCHIVE_PORT}")
     wait_until("the archive responds", lambda: machines.shell("a", f"curl -fsI {url}/Packages", check=False))
     path = "ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -1,6 +1,6 @@
 """The site's files: a copy of the recipe, and an override that adds the web service.
 
-A lab cannot build the recipe's image, so its containers mount this machine's programs, which are the same packages.
+A lab cannot build the recipe's image, so its containers mount this machine's programs, and the recipe's Patroni.
 """
 
 import json
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from application import HOST
 from image import add_base, entry, find_program, postgres_files
-from lab import Lab
+from lab import Lab, execute
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples"
 IMAGE = "site:1"
@@ -64,12 +64,14 @@ def build_image(lab: Lab, node: str) -> None:
     """Creates an image with the users and the directories of the recipe's, and saves it for `load_image`."""
     for program in ("patroni", "etcd", "etcdctl", "curl", "pebble"):
         find_program(program)
+    execute(EXAMPLES.parent / "tests/patroni.sh", lab.dir / "patroni")
     users = {"root": (0, "/")} | USERS
     passwd = "".join(f"{name}:x:{uid}:{uid}::{home}:/bin/sh\n" for name, (uid, home) in users.items())
     with tarfile.open(lab.dir / "root.tar", "w", dereference=True) as archive:
         add_base(archive, {"etc/passwd": passwd})
+        archive.add(lab.dir / "patroni", "opt/python")
         for uid, home in USERS.values():
             archive.addfile(entry(home.lstrip("/"), type=tarfile.DIRTYPE, mode=0o755, uid=uid, gid=uid))
     path = f"{postgres_files()[0][0].parent}:/usr/bin"
-    lab.on(node, "docker", "import", "--change", f"ENV PATH={path}", lab.dir / "root.tar", IMAGE)
+    lab.on(node, "docker", "import", "--change", f"ENV PATH={path} PYTHONPATH=/opt/python", lab.dir / "root.tar", IMAGE)
     lab.on(node, "docker", "save", "--output", lab.dir / "image.tar", IMAGE)

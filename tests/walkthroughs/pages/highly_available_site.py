@@ -18,7 +18,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     machines.start(len(NODES) + 1)
     serve_images(machines, "nginx:alpine")
     serve_debian(machines, CHECKOUT / "examples/postgres/Dockerfile")
-    reader.note("debian:12-slim is replaced with a minimal Debian 12 from mmdebstrap")
+    reader.note("debian:13-slim is replaced with a minimal Debian 13 from mmdebstrap")
     reader.note("steps 1 and 2: the lab installs Fizz, and has no router")
     address = Swap("192.168.1.50", machines.floating_address(), "an address in the lab's subnet")
     serve_certificates(machines, "www.example.com", address.actual)

@@ -5,6 +5,7 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use serde_json::Value;
@@ -34,6 +35,8 @@ struct Recipe {
     overrides: TempFile,
     /// A file for each node, with the rows that its client has written and the times of their acknowledgements.
     acknowledged: PathBuf,
+    /// The Python packages that replace the machine's.
+    python: PathBuf,
 }
 
 impl Recipe {
@@ -52,7 +55,13 @@ impl Recipe {
         let overrides = TempFile::new("overrides.yaml");
         let acknowledged = PathBuf::from(format!("{}.rows", overrides.0));
         fs::create_dir(&acknowledged).unwrap();
-        let recipe = Self { nodes, name, services, overrides, acknowledged };
+        let python = PathBuf::from(format!("{}.python", overrides.0));
+        fs::create_dir(&python).unwrap();
+        if programs.contains(&"patroni") {
+            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/patroni.sh");
+            assert!(Command::new(script).arg(&python).status().unwrap().success());
+        }
+        let recipe = Self { nodes, name, services, overrides, acknowledged, python };
         recipe.up(1);
         recipe.wait_for_writes(&NODES);
         recipe
@@ -65,7 +74,11 @@ impl Recipe {
         let path =
             String::from_iter(versions.map(|it| format!("{}/bin:", it.unwrap().path().display())));
         let services = self.services.map(|service| {
-            format!("  {service}: {{{PROGRAMS}], environment: {{PATH: '{path}/usr/bin', VERSION: {version}}}}}\n")
+            format!(
+                "  {service}: {{{PROGRAMS}, '{}:/opt/python:ro'], \
+                 environment: {{PATH: '{path}/usr/bin', PYTHONPATH: /opt/python, VERSION: {version}}}}}\n",
+                self.python.display()
+            )
         });
         let client = format!(
             "  client: {{{PROGRAMS}, '{}:/acknowledged'], command: [/usr/bin/python3, /client.py, write], \
@@ -173,6 +186,7 @@ impl Recipe {
 impl Drop for Recipe {
     fn drop(&mut self) {
         drop(fs::remove_dir_all(&self.acknowledged));
+        drop(fs::remove_dir_all(&self.python));
     }
 }
 
