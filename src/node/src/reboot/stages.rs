@@ -11,7 +11,7 @@ use crate::{NodeView, Now, RuntimeStatus, request::reboot::MachineReport, store:
 /// How long a node is back before it trusts the status. Until then its containers may not have failed yet.
 const RECOVERY_TIME_MIN: Millis = Millis::from_secs(10);
 
-/// How often the timeout starts anew while data is moving.
+/// How often the timeout is reset while data is moving.
 const EXTENSION_INTERVAL: Millis = Millis::from_secs(15);
 
 /// What follows a stage.
@@ -76,7 +76,7 @@ fn begin(
     if node != store.me {
         return;
     }
-    // A node that was away at its turn must not surprise its users days later.
+    // A node that has missed its turn must not reboot days later.
     let (stage, detail) = match since + reboot.timeout < now.wall {
         true => (RebootStage::Failed, format!("it has not begun within {}", reboot.timeout)),
         false => (RebootStage::Checking, String::new()),
