@@ -22,6 +22,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "placeholders") => json!(true),
         ("x-fizz", "primary") => json!({"tcp": {"port": 80}}),
         ("x-fizz", "pre_deploy") => json!({"service": "db"}),
+        ("x-fizz", "auto_update") => json!({"track": "digest"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
         ("x-fizz", "group") => json!("db"),
         ("x-fizz", "partition") => json!("singleton"),

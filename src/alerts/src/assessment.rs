@@ -65,6 +65,11 @@ impl Assessment {
         self.add(subject, SubjectKind::Dns, None, verdict);
     }
 
+    /// Adds the source of a project.
+    pub(crate) fn source(&mut self, subject: String, project: &ProjectName, verdict: Verdict) {
+        self.add(subject, SubjectKind::Source, Some(project), verdict);
+    }
+
     /// Adds a service or an import.
     pub(crate) fn member_of_project(
         &mut self,

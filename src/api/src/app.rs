@@ -30,6 +30,7 @@ use tracing::debug;
 
 use super::{
     backend::{DaemonHandle, PendingRequest},
+    delivery::Delivery,
     metrics::OpenStream,
     problem::{ApiError, ApiResult},
     responder::Responders,
@@ -107,6 +108,10 @@ pub(super) struct App {
     pub(super) responders: Arc<Responders>,
     /// The projects that the request's client may see.
     pub(super) projects: ProjectSelector,
+    /// The daemon's work with repositories and registries.
+    pub(super) delivery: Option<Arc<dyn Delivery>>,
+    /// Whether the request is that of a duty, and not of a user.
+    pub(super) is_automatic: bool,
     streams: Arc<Semaphore>,
 }
 
@@ -123,19 +128,50 @@ impl App {
         let projects = ProjectSelector::all();
         let (limits, rights, responders) =
             (Arc::new(limits), Arc::new(rights), Arc::new(responders));
-        Self { backend, limits, shutdown, document, rights, responders, projects, streams }
+        Self {
+            backend,
+            limits,
+            shutdown,
+            document,
+            rights,
+            responders,
+            projects,
+            delivery: None,
+            is_automatic: false,
+            streams,
+        }
     }
 
     /// The state for work that no request has asked for.
     pub(super) fn without_routes(backend: DaemonHandle) -> Self {
         static NO_DOCUMENT: LazyLock<String> = LazyLock::new(String::new);
-        Self::new(
+        let app = Self::new(
             backend,
             Limits::default(),
             &NO_DOCUMENT,
             Rights::default(),
             Responders::default(),
-        )
+        );
+        Self { is_automatic: true, ..app }
+    }
+
+    /// The same state with other routes.
+    pub(super) fn with_routes(self, rights: Rights, responders: Responders) -> Self {
+        Self { rights: Arc::new(rights), responders: Arc::new(responders), ..self }
+    }
+
+    /// The same state with the daemon's work for sources and image updates.
+    pub(super) fn with_delivery(self, delivery: Option<Arc<dyn Delivery>>) -> Self {
+        Self { delivery, ..self }
+    }
+
+    pub(super) fn delivery(&self) -> ApiResult<&dyn Delivery> {
+        let missing = || {
+            ApiError::Conflict(
+                "this server has no access to repositories and registries".to_owned(),
+            )
+        };
+        self.delivery.as_deref().ok_or_else(missing)
     }
 
     /// The state for a client that may see only these projects.

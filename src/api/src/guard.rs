@@ -83,10 +83,12 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
         let why = "it does not know yet which access tokens were revoked while it was offline";
         return Err(ApiError::NotReady(vec![why.to_owned()]));
     }
-    let caller = authenticate(app, &view, request.headers())?;
+    let loader = request.extensions().get::<Authenticated>().cloned();
+    let has_token = loader.is_none();
+    let caller = loader.map_or_else(|| authenticate(app, &view, request.headers()), Ok)?;
     let (name, grant) = (&caller.name, &caller.grant);
     request.extensions_mut().insert(caller.clone());
-    if let Some(in_use) = request.extensions().get::<TokenInUse>() {
+    if let Some(in_use) = request.extensions().get::<TokenInUse>().filter(|_| has_token) {
         in_use.set(name, grant);
     }
     if let Some(VerifiedToken(verified)) = request.extensions().get() {

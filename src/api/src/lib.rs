@@ -14,6 +14,7 @@ mod awaited_writes;
 pub mod backend;
 mod confinement;
 mod connection;
+mod delivery;
 mod deploy;
 mod disclosure;
 #[doc(hidden)]
@@ -45,6 +46,8 @@ mod route_map;
 mod routes;
 mod secret_variables;
 mod server;
+#[doc(hidden)]
+pub mod source_settings;
 mod table;
 mod token_status;
 mod volume_backups;
@@ -56,6 +59,7 @@ pub use backend::{
     PendingRequest, PullTimes, Sealer, Stream, TakenPortsAndNames, TokenStatus,
 };
 pub use connection::RemoteClient;
+pub use delivery::Delivery;
 pub use deploy::deployer::Deployer;
 pub use events::EventLog;
 pub use exposition::serve_metrics;
@@ -64,8 +68,8 @@ pub use member::{get_from_member, post_bytes_to_member, request_member};
 pub use metrics::Metrics;
 pub use refusing_server::serve_refusal;
 pub use render::certificates;
-pub use routes::history::COPIES_PATH;
-pub use server::serve;
+pub use routes::{history::COPIES_PATH, sources::present_folder};
+pub use server::{Listeners, serve, serve_with_delivery};
 pub use volume_backups::{
     BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_STAGING_SUFFIX,
 };

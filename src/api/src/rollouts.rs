@@ -8,6 +8,7 @@ use std::{
 
 use fizz_cluster::state::{RevisionKey, RevisionRecord, Template};
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
+use fizz_node::sources::AutomaticRollout;
 use fizz_node::{NodeView, PlacementExplanation};
 use fizz_scheduler::Move;
 use fizz_wire as wire;
@@ -63,6 +64,7 @@ fn revision(
         by: record.created_by.to_string(),
         by_name: view.name_of(record.created_by),
         caller: None,
+        automatic: AutomaticRollout::of(&record.model, key.version).map(|it| it.subject),
         returns_to: record.returns_to,
         services: record.services.keys().map(ToString::to_string).collect(),
         changes: previous.map(|(_, previous)| changes(previous, record)).unwrap_or_default(),

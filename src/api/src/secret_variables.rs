@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{ClusterState, ContainerRecord};
-use fizz_compose::hide::HIDDEN;
-use fizz_model::spec::SecretReference;
+use fizz_compose::{hide::HIDDEN, secret_variables::referring_variables};
 use serde_json::Value;
 
 /// Hides each variable that refers to a secret in any version of the container's service.
@@ -19,11 +18,7 @@ pub(crate) fn hide(state: &ClusterState, container: &ContainerRecord, descriptio
     let mut names = BTreeSet::new();
     for definition in definitions.chain(container.one_off.iter().map(|it| &*it.definition)) {
         let definition: Value = definition.parse().unwrap_or_default();
-        let variables = definition["environment"].as_object().into_iter().flatten();
-        let filled = variables.filter(|(_, it)| {
-            it.as_str().is_some_and(|text| !SecretReference::all_in(text).is_empty())
-        });
-        names.extend(filled.map(|(name, _)| name.clone()));
+        names.extend(referring_variables(&definition).cloned());
     }
     hide_variables(&names, description);
 }

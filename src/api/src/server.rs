@@ -8,6 +8,7 @@
 
 use std::{
     convert::Infallible,
+    net::Ipv4Addr,
     sync::{
         Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
@@ -15,7 +16,7 @@ use std::{
 };
 
 use axum::{
-    Router,
+    Extension, Router,
     body::Body,
     extract::{MatchedPath, Request, State},
     http::header,
@@ -44,8 +45,9 @@ use super::{
     audit::{Auditor, audit},
     backend::{DaemonHandle, MemberStream},
     connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
+    delivery::Delivery,
     disclosure,
-    guard::guard,
+    guard::{Authenticated, guard},
     head_refusal::ExplainingStream,
     problem::ApiError,
     proxy::proxy,
@@ -67,16 +69,46 @@ static DOCUMENT: LazyLock<String> =
 /// Streams of events end at once, and other streams end with an error.
 pub async fn serve(
     listener: Arc<UnixListener>,
-    mut members: mpsc::Receiver<(MemberStream, NodeId)>,
-    mut clients: mpsc::Receiver<RemoteClient>,
+    members: mpsc::Receiver<(MemberStream, NodeId)>,
+    clients: mpsc::Receiver<RemoteClient>,
     backend: DaemonHandle,
+    limits: Limits,
+    shutdown: impl Future<Output = ()>,
+) {
+    serve_with_delivery(
+        Listeners { socket: listener, members, clients },
+        backend,
+        None,
+        limits,
+        shutdown,
+    )
+    .await;
+}
+
+/// Where connections come from.
+#[doc(hidden)]
+pub struct Listeners {
+    /// Local clients.
+    pub socket: Arc<UnixListener>,
+    /// Other members.
+    pub members: mpsc::Receiver<(MemberStream, NodeId)>,
+    /// Remote clients.
+    pub clients: mpsc::Receiver<RemoteClient>,
+}
+
+/// Like [`serve`], with the routes that reach repositories and registries.
+#[doc(hidden)]
+pub async fn serve_with_delivery(
+    Listeners { socket: listener, mut members, mut clients }: Listeners,
+    backend: DaemonHandle,
+    delivery: Option<Arc<dyn Delivery>>,
     limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) {
     // For each route, the permissions that it needs and the node that answers it.
     let table::RouteTable { router, rights, responders, audit_rules } =
         table::build(routes::table());
-    let app = App::new(backend, limits, &DOCUMENT, rights, responders);
+    let app = App::new(backend, limits, &DOCUMENT, rights, responders).with_delivery(delivery);
     let router = add_middleware(router, &app, Auditor::new(&app, audit_rules));
     let mut connections = JoinSet::new();
     tokio::pin!(shutdown);
@@ -120,6 +152,27 @@ pub async fn serve(
         info!(connections = connections.len(), "gave up waiting for requests in flight");
     }
     connections.shutdown().await;
+}
+
+/// Serves the connections of a source's loader, which has the rights of `caller` without a token.
+pub(super) async fn serve_loader(
+    app: App,
+    caller: Authenticated,
+    mut streams: mpsc::Receiver<UnixStream>,
+) {
+    let table::RouteTable { router, rights, responders, audit_rules } =
+        table::build(routes::table());
+    let app = app.with_routes(rights, responders);
+    let router =
+        add_middleware(router, &app, Auditor::new(&app, audit_rules)).layer(Extension(caller));
+    let peer = Peer::Client((Ipv4Addr::LOCALHOST, 0).into());
+    let mut connections = JoinSet::new();
+    while let Some(stream) = streams.recv().await {
+        while connections.try_join_next().is_some() {}
+        if connections.len() < app.limits.streams_max {
+            connections.spawn(serve_connection(stream, peer, router.clone(), app.clone()));
+        }
+    }
 }
 
 /// Responds that there are too many connections. The response fits into the socket's buffer, as that is still empty. If

@@ -28,6 +28,7 @@ use crate::{
     networking::{address, certificates, dns, federation, forward, http, ingress, network, port},
     projects::{actions, deployments, down, events, explain, history, pause, rollout},
     security::{access, secrets},
+    sources::{env, git},
 };
 
 /// Run Compose projects across your machines.
@@ -47,7 +48,7 @@ pub(super) struct Cli<D: Args> {
 
 /// The headings of `fizz --help`, each with the names of its commands.
 pub(super) const GROUPS: [(&str, &str); 9] = [
-    ("Projects", "up down ls config scale watch history rollback rollout explain"),
+    ("Projects", "up down ls config scale watch history rollback rollout explain git env"),
     (
         "Containers",
         "ps logs exec run attach create start stop restart pause unpause kill rm cp inspect top stats events port forward wait",
@@ -160,6 +161,12 @@ pub(super) enum Command<D: Args> {
     Rollout(rollout::RolloutCommand),
     /// Follow a project's progress until its changes are complete
     Watch(rollout::WatchArgs),
+    /// Deploy projects from Git repositories whenever they change
+    #[command(subcommand)]
+    Git(git::GitCommand),
+    /// Manage the variables of a project that follows a Git repository
+    #[command(subcommand)]
+    Env(env::EnvCommand),
     /// Manage volumes
     #[command(subcommand)]
     Volume(volumes::VolumeCommand),

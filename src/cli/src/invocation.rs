@@ -1,8 +1,13 @@
 //! What each command gets from the command line.
 
-use fizz_client::{Client, Project, error::problem_lines, project};
+use fizz_client::{
+    Client, Project,
+    error::problem_lines,
+    project::{self, Checkout},
+};
+use fizz_model::git::default_folder;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{edition::Edition, error::CliError, globals::Globals, output::Output};
 
@@ -19,9 +24,32 @@ pub(super) struct Invocation {
     pub(super) edition: Edition,
     /// The definition of the command line, for completions and man pages.
     pub(super) clap_command: clap::Command,
+    /// The repository that `-f` names, and the folder on the nodes for the data of its project.
+    pub(super) remote: Option<(Checkout, PathBuf)>,
 }
 
 impl Invocation {
+    /// If `-f` is the URL of a Git repository, exports it and selects the project there.
+    pub(super) async fn fetch_remote_project(&mut self) -> Result<(), CliError> {
+        let mut options = self.globals.project_options();
+        let Some(checkout) = Checkout::of(&mut options).await? else { return Ok(()) };
+        self.globals.file = options.files;
+        let name = self.project_name()?;
+        // A project keeps the folder of its data.
+        let folder = match self.client.deployment(&name).await {
+            Ok(Some(deployment)) if deployment.working_dir.starts_with('/') => {
+                deployment.working_dir
+            }
+            // A command that needs the daemon reports that it is missing.
+            Ok(_) | Err(CliError::Daemon { .. }) => default_folder(&name),
+            Err(error) => return Err(error),
+        };
+        self.output
+            .note(&format!("Using commit {:.7}: {}", checkout.commit.id, checkout.commit.subject));
+        self.remote = Some((checkout, folder.into()));
+        Ok(())
+    }
+
     /// The name of the project to which the command applies.
     pub(super) fn project_name(&self) -> Result<String, CliError> {
         project::name(&self.globals.project_options())
@@ -38,7 +66,10 @@ impl Invocation {
         services: &[String],
         scale: BTreeMap<String, u32>,
     ) -> Result<Project, CliError> {
-        let project = Project::load(&self.globals.project_options(), services, scale)?;
+        let mut project = Project::load(&self.globals.project_options(), services, scale)?;
+        if let Some((checkout, folder)) = &self.remote {
+            project.detach_from(&checkout.export, folder)?;
+        }
         let warnings = problem_lines(&project.warnings);
         if !warnings.is_empty() {
             self.output.note(&warnings);

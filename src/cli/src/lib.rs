@@ -25,6 +25,7 @@ mod output;
 mod projects;
 mod security;
 mod signals;
+mod sources;
 mod version;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -152,8 +153,10 @@ fn run_command<D: clap::Args>(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let invocation = Invocation { globals, output, client, edition, clap_command };
+    let mut invocation =
+        Invocation { globals, output, client, edition, clap_command, remote: None };
     let result = runtime.block_on(async {
+        invocation.fetch_remote_project().await?;
         let result = dispatch(&invocation, command, examine).await;
         match result {
             // The daemon closes the connections of a token that has become invalid. The refusal explains that.
@@ -219,6 +222,8 @@ async fn dispatch<D: clap::Args>(
         Command::Rollback(args) => Box::pin(projects::rollout::rollback(invocation, args)),
         Command::Rollout(command) => Box::pin(projects::rollout::rollout(invocation, command)),
         Command::Watch(args) => Box::pin(projects::rollout::watch(invocation, args)),
+        Command::Git(command) => Box::pin(sources::git::run(invocation, command)),
+        Command::Env(command) => Box::pin(sources::env::run(invocation, command)),
         Command::Volume(command) => Box::pin(data::volumes::volume(invocation, command)),
         Command::Volumes(args) => Box::pin(data::volumes::volumes(invocation, args)),
         Command::Secret(command) => Box::pin(security::secrets::secret(invocation, command)),

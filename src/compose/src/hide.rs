@@ -100,7 +100,10 @@ fn without_indices(path: &str) -> String {
     std::iter::once(first).chain(others).collect()
 }
 
-fn names_credential(path: &str) -> bool {
+/// Whether a name, or the path of a value, says that the value is a credential.
+#[doc(hidden)]
+#[must_use]
+pub fn names_credential(path: &str) -> bool {
     let path = path.to_ascii_uppercase().replace('-', "_");
     CREDENTIAL_WORDS.iter().any(|word| path.contains(word))
         || matches!(path.rsplit('.').next(), Some("PASS" | "KEY" | "PIN"))

@@ -14,6 +14,21 @@ use crate::{
 /// The allowed numbers of characters of a generated secret. The first is the default.
 pub const GENERATED_LENGTHS: RangeInclusive<usize> = 32..=256;
 
+/// What to do about a text that only resembles a reference.
+pub const MALFORMED_REFERENCE: &str =
+    "write a reference to a secret as `{{secret \"NAME\"}}` or `{{secret \"NAME\" | urlquery}}`";
+
+/// The way out of every error about a reference.
+pub const MEANT_AS_TEXT: &str =
+    "if the text is meant for the program, set `x-fizz.placeholders: false`";
+
+/// The variables of a service's definition that refer to secrets.
+pub fn referring_variables(definition: &serde_json::Value) -> impl Iterator<Item = &String> {
+    let variables = definition["environment"].as_object().into_iter().flatten();
+    let refers = |text: &str| !SecretReference::all_in(text).is_empty();
+    variables.filter(move |(_, value)| value.as_str().is_some_and(refers)).map(|(name, _)| name)
+}
+
 /// Whether a secret has `x-fizz.generate`.
 pub(crate) fn is_generated(secret: &Node) -> bool {
     secret.get("x-fizz").and_then(|it| it.get("generate")?.as_text()) == Some("true")
@@ -67,7 +82,7 @@ fn variables(service: &Node) -> impl Iterator<Item = &Node> {
     owners.flat_map(|owner| section(owner, "environment")).map(|(_, value)| value)
 }
 
-/// Warns about the references of a service that are not in its variables.
+/// Reports the references of a service that are malformed, or not in its variables.
 pub(crate) fn check_places(service: &Node, path: &PathRef<'_>, problems: &mut Problems) {
     let expanded: Vec<&Node> = variables(service).collect();
     warn_below(service, &expanded, path, problems);
@@ -83,6 +98,13 @@ fn warn_below(node: &Node, expanded: &[&Node], path: &PathRef<'_>, problems: &mu
                 .iter()
                 .enumerate()
                 .for_each(|(index, it)| warn_below(it, expanded, &path.index(index), problems));
+        }
+        Value::Scalar(scalar)
+            if SecretReference::has_malformed(&scalar.text)
+                && expanded.iter().any(|it| std::ptr::eq(*it, node)) =>
+        {
+            let message = format!("{MALFORMED_REFERENCE}; {MEANT_AS_TEXT}");
+            problems.error(node.position, path, message);
         }
         Value::Scalar(scalar)
             if scalar.text.contains("{{") && !SecretReference::all_in(&scalar.text).is_empty() =>

@@ -65,7 +65,7 @@ impl Redactor {
         })
     }
 
-    fn of_values<'a>(values: impl Iterator<Item = &'a [u8]>) -> Self {
+    pub(crate) fn of_values<'a>(values: impl Iterator<Item = &'a [u8]>) -> Self {
         let mut texts = Vec::new();
         for value in values {
             let value = Zeroizing::new(String::from_utf8_lossy(value).into_owned());

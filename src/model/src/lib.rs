@@ -13,6 +13,8 @@ pub mod credential_text;
 mod device;
 mod dns_provider;
 pub mod federation;
+#[doc(hidden)]
+pub mod git;
 mod host;
 mod id;
 mod label;

@@ -23,6 +23,7 @@ use super::{
         locking::lock_secrets,
         requests::{generate_secret, put_secret, rotate_secret},
     },
+    sources::change_source,
     store::Store,
     upgrade::requests::upgrade,
     volumes::{removed_copies::record_of_removed_copy, snapshots::forget_snapshot},
@@ -71,6 +72,7 @@ impl Node {
                 change_reboot(&mut self.store, *request, &view, now)
             }
             Request::Dns(zone, request) => change_dns(store, zone, *request, now),
+            Request::Source(project, request) => change_source(store, &project, *request, now),
             Request::Record(request) => write_record(store, *request, now),
             Request::CreateGrant(name, grant) => {
                 write_record(store, RecordRequest::grant(name, Some(*grant)), now)

@@ -36,6 +36,8 @@ mod refusal;
 mod request;
 mod response;
 mod secrets;
+#[doc(hidden)]
+pub mod sources;
 mod store;
 mod trial_launch;
 mod upgrade;

@@ -22,7 +22,11 @@ mod signals;
 mod traffic;
 mod weak_map;
 
-pub use containerd::{Containerd, run_container_subprogram};
+pub use containerd::{
+    Containerd,
+    registry::{LookupError, newest_image},
+    run_container_subprogram,
+};
 pub use contract::{
     AttachRequest, BuildRequest, ComposeChange, ComposeContainer, ComposeMount, ComposeMountKind,
     ContainerStats, ContainerSummary, CreateContainer, Credentials, ExecRequest, ExecSession,

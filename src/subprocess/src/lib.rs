@@ -13,6 +13,7 @@ mod subscriber;
 mod supervisor;
 
 pub use channel::Channel;
+pub use privileges::confine_to;
 pub use program::{Build, Program};
 pub use sandbox::{Acceptors, Sandbox};
 pub use subscriber::subscriber;

@@ -21,6 +21,17 @@ const NOBODY: u32 = 65_534;
 /// `_LINUX_CAPABILITY_VERSION_3` (capset(2)).
 const CAPABILITY_VERSION: u32 = 0x2008_0522;
 
+/// Makes a directory the root of this process, which then runs as `nobody`. The process must be root, have one thread, and
+/// use no descriptor but the standard streams.
+#[doc(hidden)]
+pub fn confine_to(root: &Path, process_name: &CStr) -> io::Result<()> {
+    if !Uid::effective().is_root() {
+        return Err(io::Error::other("cannot chroot, as the daemon does not run as root"));
+    }
+    close_inherited_descriptors()?;
+    drop_all(root, process_name)
+}
+
 /// Closes all descriptors but the standard streams. The process must not have opened any yet.
 pub(super) fn close_inherited_descriptors() -> io::Result<()> {
     let descriptors: Vec<RawFd> = fs::read_dir("/proc/self/fd")?

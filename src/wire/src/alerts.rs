@@ -75,6 +75,10 @@ text_enum! {
         DnsFailing = "dns_failing",
         /// A rolling reboot has stopped at a failure.
         RebootFailed = "reboot_failed",
+        /// The source of a project can't be deployed, or waits for approval.
+        SourceFailing = "source_failing",
+        /// A followed image has a newer version that is not deployed, or its registry can't be asked.
+        ImageOutdated = "image_outdated",
     }
 }
 
@@ -98,7 +102,7 @@ pub struct Alert {
     /// Its severity.
     pub severity: AlertSeverity,
     /// What it is about: `PROJECT/SERVICE`, `node:NAME`, `volume:NAME`, `certificate:HOST`, `channel:NAME`,
-    /// `neighbour:NAME`, `address:ADDRESS` or `dns:ZONE`.
+    /// `neighbour:NAME`, `address:ADDRESS`, `dns:ZONE`, `source:PROJECT` or `image:PROJECT/SERVICE`.
     pub subject: String,
     /// The project that it belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,6 +161,10 @@ text_enum! {
         Address = "address",
         /// A DNS zone with a provider.
         Dns = "dns",
+        /// The source of a project.
+        Source = "source",
+        /// An image that services follow.
+        Image = "image",
     }
 }
 

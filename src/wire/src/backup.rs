@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The version of this format. It is incremented with every change of what a backup can contain.
-pub const BACKUP_VERSION: u32 = 7;
+pub const BACKUP_VERSION: u32 = 8;
 
 /// A request for a backup.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -72,6 +72,9 @@ pub struct Backup {
     /// The providers of DNS zones. Since version 7.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dns_providers: BTreeMap<String, super::SetDnsProvider>,
+    /// The sources of projects, their repositories and their variables. Since version 8.
+    #[serde(default, skip_serializing_if = "super::SavedSources::is_empty")]
+    pub sources: super::SavedSources,
 }
 
 /// A notification channel.

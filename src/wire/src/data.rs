@@ -106,6 +106,28 @@ pub struct DataChange {
     pub last_backup_ms: Option<u64>,
 }
 
+impl DataChange {
+    /// Whether a user must agree to it.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        match self.effect {
+            DataEffect::Lost
+            | DataEffect::OptionsDiffer
+            | DataEffect::Anonymous
+            | DataEffect::Sharing
+            | DataEffect::Snapshot
+            | DataEffect::ProtectionChanged => false,
+            DataEffect::StartsEmpty
+            | DataEffect::LeftBehind
+            | DataEffect::Deleted
+            | DataEffect::Reverted
+            | DataEffect::ProtectionReduced
+            | DataEffect::SecondWriter
+            | DataEffect::Other(_) => true,
+        }
+    }
+}
+
 text_enum! {
     /// The kind of a change to data.
     pub enum DataEffect {

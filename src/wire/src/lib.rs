@@ -30,6 +30,7 @@ pub mod header;
 mod history;
 mod http;
 mod images;
+mod image_updates;
 mod ingress;
 mod logs;
 mod mesh;
@@ -40,6 +41,7 @@ mod rollouts;
 mod secret_value;
 mod secrets;
 mod services;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod text_enum;
@@ -108,6 +110,7 @@ pub use http::{
     DurationBucket, HttpListener, HttpListenerState, HttpLogEntry, HttpProxy, HttpRequest,
     HttpRoute, HttpScheme, HttpTraffic, PathMatch, RouteTls,
 };
+pub use image_updates::{ImageFreshness, ImageStatus};
 pub use images::{Build, Image, LayerState, Progress, Pull, Push};
 pub use ingress::{
     DropReason, IngressCarrier, IngressPort, IngressReplica, IngressReplicaState, NodeIngress,
@@ -130,6 +133,11 @@ pub use secrets::{
 pub use services::{
     Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
     ServiceNode, ServiceVerb,
+};
+pub use sources::{
+    Commit, PlanSource, SavedRepositoryKeys, SavedSources, SetSource, SetVariables, Source,
+    SourceAction, SourceFile, SourceLog, SourcePlan, SourceSettings, SourceState, SourceVerb,
+    Variable, Webhook,
 };
 pub use upgrade::{
     NodeUpgradeState, Program, StartUpgrade, Upgrade, UpgradeAction, UpgradeNode, UpgradeState,

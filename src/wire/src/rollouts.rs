@@ -99,6 +99,9 @@ pub struct Revision {
     /// With `callers`: the user or token that applied it, if the audit trail has its request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<Caller>,
+    /// What the nodes deployed, if they did so by themselves: a commit or an image, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub automatic: Option<String>,
     /// The version that it rolled back to, if it was a rollback.
     pub returns_to: Option<u64>,
     /// Its services.

@@ -9,6 +9,7 @@ mod nodes;
 mod notices;
 mod routes;
 mod services;
+mod sources;
 
 use fizz_model::{Millis, WallTime};
 use fizz_node::NodeView;
@@ -45,6 +46,7 @@ pub fn assess(
     federation::assess(view, evidence, now, &mut assessment);
     addresses::assess(view, &mut assessment);
     dns::assess(view, now, &mut assessment);
+    sources::assess(view, now, &mut assessment);
     assessment.problems(certificates.iter().filter_map(|it| certificate_problem(it, now)));
     assessment.problems(failing_channels(view));
     assessment

@@ -35,6 +35,7 @@ const KEPT: &[&str] = &[
     "project",
     "projects",
     "reference",
+    "registry",
     "remove_orphans",
     "role",
     "rolling",

@@ -12,7 +12,7 @@ use fizz_model::{
 };
 use fizz_node::{
     DeployRequest, FieldError, ParsedCompose, Request, Response as NodeResponse,
-    pin_secret_versions, standby_copy_warning,
+    pin_secret_versions, sources::keep_updated_images, standby_copy_warning,
 };
 use fizz_wire as wire;
 use serde_json::Value;
@@ -58,6 +58,8 @@ async fn admit(
     adopt: bool,
 ) -> ApiResult<wire::Deployed> {
     let dry_run = request.dry_run;
+    let source_error = source_error(app, project, dry_run)?;
+    let image_warnings = keep_updated_images(&app.backend.view(), project, &mut request);
     let secret_warnings =
         super::generated_secrets::create_missing(app, project, &mut request).await?;
     let state = &app.backend.view().state;
@@ -106,7 +108,7 @@ async fn admit(
     let other_options =
         spec.filter(|_| violations.is_empty()).map(|spec| existing.with_other_options(spec));
     planned.data.retain(|_| violations.is_empty());
-    planned.errors.extend(violations);
+    planned.errors.extend(violations.into_iter().chain(source_error));
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
     (plan.routes, plan.dns_records) = exposure;
@@ -115,9 +117,33 @@ async fn admit(
         .into_iter()
         .chain(placeholders_warning)
         .chain(secret_warnings)
+        .chain(image_warnings)
         .chain(warnings);
     plan.warnings.extend(warnings.map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
+}
+
+/// Keeps users from deploying a project that has an active source, whose next change would undo theirs. A dry run gets an
+/// error for its plan.
+fn source_error(app: &App, project: &ProjectName, dry_run: bool) -> ApiResult<Option<FieldError>> {
+    let view = app.backend.view();
+    let Some(source) =
+        view.state.sources().get(project).filter(|it| !it.is_paused && !app.is_automatic)
+    else {
+        return Ok(None);
+    };
+    let (detail, place) = match &source.git {
+        Some((url, _)) => (format!("`{project}` follows {url}"), "there"),
+        None => (
+            format!("`{project}` is deployed from a file that was pasted in the console"),
+            "in the console",
+        ),
+    };
+    let hint = format!("change it {place}, or run `fizz git pause {project}` first");
+    match dry_run {
+        true => Ok(Some(FieldError::new(&["name"], format!("{detail}; {hint}")))),
+        false => Err(ApiError::Hinted { detail, hint }),
+    }
 }
 
 /// What keeps traffic from a project's routes, exports and ports. Only a dry run in the mesh reads the firewall.

@@ -1,10 +1,17 @@
 //! Deploys projects from inside the daemon, with the same checks as for a client of the API.
 
-use fizz_model::ProjectSelector;
+use std::sync::Arc;
+
+use fizz_cluster::state::GrantRecord;
+use fizz_model::{AccessRole, ProjectName, ProjectSelector, TokenId, WallTime};
 use fizz_wire::{Deploy, Deployed, Problem};
+use tokio::{net::UnixStream, sync::mpsc};
 
 use super::admission;
-use crate::{app::App, backend::DaemonHandle, confinement::Trust};
+use crate::{
+    app::App, backend::DaemonHandle, confinement::Trust, delivery::Delivery, guard::Authenticated,
+    server,
+};
 
 /// Deploys for a duty. Cheap to clone.
 #[derive(Clone)]
@@ -26,6 +33,29 @@ impl Deployer {
         };
         let app = self.0.clone().limited_to(projects);
         admission::deploy(&app, trust, deploy).await.map_err(|error| Box::new(error.problem()))
+    }
+
+    /// Serves the API to the process that loads a source, as to an access token with the role `deploy` for its project.
+    #[doc(hidden)]
+    pub async fn serve_loader(
+        &self,
+        (project, is_trusted): (&ProjectName, bool),
+        delivery: Arc<dyn Delivery>,
+        streams: mpsc::Receiver<UnixStream>,
+    ) {
+        let grant = GrantRecord {
+            token: TokenId(0),
+            verifier: [0; 32],
+            role: AccessRole::Deploy,
+            projects: project.as_str().parse().into_iter().collect(),
+            trusted: is_trusted,
+            created: WallTime(0),
+            created_by: self.0.backend.view().me,
+            expires: WallTime(u64::MAX),
+        };
+        let Ok(name) = "fizz-source".parse() else { return };
+        let app = self.0.clone().with_delivery(Some(delivery));
+        server::serve_loader(app, Authenticated { name, grant, is_login: false }, streams).await;
     }
 }
 

@@ -1,8 +1,7 @@
 //! Turns on the placeholders of Docker Swarm in a deployment.
 
 use fizz_cluster::state::ClusterState;
-use fizz_compose::placeholders;
-use fizz_model::spec::SecretReference;
+use fizz_compose::{placeholders, secret_variables::referring_variables};
 use fizz_node::{DeployRequest, FieldError, PLACEHOLDERS};
 
 /// Has the placeholders of a request expanded, or returns a warning if some nodes are too old for that. The rotation of
@@ -17,9 +16,7 @@ pub(super) fn enable(state: &ClusterState, request: &mut DeployRequest) -> Optio
     };
     // The node refuses references to secrets, which must not become passwords.
     let services = request.model["services"].as_object().into_iter().flat_map(|it| it.values());
-    let variables = services.filter_map(|service| service["environment"].as_object());
-    let mut texts = variables.flat_map(|it| it.values()).filter_map(|value| value.as_str());
-    if texts.any(|text| !SecretReference::all_in(text).is_empty()) {
+    if services.flat_map(referring_variables).next().is_some() {
         placeholders::enable(&mut request.model);
         return None;
     }

@@ -89,7 +89,7 @@ fn unescape(value: Value) -> Value {
 }
 
 /// Encrypts credentials, as the JSON of [`wire::RegistryCredentials`].
-fn seal_credentials(
+pub(crate) fn seal_credentials(
     seal: &Sealer,
     credentials: &wire::RegistryCredentials,
 ) -> ApiResult<(String, SealedSecret)> {

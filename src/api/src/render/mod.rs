@@ -6,6 +6,7 @@ mod cluster_images;
 mod containers;
 mod data;
 mod dns_providers;
+mod sources;
 mod federation;
 mod http;
 pub(crate) mod nodes;
@@ -28,6 +29,7 @@ pub(super) use nodes::{member_status, node, nodes, token};
 pub(super) use plan::{plan, plan_error};
 pub(super) use resources::{image, volume};
 pub(super) use services::{containers_by_service, cron, deployment, service, stage};
+pub(super) use sources::{key_fingerprint, source};
 pub(super) use upgrade::{planned_upgrade, upgrade};
 pub(super) use volumes::volume_locations;
 

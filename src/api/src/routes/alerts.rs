@@ -198,6 +198,12 @@ fn exists(app: &App, view: &NodeView, subject: &str) -> bool {
             view.all_floating().any(|it| it.address.to_string() == name)
         }
         (Some(("dns", name)), _) => view.dns_zones().any(|zone| zone.name.as_str() == name),
+        (Some(("source" | "image", name)), _) => {
+            let project = name.split('/').next().and_then(|project| project.parse().ok());
+            project.is_some_and(|it| {
+                state.sources().get(&it).is_some() || state.deployments().get(&it).is_some()
+            })
+        }
         (Some(("certificate", name)), _) => {
             render::certificates(view, (app.backend.clock)().wall).iter().any(|it| it.name == name)
         }

@@ -12,6 +12,7 @@ use axum::{
     response::Response,
 };
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use fizz_cluster::state::SecretPath;
 use fizz_model::{AccessRole, ClusterImage, ImageId, ProjectName, registry};
 use fizz_node::NodeView;
 use fizz_runtime::{BuildRequest, Credentials, Progress, RuntimeError};
@@ -173,7 +174,10 @@ pub(super) async fn pull(
     extract::Json(pull): extract::Json<wire::Pull>,
 ) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
-    let credentials = credentials_of(&pull.image, pull.credentials);
+    let credentials = match app.is_automatic {
+        true => app.delivery()?.registry_login(&pull.image).await,
+        false => credentials_of(&pull.image, pull.credentials),
+    };
     let (runtime, pull_times) = (app.backend.runtime.clone(), Arc::clone(&app.backend.pull_times));
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let task = async move {
@@ -247,7 +251,10 @@ pub(super) async fn build(
     });
     let bases: Vec<_> = bases.collect::<ApiResult<_>>()?;
     let images = app.backend.images.clone();
-    let credentials = header_credentials(&headers)?.into_iter().map(credentials).collect();
+    let credentials = match app.is_automatic {
+        true => stored_logins(&app).await?,
+        false => header_credentials(&headers)?.into_iter().map(credentials).collect(),
+    };
     let permit = app.stream_permit()?;
     let runtime = app.backend.runtime.clone();
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
@@ -281,6 +288,18 @@ pub(super) async fn build_on_node(
     let view = app.backend.view();
     require_this_node(&view, lookup::node(&view, &id)?.0)?;
     build(State(app), trust, headers, query, context).await
+}
+
+/// The logins that the cluster stores. Only the builder finds out where base images come from.
+async fn stored_logins(app: &App) -> ApiResult<Vec<Credentials>> {
+    let view = app.backend.view();
+    let mut logins = vec![];
+    for (path, _) in view.state.secrets().iter() {
+        if let SecretPath::Registry(host) = path {
+            logins.extend(app.delivery()?.registry_login(&format!("{host}/image")).await);
+        }
+    }
+    Ok(logins)
 }
 
 fn header_credentials(headers: &HeaderMap) -> ApiResult<Vec<wire::RegistryCredentials>> {

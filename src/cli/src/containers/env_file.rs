@@ -1,4 +1,4 @@
-//! Reads the files of `run --env-from-file`, which have the syntax of `.env`.
+//! Reads the files of `run --env-from-file` and `env import`, which have the syntax of `.env`.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -7,7 +7,7 @@ use fizz_compose::{dotenv, interpolate::Environment, problem::Problems};
 use crate::error::CliError;
 
 /// The variables of files, as `NAME=value`. A later file overrides an earlier one.
-pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<String>, CliError> {
+pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<String>, CliError> {
     let mut variables = Environment::new();
     for path in paths {
         let bytes =

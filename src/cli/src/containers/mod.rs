@@ -5,7 +5,7 @@ pub(crate) mod attach;
 pub(crate) mod attached;
 pub(crate) mod container_row;
 pub(crate) mod cp;
-mod env_file;
+pub(crate) mod env_file;
 pub(crate) mod exec;
 pub(crate) mod follow;
 pub(crate) mod inspect;

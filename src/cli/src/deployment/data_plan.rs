@@ -188,28 +188,11 @@ pub(crate) fn confirm(
     changes: &[DataChange],
     yes: bool,
 ) -> Result<(), CliError> {
-    let is_accepted = yes || !changes.iter().any(needs_confirmation) || !io::stdin().is_terminal();
+    let is_accepted =
+        yes || !changes.iter().any(DataChange::needs_confirmation) || !io::stdin().is_terminal();
     match is_accepted || invocation.output.confirm("Continue with these changes to data?")? {
         true => Ok(()),
         false => Err(CliError::Failed("nothing was changed".into())),
-    }
-}
-
-fn needs_confirmation(change: &DataChange) -> bool {
-    match change.effect {
-        DataEffect::Lost
-        | DataEffect::OptionsDiffer
-        | DataEffect::Anonymous
-        | DataEffect::Sharing
-        | DataEffect::Snapshot
-        | DataEffect::ProtectionChanged => false,
-        DataEffect::StartsEmpty
-        | DataEffect::LeftBehind
-        | DataEffect::Deleted
-        | DataEffect::Reverted
-        | DataEffect::ProtectionReduced
-        | DataEffect::SecondWriter
-        | DataEffect::Other(_) => true,
     }
 }
 

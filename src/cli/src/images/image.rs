@@ -9,7 +9,10 @@ use fizz_client::{
 };
 use fizz_wire::{self as wire, ClusterImage, PrunedImages};
 
-use super::image_progress::{self, Quiet};
+use super::{
+    image_progress::{self, Quiet},
+    registries,
+};
 use crate::{
     containers::container_row::short_id,
     error::CliError,
@@ -45,6 +48,16 @@ pub(crate) enum ImageCommand {
     Load(LoadArgs),
     /// Remove images that no current or past version of a deployment uses, on all nodes
     Prune(PruneArgs),
+    /// List the services whose registry has a newer image
+    Outdated(registries::OutdatedArgs),
+    /// Store the login with which the nodes pull from a registry; the password is read from standard input
+    Login(registries::LoginArgs),
+    /// Remove the stored login of a registry
+    Logout {
+        /// Host of the registry
+        #[arg(default_value = "docker.io")]
+        registry: String,
+    },
 }
 
 /// `fizz image ls`.
@@ -94,6 +107,9 @@ pub(crate) async fn image(invocation: &Invocation, command: ImageCommand) -> Res
         ImageCommand::Push(args) => push(invocation, &args.names).await,
         ImageCommand::Load(args) => load(invocation, &args).await,
         ImageCommand::Prune(args) => prune(invocation, &args).await,
+        ImageCommand::Outdated(args) => registries::outdated(invocation, &args).await,
+        ImageCommand::Login(args) => registries::log_in(invocation, args).await,
+        ImageCommand::Logout { registry } => registries::log_out(invocation, &registry).await,
     }
 }
 

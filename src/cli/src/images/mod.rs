@@ -6,3 +6,4 @@ pub(crate) mod image_progress;
 pub(crate) mod list;
 pub(crate) mod pull;
 pub(crate) mod push;
+mod registries;

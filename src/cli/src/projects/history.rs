@@ -100,11 +100,11 @@ fn author(revision: &Revision) -> String {
         .map_or_else(|| node.clone(), |caller| format!("{} on {node}", caller_text(caller)))
 }
 
-/// What created a version: by `up`, or by a rollback to another version.
+/// What created a version: `up`, a commit, a newer image, or a rollback to another version.
 fn origin(revision: &Revision) -> String {
     match revision.returns_to {
         Some(version) => format!("back to {version}"),
-        None => "applied".into(),
+        None => revision.automatic.clone().unwrap_or_else(|| "applied".into()),
     }
 }
 

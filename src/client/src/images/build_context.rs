@@ -131,7 +131,7 @@ impl BuildContext {
         tar_stream(move |tar| self.write(tar))
     }
 
-    fn write(&self, tar: &mut tar::Builder<impl Write>) -> io::Result<()> {
+    pub(super) fn write(&self, tar: &mut tar::Builder<impl Write>) -> io::Result<()> {
         let generated_files =
             [(ADDED_DOCKERFILE_PATH, &self.added_dockerfile), (DOCKERIGNORE, &self.engine_rules)];
         for (name, content) in generated_files {

@@ -2,6 +2,7 @@
 
 pub mod build;
 pub mod build_context;
+pub mod build_inputs;
 pub mod build_request;
 mod build_sources;
 mod buildx;

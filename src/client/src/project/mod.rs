@@ -1,8 +1,10 @@
 //! A project that is loaded from its Compose files, or only its name.
 
+mod exported;
 mod local_files;
 mod outline;
 mod project_files;
+mod remote;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,9 +28,11 @@ use fizz_wire::PlanError;
 use serde_json::Value;
 
 use crate::error::Error;
+pub use exported::Export;
 pub use local_files::LocalFiles;
 pub use outline::Outline;
 use project_files::ProjectFiles;
+pub use remote::Checkout;
 
 /// The default names of a Compose file, which is searched for in the folder and its parents.
 const FILE_NAMES: [&str; 4] =
@@ -409,7 +413,9 @@ pub fn name(options: &ProjectOptions) -> Result<String, Error> {
 }
 
 /// Makes a project's name of a folder's name: in lower case, and without characters that are not allowed.
-fn normalize(folder: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn normalize(folder: &str) -> String {
     let lower = folder.to_lowercase();
     let allowed = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
     let name: String = lower.chars().filter(allowed).collect();

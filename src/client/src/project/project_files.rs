@@ -29,6 +29,10 @@ const FILES_MAX: usize = 64;
 /// The maximum depth of folders in a mount.
 const DEPTH_MAX: usize = 8;
 
+/// The files that keep an empty folder in Git.
+const PLACEHOLDERS: [&str; 4] = [".empty", ".gitignore", ".gitkeep", ".keep"];
+
+const TOO_MANY_BYTES: &str = "the project's files exceed 4 MiB in total";
 const UNKNOWN_PERMISSIONS: &str = "Windows does not show whether its files are secret";
 
 /// The mounted files of a project, and which of them are sent to other nodes.
@@ -70,11 +74,9 @@ impl ProjectFiles {
         for path in paths {
             let Some(name) = path.to_str() else { continue };
             let mut files = vec![];
-            let result = collect_files(path, Path::new(""), 0, &mut files);
+            let result = collect_files((path, Path::new("")), 0, local_ownership, &mut files);
             let bytes: u64 = files.iter().map(|file: &ProjectFile| file.bytes).sum();
-            let result = result.and_then(|()| {
-                bytes_left.checked_sub(bytes).ok_or("the project's files exceed 4 MiB in total")
-            });
+            let result = result.and_then(|()| bytes_left.checked_sub(bytes).ok_or(TOO_MANY_BYTES));
             match result {
                 // The path does not exist. Containers get an empty folder on every node.
                 Ok(_) if files.is_empty() => {}
@@ -88,6 +90,25 @@ impl ProjectFiles {
             }
         }
         selected
+    }
+
+    /// Adds a mounted path in the export of a commit, and returns whether Git tracks files there. Those that only keep an
+    /// empty folder in Git do not count.
+    pub(super) fn add_tracked(&mut self, path: &str) -> Result<bool, &'static str> {
+        let mut files = vec![];
+        collect_files((Path::new(path), Path::new("")), 0, tracked_ownership, &mut files)?;
+        let is_placeholder =
+            |file: &ProjectFile| PLACEHOLDERS.iter().any(|name| file.relative_path.ends_with(name));
+        if files.iter().all(is_placeholder) {
+            return Ok(false);
+        }
+        self.mounts.insert(path.to_owned(), files);
+        match self.mounts.values().flatten().map(|file| file.bytes).sum::<u64>()
+            <= PROJECT_BYTES_MAX
+        {
+            true => Ok(true),
+            false => Err(TOO_MANY_BYTES),
+        }
     }
 
     /// Why the files of a mount are not sent to other nodes. `None` if they are sent, if there are none, or if the
@@ -198,11 +219,23 @@ fn bind_sources(service: &ServiceSpec, read_only: bool) -> impl Iterator<Item = 
     })
 }
 
+/// Configs are not encrypted, so files that other users of this machine cannot read do not become configs.
+fn local_ownership(metadata: &fs::Metadata) -> Result<Ownership, &'static str> {
+    let ownership = platform::ownership(metadata).ok_or(UNKNOWN_PERMISSIONS)?;
+    if ownership.mode & 0o004 == 0 { Err("not all of it is world-readable") } else { Ok(ownership) }
+}
+
+/// Git stores only whether a file is a program.
+fn tracked_ownership(metadata: &fs::Metadata) -> Result<Ownership, &'static str> {
+    let is_program = platform::ownership(metadata).ok_or(UNKNOWN_PERMISSIONS)?.mode & 0o100 != 0;
+    Ok(Ownership { uid: 0, gid: 0, mode: if is_program { 0o755 } else { 0o644 } })
+}
+
 /// Adds the file at a path, or all files of a folder, to `found`. Returns an error if they cannot be sent.
 fn collect_files(
-    mount_path: &Path,
-    relative_path: &Path,
+    (mount_path, relative_path): (&Path, &Path),
     depth: usize,
+    ownership: fn(&fs::Metadata) -> Result<Ownership, &'static str>,
     found: &mut Vec<ProjectFile>,
 ) -> Result<(), &'static str> {
     // There the mount's path is not the file's.
@@ -230,17 +263,13 @@ fn collect_files(
         let mut names = names.map_err(unreadable)?;
         names.sort();
         return names.iter().try_for_each(|name| {
-            collect_files(mount_path, &relative_path.join(name), depth + 1, found)
+            collect_files((mount_path, &relative_path.join(name)), depth + 1, ownership, found)
         });
     }
     if !metadata.is_file() {
         return Err("it contains something other than regular files");
     }
-    // Configs are not encrypted, so files that other users of this machine cannot read do not become configs.
-    let Ownership { uid, gid, mode } = platform::ownership(&metadata).ok_or(UNKNOWN_PERMISSIONS)?;
-    if mode & 0o004 == 0 {
-        return Err("not all of it is world-readable");
-    }
+    let Ownership { uid, gid, mode } = ownership(&metadata)?;
     if metadata.len() > CONTENT_BYTES_MAX as u64 {
         return Err("a file is larger than 1 MiB");
     }

@@ -92,6 +92,7 @@ pub fn secrets_lock_records(
         | SecretPath::AcmeAccount
         | SecretPath::Channel(_)
         | SecretPath::DnsProvider(_)
+        | SecretPath::Source(_)
         | SecretPath::PastVersion(..) => None,
     })
 }

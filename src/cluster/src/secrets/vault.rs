@@ -18,7 +18,7 @@ use age::{secrecy::ExposeSecret, x25519};
 
 use crate::{
     gossip::Epoch,
-    state::{CertificateKind, MountedSecret, SealedSecret, SecretPath},
+    state::{CertificateKind, MountedSecret, SealedSecret, SecretPath, SourceSecret},
 };
 
 /// The longest value, in bytes.
@@ -111,6 +111,14 @@ enum Plaintext<'a> {
     },
     DnsProvider {
         cluster: &'a str,
+        name: &'a str,
+        value: &'a [u8],
+    },
+    Source {
+        cluster: &'a str,
+        kind: u8,
+        /// The repository or the project.
+        owner: &'a str,
         name: &'a str,
         value: &'a [u8],
     },
@@ -225,7 +233,8 @@ impl Vault {
             | Plaintext::Certificate { value, .. }
             | Plaintext::AcmeAccount { value, .. }
             | Plaintext::Channel { value, .. }
-            | Plaintext::DnsProvider { value, .. } => value,
+            | Plaintext::DnsProvider { value, .. }
+            | Plaintext::Source { value, .. } => value,
         };
         let expected = encode(&self.plaintext(path, value)?, decrypted.len())?;
         if *expected == *decrypted {
@@ -265,6 +274,14 @@ impl Vault {
             SecretPath::Channel(name) => Plaintext::Channel { cluster, name: name.as_str(), value },
             SecretPath::DnsProvider(zone) => {
                 Plaintext::DnsProvider { cluster, name: zone.as_str(), value }
+            }
+            SecretPath::Source(secret) => {
+                let (kind, owner, name) = match secret {
+                    SourceSecret::Repository(url) => (0, url.as_str(), ""),
+                    SourceSecret::File(project) => (1, project.as_str(), ""),
+                    SourceSecret::Variable(project, name) => (2, project.as_str(), name.as_str()),
+                };
+                Plaintext::Source { cluster, kind, owner, name, value }
             }
             SecretPath::Lock(_) => return Err(VaultError::WrongPath),
             SecretPath::External(scope, name)
@@ -331,6 +348,7 @@ impl Plaintext<'_> {
             Self::Certificate { cluster, name, .. }
             | Self::Channel { cluster, name, .. }
             | Self::DnsProvider { cluster, name, .. } => cluster.len() + name.len(),
+            Self::Source { cluster, owner, name, .. } => cluster.len() + owner.len() + name.len(),
             Self::JoinToken { cluster, .. }
             | Self::ClusterKey { cluster, .. }
             | Self::AcmeAccount { cluster, .. } => cluster.len(),

@@ -68,6 +68,15 @@ pub(super) enum RecordKeyEncoding {
     DnsStatus(String),
     Reboot,
     NodeReboot(u128),
+    Source(String),
+    SourceStatus(String),
+    Repository(String),
+    Poll(String),
+    FailedRollout(String),
+    ImageCheck(String),
+    RepositorySecret(String),
+    PastedFile(String),
+    Variable(String, String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,6 +153,12 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::DnsStatus(zone) => Self::DnsStatus(zone.to_string()),
             RecordKey::Reboot => Self::Reboot,
             RecordKey::NodeReboot(node) => Self::NodeReboot(node.0),
+            RecordKey::Source(project) => Self::Source(project.to_string()),
+            RecordKey::SourceStatus(project) => Self::SourceStatus(project.to_string()),
+            RecordKey::Repository(url) => Self::Repository(url.to_string()),
+            RecordKey::Poll(url) => Self::Poll(url.to_string()),
+            RecordKey::FailedRollout(project) => Self::FailedRollout(project.to_string()),
+            RecordKey::ImageCheck(series) => Self::ImageCheck(series.clone()),
         }
     }
 }
@@ -168,6 +183,15 @@ impl From<&SecretPath> for RecordKeyEncoding {
             SecretPath::AcmeAccount => Self::AcmeAccount,
             SecretPath::Channel(name) => Self::ChannelSecret(name.to_string()),
             SecretPath::DnsProvider(zone) => Self::DnsCredentials(zone.to_string()),
+            SecretPath::Source(SourceSecret::Repository(url)) => {
+                Self::RepositorySecret(url.to_string())
+            }
+            SecretPath::Source(SourceSecret::File(project)) => {
+                Self::PastedFile(project.to_string())
+            }
+            SecretPath::Source(SourceSecret::Variable(project, name)) => {
+                Self::Variable(project.to_string(), name.clone())
+            }
         }
     }
 }
@@ -248,8 +272,25 @@ impl RecordKeyEncoding {
             Self::DnsStatus(zone) => RecordKey::DnsStatus(zone.parse()?),
             Self::Reboot => RecordKey::Reboot,
             Self::NodeReboot(node) => RecordKey::NodeReboot(NodeId(node)),
+            Self::Source(project) => RecordKey::Source(project.parse()?),
+            Self::SourceStatus(project) => RecordKey::SourceStatus(project.parse()?),
+            Self::Repository(url) => RecordKey::Repository(parse_git_url(&url)?),
+            Self::Poll(url) => RecordKey::Poll(parse_git_url(&url)?),
+            Self::FailedRollout(project) => RecordKey::FailedRollout(project.parse()?),
+            Self::ImageCheck(series) => RecordKey::ImageCheck(series),
+            Self::RepositorySecret(url) => {
+                source_secret(SourceSecret::Repository(parse_git_url(&url)?))
+            }
+            Self::PastedFile(project) => source_secret(SourceSecret::File(project.parse()?)),
+            Self::Variable(project, name) => {
+                source_secret(SourceSecret::Variable(project.parse()?, name))
+            }
         })
     }
+}
+
+fn source_secret(secret: SourceSecret) -> RecordKey {
+    RecordKey::Secret(SecretPath::Source(secret))
 }
 
 fn service_key(project: &str, service: &str) -> Result<ServiceKey, CodecError> {

@@ -278,6 +278,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("services.*.volumes_from", VOLUMES_FROM),
     ("services.*.working_dir", CONFINED),
     ("services.*.x-fizz", CONFINED),
+    ("services.*.x-fizz.auto_update", CONFINED),
     ("services.*.x-fizz.cron", CONFINED),
     ("services.*.x-fizz.disposable", CONFINED),
     ("services.*.x-fizz.group", CONFINED),

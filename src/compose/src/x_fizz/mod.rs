@@ -4,6 +4,7 @@
 //! As an `x-` key, it is ignored by other tools and kept in the output of `fizz config`. An unknown key inside it is an
 //! error.
 
+mod auto_update;
 pub(super) mod backup;
 pub(super) mod checks;
 pub(super) mod federation;
@@ -64,6 +65,7 @@ pub(super) fn service(
         canary: update.key("canary").integer(1, u32::MAX.into()),
         canary_weight: canary_weight(&update),
         snapshot: update.key("snapshot").flag().unwrap_or(false),
+        auto_update: auto_update::decode(service),
         failed_after: health.key("failed_after").integer(1, u32::MAX.into()),
         primary: primary::check(&cursor.key("primary")),
         placeholders: cursor.key("placeholders").flag().unwrap_or(false),
@@ -77,7 +79,8 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 14] = [
+pub(super) const KEYS: [&str; 15] = [
+    "auto_update",
     "cron",
     "disposable",
     "export",

@@ -6,7 +6,7 @@ mod registry;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use fizz_api::{self as api, BackupJob, DaemonHandle, Limits, RemoteClient};
+use fizz_api::{self as api, BackupJob, DaemonHandle, Limits, Listeners, RemoteClient};
 use tokio::{
     net::UnixListener,
     sync::{mpsc, watch},
@@ -20,6 +20,7 @@ use crate::{
         observer::Observer,
     },
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
+    delivery::{Attempts, Delivery, FailedRollouts, ImageUpdates, Polls, webhooks},
     dns_records::DnsRecords,
     federation::GatewayLoop,
     floating::{AddressJobs, FloatingAddresses},
@@ -76,6 +77,8 @@ impl Background {
         let run = Registry { tasks, activities: &services.activities, views: &node.views };
         let (measured_disks, disks) = watch::channel(Vec::new());
         let (console_sender, console_address) = watch::channel(None);
+        let (webhook_sender, webhook_address) = watch::channel(None);
+        let delivery = Delivery::new(services, self.backend.clone());
         let (stream_sender, member_streams) = mpsc::channel(STREAMS_QUEUED_MAX);
         let (client_sender, clients) = mpsc::channel(CLIENTS_QUEUED_MAX);
         let backups = Arc::new(VolumeBackups::new(services));
@@ -83,7 +86,9 @@ impl Background {
 
         run.task("observer", SHORT, |it| Observer::new(services).run(it));
         run.server("start checks", self.executor.serve_start_checks(self.start_checks));
-        run.task("http", SHORT, |it| self.http_loop.run(views(), console_address, it));
+        run.task("http", SHORT, |it| {
+            self.http_loop.run(views(), console_address, webhook_address, it)
+        });
         if let Some(mesh) = services.mesh.clone() {
             run.graceful("mesh", SHORT, |it| mesh.run(node.clone(), tasks.clone(), it));
         }
@@ -104,8 +109,10 @@ impl Background {
         run.server("history copies", copies::run(recorder.history.clone(), views(), admin));
         listen_on_tcp(&run, services, &self.backend, client_sender.clone());
         let shutdown = tasks.stopping().cancelled_owned();
+        let listeners = Listeners { socket, members: member_streams, clients };
+        let for_api = Some(Arc::clone(&delivery) as _);
         let api =
-            api::serve(socket, member_streams, clients, self.backend, Limits::default(), shutdown);
+            api::serve_with_delivery(listeners, self.backend, for_api, Limits::default(), shutdown);
         run.graceful("api", None, |_| api);
 
         // A new binary that an upgrade is still testing changes no data, and contacts nobody outside the cluster.
@@ -118,6 +125,7 @@ impl Background {
         let jobs = AddressJobs::new(services, addresses.job_results.clone());
         run.duty("address jobs", Arc::new(jobs));
         run.duty("dns records", Arc::new(DnsRecords::new(services)));
+        deliver(&run, &delivery);
         run.duty("image copies", Arc::new(ImageCopies::new(services)));
         run.task("image gc", LONG, |it| ImageCollector::new(services).run(it));
         let runtime = Arc::clone(&services.runtime);
@@ -129,21 +137,41 @@ impl Background {
         run.task("free memory", SHORT, allocator::release_periodically);
         if config.http.enabled {
             run.server("console", http::console::run(views(), client_sender, console_sender));
+            run.server("webhooks", webhooks::run(Arc::clone(&delivery), webhook_sender));
         }
-        let alerts = || Arc::clone(&self.alerts);
-        run.task("alerts", SHORT, |it| alerts().watch_problems(it));
-        run.task("alert facts", SHORT, |it| {
-            alerts().gather_facts(disks, recorder.history.clone(), it)
-        });
-        run.task("ports", SHORT, |it| alerts().watch_ports(it));
-        run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));
-        run.task("requests", SHORT, |it| alerts().watch_proxy(services.http.clone(), it));
-        if let Some(mesh) = services.mesh.clone() {
-            run.task("taken ports", SHORT, |it| alerts().watch_published_ports(mesh, it));
-        }
-        run.duty("notifications", alerts());
-        run.duty("reboot", Arc::new(Rebooter::new(services, alerts())));
+        watch_problems(&run, services, &self.alerts, disks);
     }
+}
+
+/// The rows that find and report problems, or wait until there are none.
+fn watch_problems(
+    run: &Registry<'_>,
+    services: &Services,
+    alerts: &Arc<AlertManager>,
+    disks: disks::Disks,
+) {
+    let alerts = || Arc::clone(alerts);
+    run.task("alerts", SHORT, |it| alerts().watch_problems(it));
+    run.task("alert facts", SHORT, |it| {
+        alerts().gather_facts(disks, services.recorder.history.clone(), it)
+    });
+    run.task("ports", SHORT, |it| alerts().watch_ports(it));
+    run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));
+    run.task("requests", SHORT, |it| alerts().watch_proxy(services.http.clone(), it));
+    if let Some(mesh) = services.mesh.clone() {
+        run.task("taken ports", SHORT, |it| alerts().watch_published_ports(mesh, it));
+    }
+    run.duty("notifications", alerts());
+    run.duty("reboot", Arc::new(Rebooter::new(services, alerts())));
+}
+
+/// The rows that deploy without a user.
+fn deliver(run: &Registry<'_>, delivery: &Arc<Delivery>) {
+    run.duty("git polls", Arc::new(Polls(Arc::clone(delivery))));
+    run.server("git pushes", Arc::clone(delivery).poll_after_pushes());
+    run.duty("sources", Arc::new(Attempts(Arc::clone(delivery))));
+    run.duty("image updates", Arc::new(ImageUpdates(Arc::clone(delivery))));
+    run.duty("failed rollouts", Arc::new(FailedRollouts(Arc::clone(delivery))));
 }
 
 /// The rows for `metrics.listen` and `api.listen`.

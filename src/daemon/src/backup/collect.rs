@@ -30,6 +30,7 @@ pub(crate) struct Origin {
 /// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
 /// decrypted, as a backup without it would be incomplete. A stored secret has two layers of encryption: `keys` remove
 /// the outer one, and `vault` the inner one.
+#[expect(clippy::too_many_lines, reason = "it has one arm for each kind of secret")]
 pub(crate) fn collect(
     state: &ClusterState,
     keys: WrappingKeys<'_>,
@@ -39,6 +40,7 @@ pub(crate) fn collect(
     let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
     let (mut secrets, mut channels) = (SecretValues::new(), BTreeMap::new());
     let mut dns_providers = BTreeMap::new();
+    let mut sources = super::sources::collect(state);
     for (path, sealed) in state.secrets().iter() {
         let open_secret = |description: String| {
             let opened = unwrap_secret(keys, sealed).and_then(|sealed| vault.open(path, &sealed));
@@ -81,6 +83,10 @@ pub(crate) fn collect(
                 let credentials = SecretValue(open_secret(format!("the DNS provider of {zone}"))?);
                 dns_providers.extend(super::dns_providers::collect(state, zone, credentials));
             }
+            SecretPath::Source(secret) => {
+                let value = SecretValue(open_secret("a source or a variable".to_owned())?);
+                super::sources::add_secret(&mut sources, state, secret, value);
+            }
             // A new cluster creates its own keys and join tokens, and starts without `fizz secret lock`.
             SecretPath::JoinToken(_) | SecretPath::ClusterKey(..) | SecretPath::Lock(_) => {}
         }
@@ -104,6 +110,7 @@ pub(crate) fn collect(
         channels,
         addresses: super::addresses::collect(state),
         dns_providers,
+        sources,
         data: super::data::collect(state),
     })
 }

@@ -67,6 +67,7 @@ pub(crate) fn restore(
     for (zone, saved) in &backup.dns_providers {
         cluster_changes.extend(super::dns_providers::restore(zone, saved, vault, restorer)?);
     }
+    cluster_changes.extend(super::sources::restore(&backup.sources, vault)?);
     let mut batches = vec![cluster_changes];
     for (name, saved) in &backup.projects {
         let name: ProjectName = parse("projects", name)?;
@@ -192,7 +193,11 @@ fn grant_change(name: &str, saved: &SavedGrant) -> Result<Change, String> {
     Ok(Change::Grant(parse("grants", name)?, Some(Arc::new(record))))
 }
 
-fn secret_change(path: SecretPath, value: &[u8], vault: &Vault) -> Result<Change, String> {
+pub(super) fn secret_change(
+    path: SecretPath,
+    value: &[u8],
+    vault: &Vault,
+) -> Result<Change, String> {
     let sealed = vault.seal(&path, value).map_err(|error| error.to_string())?;
     Ok(Change::Secret(path, Some(Arc::new(sealed))))
 }

@@ -157,6 +157,7 @@ fn cluster(vault: &Vault) -> ClusterState {
         ),
     ];
     changes.extend((1..=3).map(revision));
+    changes.extend(super::sources::restore(&sources(false), vault).unwrap());
     let mut state = ClusterState::new(WriterId(1));
     drop(state.write_batch(changes, NOW));
     state
@@ -202,6 +203,29 @@ fn a_restored_cluster_has_the_dns_providers_but_does_not_own_their_records() {
     assert_ne!(provider.owner, "original");
     let path = SecretPath::DnsProvider(zone.clone());
     assert_eq!(*vault.open(&path, restored.secrets().get(&path).unwrap()).unwrap(), b"token");
+}
+
+fn sources(paused: bool) -> fizz_wire::SavedSources {
+    let keys = serde_json::json!({"deploy_key": "d", "host_keys": ["h"], "age_recipient": "a", "credentials": "e30="});
+    serde_json::from_value(serde_json::json!({
+        "projects": {
+            "p": {"url": "git@h:r", "tags": "v*", "files": ["c"], "folder": "/f", "trusted": true, "paused": paused},
+            "q": {"folder": "/q", "paused": paused},
+        },
+        "files": {"q": "e30="},
+        "repositories": {"git@h:r": keys},
+        "variables": {"p": {"A": "e30="}},
+    }))
+    .unwrap()
+}
+
+#[test]
+fn a_restored_cluster_has_the_sources_paused() {
+    let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
+    let mut backup = create_backup(&cluster(&vault), &vault);
+    backup.sources = sources(false);
+    let restored = restore_state(&backup, &vault, 50, "kitchen");
+    assert_eq!(create_backup(&restored, &vault).sources, sources(true));
 }
 
 fn channel() -> fizz_cluster::state::ChannelRecord {

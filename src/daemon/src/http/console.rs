@@ -2,10 +2,8 @@
 //! client.
 
 use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 
 use fizz_api::RemoteClient;
@@ -13,18 +11,7 @@ use fizz_console::{Api, ApiRequest, ApiResponse, Site};
 use fizz_io::http_client;
 use fizz_node::NodeView;
 use futures_util::future::BoxFuture;
-use tokio::{
-    net::TcpListener,
-    sync::{Semaphore, mpsc, watch},
-    time::sleep,
-};
-use tracing::warn;
-
-/// The ports to try. They are privileged, so that no user's process can take over the port and receive the tokens while
-/// the daemon is down.
-const PORTS: std::ops::RangeInclusive<u16> = 782..=799;
-
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+use tokio::sync::{Semaphore, mpsc, watch};
 
 /// The largest number of connections to the API. The rest stay free for other clients.
 const CONNECTIONS_MAX: usize = 256;
@@ -66,7 +53,7 @@ pub(crate) async fn run(
         let serve = async {
             match &console {
                 Some(console) => {
-                    let listener = listen().await;
+                    let listener = super::listen_on_loopback("console").await;
                     address.send_replace(listener.local_addr().ok());
                     fizz_console::serve(&listener, &Site::Published(console.host.to_string()), &api)
                         .await
@@ -81,19 +68,5 @@ pub(crate) async fn run(
             is_running = changed => if !is_running { return },
         }
         address.send_replace(None);
-    }
-}
-
-async fn listen() -> TcpListener {
-    loop {
-        let mut error = io::ErrorKind::AddrInUse.into();
-        for port in PORTS {
-            match TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await {
-                Ok(listener) => return listener,
-                Err(why) => error = why,
-            }
-        }
-        warn!(%error, ports = ?PORTS, "can't listen on loopback for the published console; retrying");
-        sleep(RETRY_INTERVAL).await;
     }
 }

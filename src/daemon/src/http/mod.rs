@@ -4,6 +4,7 @@
 //! It is level-triggered. A proxy runs only while there are routes, and keeps serving while no daemon runs.
 
 pub(crate) mod console;
+mod loopback;
 mod listeners;
 mod routes;
 mod served_certificates;
@@ -37,6 +38,8 @@ use super::{
 };
 use listeners::Listeners;
 use served_certificates::ServedCertificates;
+
+pub(crate) use loopback::listen_on_loopback;
 
 use crate::{activity::Activity, cooldown::Cooldown};
 
@@ -143,11 +146,12 @@ pub(super) struct HttpLoop {
 }
 
 impl HttpLoop {
-    /// Runs until the daemon stops. `console` is the address at which it serves the published console.
+    /// Runs until the daemon stops. `console` and `webhooks` are the addresses at which it serves those.
     pub(super) async fn run(
         mut self,
         mut views: watch::Receiver<Arc<NodeView>>,
         mut console: watch::Receiver<Option<SocketAddr>>,
+        mut webhooks: watch::Receiver<Option<SocketAddr>>,
         activity: Activity,
     ) {
         let mut last: Option<Arc<NodeView>> = None;
@@ -159,6 +163,7 @@ impl HttpLoop {
             if has_changed {
                 self.routes =
                     routes::desired(&view, &self.inner.settings, *console.borrow_and_update());
+                routes::add_webhooks(&mut self.routes, &view, *webhooks.borrow_and_update());
             }
             let cooldown = Cooldown::after(start);
             if has_changed || next_check.is_elapsed() {
@@ -180,6 +185,7 @@ impl HttpLoop {
                     Err(_) => return,
                 },
                 Ok(()) = console.changed() => last = None,
+                Ok(()) = webhooks.changed() => last = None,
                 () = &mut next_check, if !is_idle => {}
             }
         }

@@ -12,12 +12,15 @@ use fizz_cluster::{
 use fizz_model::{
     HostName, NodeId, ServiceKey,
     federation::ServiceHealth,
-    spec::{ForwardAuth, HttpRoute, RestartCondition, ServiceSpec},
+    spec::{ForwardAuth, HttpRoute, PathMatch, RestartCondition, ServiceSpec},
 };
-use fizz_node::NodeView;
+use fizz_node::{NodeView, sources::webhook_path};
 use fizz_proxy::{Backend, Route, Routes, WithoutBackend};
 
 use crate::config::HttpSettings;
+
+/// Stands for webhooks where routes name a service.
+const WEBHOOK_SERVICE: &str = "_fizz/webhooks";
 
 /// The routes of this node's proxy. There are none if it is disabled, or would only deny requests. `console_address` is
 /// where this daemon serves the published console.
@@ -53,6 +56,23 @@ pub(super) fn desired(
         proxy_protocol: settings.proxy_protocol,
         health_path: settings.health_path.clone(),
         dead_ranges: dead_ranges(view),
+    }
+}
+
+/// Adds the paths of webhooks, which this daemon serves at an address. They do not start a proxy that has no other routes.
+pub(super) fn add_webhooks(routes: &mut Routes, view: &NodeView, address: Option<SocketAddr>) {
+    let Some(address) = address.filter(|_| !routes.routes.is_empty()) else { return };
+    for (url, _) in view.state.repositories().iter() {
+        let path = PathMatch::Exact(webhook_path(url));
+        for (host, tls) in view.webhook_hosts(url) {
+            let route = HttpRoute { path: path.clone(), tls, ..HttpRoute::new(Some(host), 0) };
+            let route = Route {
+                backends: vec![Backend { address, weight: 1 }],
+                ..Route::new(WEBHOOK_SERVICE.to_owned(), &route)
+            };
+            routes.routes.retain(|other| (&other.host, &other.path) != (&route.host, &route.path));
+            routes.routes.push(route);
+        }
     }
 }
 

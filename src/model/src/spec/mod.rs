@@ -5,6 +5,7 @@
 
 mod container;
 mod deploy;
+mod auto_update;
 mod x_fizz;
 mod file_server;
 mod health;
@@ -27,6 +28,7 @@ use std::{
     sync::Arc,
 };
 
+pub use auto_update::{AutoUpdateSpec, ImageSeries, TagVersion, UpdateTrack};
 pub use container::{CommandLine, ContainerSpec, HookSpec, LoggingSpec};
 pub use deploy::{
     Dependency, DependencyCondition, DeployMode, DeploySpec, FailureAction, REPLICAS_MAX,

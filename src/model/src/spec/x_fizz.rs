@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::{BackupSpec, HttpRoute, PrimaryCheck};
+use super::{AutoUpdateSpec, BackupSpec, HttpRoute, PrimaryCheck};
 use crate::{GroupName, Millis, NeighbourName, Schedule, ServiceName, TimeZone};
 
 /// `export` of a service: the other clusters that may connect to it.
@@ -42,6 +42,8 @@ pub struct ServiceFizzSettings {
     pub canary_weight: Option<u32>,
     /// `update.snapshot`: its data is copied before each update of the project.
     pub snapshot: bool,
+    /// `auto_update`: it follows the newer images of its registry.
+    pub auto_update: Option<AutoUpdateSpec>,
     /// `health.failed_after`: the number of consecutive failures of the health check after which the container is
     /// replaced. The default is twice the retries of the health check.
     pub failed_after: Option<u32>,

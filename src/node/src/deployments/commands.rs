@@ -26,6 +26,7 @@ use crate::{
     data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
     groups::force::force,
     projects::definition,
+    sources::pause_for_removal,
     store::Store,
     volumes::revert::abandon_stuck_reverts,
 };
@@ -46,6 +47,7 @@ pub(crate) fn down(
         let images = images_to_remove(store, &keys, request.images);
         let removal = Removal { volumes: request.volumes, images, grace: request.grace };
         changes.extend(deployment_removal(store, &request.project, removal, now));
+        changes.extend(pause_for_removal(&store.state, &request.project, now.wall));
     }
     let mut released: Vec<Change> =
         keys.iter().flat_map(|key| release_anonymous_volumes(store, key, |_| true, now)).collect();

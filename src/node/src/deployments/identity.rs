@@ -1,6 +1,7 @@
 //! Whether the cluster can give the replicas of a deployment their placeholders and their roles.
 
-use fizz_cluster::state::{EncodingVersion, Feature, PRIMARY_CHECKS};
+use fizz_cluster::state::{EncodingVersion, Feature, IMAGE_UPDATES, PRIMARY_CHECKS};
+use fizz_compose::secret_variables::{MALFORMED_REFERENCE, MEANT_AS_TEXT};
 use fizz_compose::suggest::did_you_mean;
 use fizz_model::spec::{NetworkMode, Placeholder, ProjectSpec, SecretReference, ServiceSpec};
 
@@ -23,7 +24,7 @@ pub const SECRET_VARIABLES: Feature = Feature {
     first_release: "0.5",
 };
 
-/// The reasons why a project cannot have its placeholders and primary checks. `overlay`: whether its networks will span
+/// The reasons why a project cannot have its placeholders, primary checks and image updates. `overlay`: whether its networks will span
 /// the nodes.
 pub(super) fn identity_errors(
     store: &Store,
@@ -39,6 +40,9 @@ pub(super) fn identity_errors(
         errors.extend(unsupported.map(|message| error("placeholders", message)));
         errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
         errors.extend(reference_errors(store, project, spec));
+        let too_old =
+            store.state.supports(IMAGE_UPDATES).err().filter(|_| spec.x_fizz.auto_update.is_some());
+        errors.extend(too_old.map(|it| error("auto_update", it.to_string())));
     }
     for (key, volume) in &project.volumes {
         let unsupported = too_old.clone().filter(|_| volume.name.contains(Placeholder::SLOT));
@@ -55,7 +59,7 @@ fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) ->
         let text = value.as_deref()?;
         let references = SecretReference::all_in(text);
         let problem = if SecretReference::has_malformed(text) {
-            "write a reference to a secret as `{{secret \"NAME\"}}` or `{{secret \"NAME\" | urlquery}}`".to_owned()
+            MALFORMED_REFERENCE.to_owned()
         } else if let Some(SecretReference { key, .. }) = references.iter().find(|it| !is_granted(it.key)) {
             let suggestion = did_you_mean(key, project.secrets.keys().map(String::as_str));
             format!("the service has no secret `{key}`{suggestion}; declare it under the top-level `secrets`")
@@ -63,7 +67,7 @@ fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) ->
             references.first()?;
             store.state.supports(SECRET_VARIABLES).err()?.to_string()
         };
-        let message = format!("{problem}; if the text is meant for the program, set `x-fizz.placeholders: false`");
+        let message = format!("{problem}; {MEANT_AS_TEXT}");
         Some(FieldError::new(&["services", spec.name.as_str(), "environment", name], message))
     });
     errors.collect()

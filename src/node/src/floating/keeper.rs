@@ -247,7 +247,7 @@ impl Keeper {
         self.has_taken_cut_off = floating.is_cut_off();
         self.claim.stage = ClaimStage::Holding;
         self.claim.term = next_term(floating).max(self.claim.term.saturating_add(1));
-        self.announce_anew(now);
+        self.reannounce(now);
         None
     }
 
@@ -378,7 +378,7 @@ impl Keeper {
                 return true;
             }
             // The first announcement tells the rival of the conflict. The others follow its last answer.
-            self.announce_anew(if since == now { now } else { now + PROBE_INTERVAL });
+            self.reannounce(if since == now { now } else { now + PROBE_INTERVAL });
             self.next_probe = self.next_probe.min(now + CONFLICT_INTERVAL);
             self.conflict = Some((since, now));
         }
@@ -394,7 +394,7 @@ impl Keeper {
         Millis(PATIENCE_STEP.0 * (2 * u64::from(was_in_majority) + u64::from(has_taken_over)))
     }
 
-    fn announce_anew(&mut self, first: MonotonicTime) {
+    fn reannounce(&mut self, first: MonotonicTime) {
         self.announcements = 0;
         self.next_announcement = first;
     }

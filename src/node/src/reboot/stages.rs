@@ -61,7 +61,9 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
         progress.since = now.wall;
         follow_stage(store, before, &mut progress, now);
     }
-    progress.boot = report.boot;
+    if report.failure.is_none() {
+        progress.boot = report.boot;
+    }
     write(store, progress, now);
 }
 
@@ -103,11 +105,12 @@ fn next(
         || (view.runtime != RuntimeStatus::Up).then(|| "its container runtime".to_owned());
     let unhealthy = || obstacles::missing_node(view).or_else(runtime).or(report.awaited.clone());
     let then = |awaited: Option<String>, stage| awaited.map_or(Next::Enter(stage), Next::Wait);
-    if progress.stage.stops_containers() && progress.boot != report.boot {
-        return Next::Enter(RebootStage::Recovering);
-    }
+    // A report of a failure may lack the id of the boot.
     if let Some(why) = &report.failure {
         return Next::Fail(why.clone());
+    }
+    if progress.stage.stops_containers() && progress.boot != report.boot {
+        return Next::Enter(RebootStage::Recovering);
     }
     match progress.stage {
         RebootStage::Checking => then(unhealthy(), RebootStage::Draining),

@@ -6,6 +6,7 @@ pub(super) mod dns;
 pub(super) mod federation;
 pub(super) mod project;
 pub(super) mod reboot;
+pub(super) mod source;
 pub(super) mod upgrade;
 pub(super) mod volume;
 
@@ -31,6 +32,7 @@ use super::{
 };
 use dns::DnsRequest;
 use reboot::{MachineReport, RebootRequest};
+use source::SourceRequest;
 
 /// The id of a request, which the daemon assigns to match the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -191,6 +193,17 @@ requests! {
         // A node whose disk is full must not go on, but must start its containers again.
         RebootRequest::Step(MachineReport { failure: None, .. }) => WRITE,
         RebootRequest::Check | RebootRequest::Step(_) => NO_WRITE,
+    },
+    /// Change the source or the variables of a project, or report on its automatic deployment.
+    Source(project: ProjectName, request: Box<SourceRequest>) => match **request {
+        SourceRequest::Remove | SourceRequest::Pause(true) => REVOCATION,
+        SourceRequest::Progress(_) => WRITE,
+        SourceRequest::Set { .. }
+        | SourceRequest::Pause(false)
+        | SourceRequest::Sync { .. }
+        | SourceRequest::Approve(_)
+        | SourceRequest::Variables(_)
+        | SourceRequest::FailRollout(..) => USER_CHANGE,
     },
     /// Leave the cluster.
     Leave => WRITE,

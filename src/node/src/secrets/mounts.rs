@@ -220,7 +220,8 @@ pub fn external_secrets(state: &ClusterState) -> impl Iterator<Item = (&SecretSc
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
         | SecretPath::Channel(_)
-        | SecretPath::DnsProvider(_) => None,
+        | SecretPath::DnsProvider(_)
+        | SecretPath::Source(_) => None,
     })
 }
 

@@ -84,7 +84,8 @@ pub(super) fn is_wrapped_by_keys(path: &SecretPath) -> bool {
         | SecretPath::Certificate(_)
         | SecretPath::AcmeAccount
         | SecretPath::Channel(_)
-        | SecretPath::DnsProvider(_) => true,
+        | SecretPath::DnsProvider(_)
+        | SecretPath::Source(_) => true,
         SecretPath::ClusterKey(..) => false,
     }
 }

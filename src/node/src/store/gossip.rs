@@ -251,7 +251,8 @@ impl Store {
             | SecretPath::Certificate(_)
             | SecretPath::AcmeAccount
             | SecretPath::Channel(_)
-            | SecretPath::DnsProvider(_) => None,
+            | SecretPath::DnsProvider(_)
+            | SecretPath::Source(_) => None,
         });
         for epoch in epochs {
             self.pending_output.extend(self.cluster.unwrap_key(epoch, &self.state));

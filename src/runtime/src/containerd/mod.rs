@@ -32,7 +32,7 @@ mod oci;
 mod pull;
 mod reap;
 mod metadata;
-mod registry;
+pub(crate) mod registry;
 mod rootfs;
 mod sessions;
 mod spec;

@@ -16,6 +16,7 @@ mod dns;
 mod federation;
 mod floating;
 mod grant;
+mod image_check;
 mod node;
 mod notice;
 mod notification;
@@ -23,6 +24,7 @@ mod reboot;
 mod replica_requests;
 mod secret;
 mod service;
+mod source;
 mod standby;
 mod turn;
 mod undo;
@@ -54,6 +56,7 @@ pub use floating::{
     AddressFrame, ClaimKey, ClaimProblem, ClaimRecord, ClaimStage, FloatingRecord, HardwareAddress,
 };
 pub use grant::GrantRecord;
+pub use image_check::{IMAGE_UPDATES, ImageCheckRecord, KnownImage};
 pub use node::{
     Admission, Availability, FIREWALL_BY_SETTING, MeshRecord, NodeRecord, NodeSettings,
 };
@@ -65,6 +68,10 @@ pub use reboot::{NodeRebootRecord, REBOOTS, RebootRecord, RebootStage};
 pub use replica_requests::{ContainerRun, Forced, ReplicaRequests};
 pub use secret::{MountedSecret, SealedSecret, SecretPath};
 pub use service::{DesiredState, Rollout, ServiceRecord, Stage, Template};
+pub use source::{
+    FailedRolloutRecord, Failures, PollRecord, RepositoryRecord, SOURCES, SourceRecord,
+    SourceSecret, SourceStage, SourceStatusRecord,
+};
 pub use standby::StandbyRecord;
 pub use turn::{Disruption, MemberId, Ticket, TurnKey, TurnRecord};
 pub use undo::{RevertRecord, RevertStage, SnapshotKey, SnapshotRecord, SnapshotStage};
@@ -83,6 +90,7 @@ pub(super) use {
     federation::{GatewayEncoding, NeighbourEncoding, PairingEncoding},
     floating::{ClaimEncoding, FloatingEncoding},
     grant::GrantEncoding,
+    image_check::ImageCheckEncoding,
     node::NodeEncoding,
     notice::NoticeEncoding,
     notification::{ChannelEncoding, DeliveryEncoding, SilenceEncoding},
@@ -90,6 +98,10 @@ pub(super) use {
     replica_requests::ReplicaRequestsEncoding,
     secret::SecretEncoding,
     service::ServiceEncoding,
+    source::{
+        FailedRolloutEncoding, PollEncoding, RepositoryEncoding, SourceEncoding,
+        SourceStatusEncoding, parse_git_url,
+    },
     standby::StandbyEncoding,
     turn::TurnEncoding,
     undo::{RevertEncoding, SnapshotEncoding},
@@ -101,7 +113,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -316,6 +328,42 @@ macro_rules! record_kinds {
             NodeReboot(node: fizz_model::NodeId) => NodeRebootRecord {
                 collection: pub node_reboots as LwwMap, encoding: NodeRebootEncoding,
                 tag: 32, since: EncodingVersion(13), in_backups: false,
+                changed: None,
+            }
+            /// Sets the source of a project, or removes it.
+            Source(project: fizz_model::ProjectName) => SourceRecord {
+                collection: pub sources as LwwMap, encoding: SourceEncoding,
+                tag: 33, since: EncodingVersion(14), in_backups: true,
+                changed: None,
+            }
+            /// Sets the last attempt to deploy a source, or forgets it.
+            SourceStatus(project: fizz_model::ProjectName) => SourceStatusRecord {
+                collection: pub source_statuses as LwwMap, encoding: SourceStatusEncoding,
+                tag: 34, since: EncodingVersion(14), in_backups: false,
+                changed: None,
+            }
+            /// Sets a Git repository, or removes it.
+            Repository(url: fizz_model::git::GitUrl) => RepositoryRecord {
+                collection: pub repositories as LwwMap, encoding: RepositoryEncoding,
+                tag: 35, since: EncodingVersion(14), in_backups: true,
+                changed: None,
+            }
+            /// Sets what the last poll of a repository has found, or forgets it.
+            Poll(url: fizz_model::git::GitUrl) => PollRecord {
+                collection: pub polls as LwwMap, encoding: PollEncoding,
+                tag: 36, since: EncodingVersion(14), in_backups: false,
+                changed: None,
+            }
+            /// Records the failure of an automatic rollout, or forgets it.
+            FailedRollout(project: fizz_model::ProjectName) => FailedRolloutRecord {
+                collection: pub failed_rollouts as LwwMap, encoding: FailedRolloutEncoding,
+                tag: 37, since: EncodingVersion(14), in_backups: false,
+                changed: None,
+            }
+            /// Sets what is known of a series of images, or forgets it.
+            ImageCheck(series: String) => ImageCheckRecord {
+                collection: pub image_checks as LwwMap, encoding: ImageCheckEncoding,
+                tag: 38, since: EncodingVersion(14), in_backups: false,
                 changed: None,
             }
         }

@@ -6,7 +6,7 @@ use fizz_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::CertificateId;
+use super::{CertificateId, SourceSecret};
 use crate::state::{codec_error::CodecError, encoding_version::EncodingVersion, lists::Bytes};
 
 /// The key of a secret in the replicated state.
@@ -35,6 +35,8 @@ pub enum SecretPath {
     Channel(ChannelName),
     /// The credentials for the provider of a DNS zone.
     DnsProvider(HostName),
+    /// The credentials of a Git repository, a pasted Compose file, or a variable of a project.
+    Source(SourceSecret),
 }
 
 /// A secret that services mount.
@@ -72,7 +74,8 @@ impl SecretPath {
             | Self::Certificate(_)
             | Self::AcmeAccount
             | Self::Channel(_)
-            | Self::DnsProvider(_) => None,
+            | Self::DnsProvider(_)
+            | Self::Source(_) => None,
         }
     }
 
@@ -90,7 +93,8 @@ impl SecretPath {
             | Self::Certificate(_)
             | Self::AcmeAccount
             | Self::Channel(_)
-            | Self::DnsProvider(_) => None,
+            | Self::DnsProvider(_)
+            | Self::Source(_) => None,
         }
     }
 
@@ -109,7 +113,8 @@ impl SecretPath {
             | Self::Certificate(_)
             | Self::AcmeAccount
             | Self::Channel(_)
-            | Self::DnsProvider(_) => None,
+            | Self::DnsProvider(_)
+            | Self::Source(_) => None,
         }
     }
 
@@ -124,6 +129,7 @@ impl SecretPath {
             Self::Certificate(_) | Self::AcmeAccount => EncodingVersion(5),
             Self::Channel(_) => EncodingVersion(8),
             Self::DnsProvider(_) => EncodingVersion(13),
+            Self::Source(_) => EncodingVersion(14),
         }
     }
 }

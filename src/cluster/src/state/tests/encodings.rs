@@ -238,6 +238,7 @@ fn sample_writes() -> Vec<Write> {
     .chain(super::group_samples::changes())
     .chain(floating())
     .chain(super::dns_and_reboot_samples::changes())
+    .chain(super::source_samples::changes())
     .map(write)
     .collect()
 }

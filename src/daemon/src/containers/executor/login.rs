@@ -2,7 +2,7 @@
 //! registry is asked first, if one is configured. The fallback is the *deployed* credentials, which `fizz up` stored in
 //! the cluster.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::SecretPath;
 use fizz_io::credential_helper;
@@ -12,10 +12,8 @@ use fizz_runtime::{Credentials, RuntimeError};
 use fizz_wire::{Expiry, RegistryCredentials};
 use tracing::warn;
 
-use super::{
-    ExecutorState,
-    failure::{permanent_failure, secret_failure},
-};
+use super::failure::{permanent_failure, secret_failure};
+use crate::{node_handle::NodeHandle, services::Services, shared_vault::SharedVault};
 
 /// Credentials for a registry.
 pub(super) struct Login {
@@ -24,7 +22,27 @@ pub(super) struct Login {
     is_deployed: bool,
 }
 
-impl ExecutorState {
+/// Finds the credentials for registries.
+pub(crate) struct Logins {
+    credential_helpers: BTreeMap<String, String>,
+    node: NodeHandle,
+    vault: Arc<SharedVault>,
+}
+
+impl Logins {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            credential_helpers: services.config.runtime.credential_helpers.clone(),
+            node: services.node.clone(),
+            vault: Arc::clone(&services.vault),
+        }
+    }
+
+    /// The credentials for an image's registry, if there are any that this node can read.
+    pub(crate) async fn credentials(&self, image: &str) -> Option<Credentials> {
+        Some(self.login(image).await.ok()??.credentials())
+    }
+
     /// The credentials for an image's registry, if there are any.
     pub(super) async fn login(&self, image: &str) -> Result<Option<Login>, Failure> {
         let registry = registry::domain(image);

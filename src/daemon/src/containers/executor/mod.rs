@@ -21,7 +21,7 @@ mod sandbox;
 mod shared_pulls;
 mod start_check;
 
-use std::{collections::BTreeMap, num::NonZero, sync::Arc};
+use std::{num::NonZero, sync::Arc};
 
 use fizz_api::EventLog;
 use fizz_model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec};
@@ -29,6 +29,8 @@ use fizz_node::{Effect, Event, Failure, Observation};
 use fizz_registry::NodeImages;
 use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
 use tokio::sync::Semaphore;
+
+pub(crate) use login::Logins;
 
 use super::{container_inspector::ContainerInspector, pull_times::PullTimes};
 use crate::{
@@ -66,8 +68,7 @@ struct ExecutorState {
     images: NodeImages,
     inspector: Arc<ContainerInspector>,
     vault: Arc<SharedVault>,
-    /// This node's own Docker credential helpers, by registry.
-    credential_helpers: BTreeMap<String, String>,
+    logins: Logins,
     pull_times: Arc<PullTimes>,
     /// Receives the events of pulls and removals.
     log: Arc<EventLog>,
@@ -108,7 +109,7 @@ impl Executor {
             images: services.images.clone(),
             inspector: Arc::clone(&services.inspector),
             vault: Arc::clone(&services.vault),
-            credential_helpers: config.runtime.credential_helpers.clone(),
+            logins: Logins::new(services),
             pull_times: Arc::clone(&services.pull_times),
             log: Arc::clone(&services.log),
             recorder: Arc::clone(&services.recorder),

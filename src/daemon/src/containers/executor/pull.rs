@@ -232,7 +232,7 @@ impl ExecutorState {
         platform: Option<&str>,
         progress: mpsc::Sender<Progress>,
     ) -> Result<ImageId, Failure> {
-        let login = self.login(image).await?;
+        let login = self.logins.login(image).await?;
         let credentials = login.as_ref().map(Login::credentials);
         let pulled = self.runtime.pull(image, platform, credentials, progress).await;
         let id = pulled.map_err(|error| {

@@ -1,4 +1,5 @@
-//! A client for image registries: the part of the OCI distribution specification 1.1 that is needed to pull images.
+//! A client for image registries: the part of the OCI distribution specification 1.1 that is needed to pull images, and
+//! to find newer ones.
 //!
 //! containerd 1.6 cannot pull images itself. TLS is required except for registries on this machine, as by Docker.
 //! Requests are repeated after temporary errors.
@@ -6,6 +7,7 @@
 mod challenge;
 mod download;
 mod error;
+mod lookup;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -43,6 +45,7 @@ use self::{
 use super::oci::DOCUMENT_BYTES_MAX;
 use crate::Credentials;
 pub(super) use error::RegistryError;
+pub use lookup::{LookupError, newest_image};
 
 /// The header with the digest of a manifest.
 const DIGEST_HEADER: &str = "docker-content-digest";

@@ -1,0 +1,38 @@
+//! What the API needs of the daemon for sources and image updates.
+
+use fizz_cluster::state::{RepositoryRecord, SealedSecret};
+use fizz_model::{ProjectName, ProjectSelector, git::GitUrl};
+use fizz_runtime::Credentials;
+use fizz_wire as wire;
+use futures_util::future::BoxFuture;
+
+/// The daemon's work with repositories and registries. An error is a text for the user.
+#[doc(hidden)]
+pub trait Delivery: Send + Sync {
+    /// The record and the credentials of a repository with a new token or new host keys. It keeps the keys that it has.
+    fn prepare_repository<'a>(
+        &'a self,
+        url: &'a GitUrl,
+        token: Option<String>,
+        host_keys: Vec<String>,
+    ) -> BoxFuture<'a, Result<(RepositoryRecord, SealedSecret), String>>;
+
+    /// The secret of a repository's webhook.
+    fn webhook_secret(&self, url: &GitUrl) -> Result<String, String>;
+
+    /// Loads a source on this node, and plans its deployment.
+    fn plan<'a>(
+        &'a self,
+        project: &'a ProjectName,
+        changes: wire::PlanSource,
+    ) -> BoxFuture<'a, Result<wire::SourcePlan, String>>;
+
+    /// The output of this node's last attempt to deploy a source, from a line on.
+    fn log(&self, project: &ProjectName, since: u64) -> Option<wire::SourceLog>;
+
+    /// Asks the registries for the newest images of projects.
+    fn check_images(&self, projects: ProjectSelector) -> BoxFuture<'_, Vec<wire::ImageStatus>>;
+
+    /// The login with which this node would pull an image.
+    fn registry_login<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<Credentials>>;
+}

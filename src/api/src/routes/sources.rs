@@ -1,0 +1,386 @@
+//! `/v1/sources`: the Git repositories and pasted files from which the nodes deploy projects.
+
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, StatusCode},
+};
+use fizz_cluster::state::{
+    RepositoryRecord, SOURCES, SealedSecret, SecretPath, SourceRecord, SourceSecret,
+};
+use fizz_model::{
+    ContentHash, ProjectName,
+    git::{GitUrl, default_folder},
+};
+use fizz_node::{
+    NodeView, Refusal, Request,
+    sources::{SourceRequest, followers, webhook_path},
+};
+use fizz_wire::{self as wire, SourceVerb};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::variables::check_variables;
+use crate::{
+    app::App,
+    confinement::{Trust, require_confined_project},
+    extract::{self, PathParams, QueryParams},
+    fan_out::{self, Scope},
+    lookup::parse_project,
+    problem::{ApiError, ApiResult},
+    render,
+    rights::{
+        RouteScope::{Filtered, Project},
+        deploy, read,
+    },
+    source_settings::parse_source,
+    table::Route,
+};
+
+const FILE_BYTES_MAX: usize = 256 << 10;
+const CREDENTIAL_BYTES_MAX: usize = 4 << 10;
+const HOST_KEYS_MAX: usize = 8;
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/sources", read(Filtered), list)
+            .summary("Lists the sources of projects")
+            .list_response::<wire::Source>("Sources"),
+        Route::get("/v1/sources/{project}", read(Project), get_one)
+            .summary("Shows the source of a project")
+            .response::<wire::Source>("200", "The source"),
+        Route::put("/v1/sources/{project}", deploy(Project), set)
+            .summary("Lets a project follow a Git repository or a pasted Compose file")
+            .json_body::<wire::SetSource>()
+            .response::<wire::Source>("200", "The source, which a node will deploy"),
+        Route::delete("/v1/sources/{project}", deploy(Project), remove)
+            .summary("Removes the source of a project, which keeps running")
+            .empty_response("204", "The source is removed"),
+        Route::post("/v1/sources/{project}/actions", deploy(Project), act)
+            .summary("Syncs, pauses or resumes a source, or approves its changes to data")
+            .json_body::<wire::SourceAction>()
+            .response::<wire::Source>("200", "The source"),
+        Route::post("/v1/sources/{project}/plan", deploy(Project), plan)
+            .summary("Plans the deployment of a source, and changes nothing")
+            .json_body::<wire::PlanSource>()
+            .response::<wire::SourcePlan>("200", "The plan"),
+        Route::get("/v1/sources/{project}/log", deploy(Project), log)
+            .summary("Shows the output of the last attempt to deploy a source")
+            .query::<LogQuery>()
+            .response::<wire::SourceLog>("200", "Lines of the output"),
+        Route::get("/v1/sources/{project}/file", deploy(Project), file)
+            .summary("Shows a pasted Compose file")
+            .response::<wire::SourceFile>("200", "The file"),
+        Route::get("/v1/sources/{project}/webhook", deploy(Project), webhook)
+            .audited()
+            .summary("Shows the URLs and the secret of a repository's webhook")
+            .response::<wire::Webhook>("200", "The webhook"),
+    ]
+}
+
+async fn list(State(app): State<App>) -> Json<Vec<wire::Source>> {
+    let view = app.backend.view();
+    let visible = view.sources().filter(|source| app.projects.includes(source.project));
+    Json(visible.map(|source| render::source(&view, &source)).collect())
+}
+
+async fn get_one(
+    State(app): State<App>,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<wire::Source>> {
+    show(&app, &parse_project(&project)?)
+}
+
+fn show(app: &App, project: &ProjectName) -> ApiResult<Json<wire::Source>> {
+    let view = app.backend.view();
+    Ok(Json(render::source(&view, &view.source(project).ok_or_else(|| no_source(project))?)))
+}
+
+fn no_source(project: &ProjectName) -> ApiError {
+    ApiError::NotFound { kind: "source", name: project.to_string() }
+}
+
+/// Parses the name of a project whose source the client may control. Whoever controls a trusted one is root on the nodes.
+pub(super) fn controlled_project(app: &App, trust: Trust, project: &str) -> ApiResult<ProjectName> {
+    let project = parse_project(project)?;
+    let view = app.backend.view();
+    view.state
+        .supports(SOURCES)
+        .map_err(|error| refused(error.to_string(), "run `fizz cluster upgrade`"))?;
+    if view.state.sources().get(&project).is_some_and(|source| source.is_trusted) {
+        trust.require_trusted("a trusted source")?;
+    }
+    Ok(project)
+}
+
+fn existing(view: &NodeView, project: &ProjectName) -> ApiResult<SourceRecord> {
+    view.source(project).map(|it| it.record.clone()).ok_or_else(|| no_source(project))
+}
+
+async fn set(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::SetSource>,
+) -> ApiResult<Json<wire::Source>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let view = app.backend.view();
+    let source =
+        parse_source(&payload.settings, present_folder(&view, &project)).map_err(invalid)?;
+    if source.is_trusted {
+        trust.require_trusted("a trusted source")?;
+    } else if trust == Trust::Confined {
+        require_confined_project(&view.state, &project)?;
+    }
+    let (repository, file) = match (&source.git, &payload.file) {
+        (Some((url, _)), None) => {
+            (Some(prepare_repository(&app, trust, url, &payload).await?), None)
+        }
+        (None, Some(text)) => {
+            check_file(text)?;
+            (None, Some(seal(&app, SourceSecret::File(project.clone()), text)?))
+        }
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(invalid("a source has either a `url` or a `file`".to_owned()));
+        }
+    };
+    send(&app, &project, SourceRequest::Set { source, repository, file }).await?;
+    show(&app, &project)
+}
+
+/// A project keeps the folder of its data.
+#[doc(hidden)]
+#[must_use]
+pub fn present_folder(view: &NodeView, project: &ProjectName) -> String {
+    let of_source = view.state.sources().get(project).map(|it| &it.folder);
+    let deployed = view.state.deployments().get(project).map(|it| &it.working_dir);
+    let present = deployed.into_iter().chain(of_source).find(|folder| folder.starts_with('/'));
+    present.cloned().unwrap_or_else(|| default_folder(project.as_str()))
+}
+
+fn check_file(text: &str) -> ApiResult<()> {
+    match text.len() <= FILE_BYTES_MAX {
+        true => Ok(()),
+        false => Err(invalid(
+            "file: it is larger than 256 KiB; deploy it from Git, or with `fizz up`".to_owned(),
+        )),
+    }
+}
+
+/// The keys of a repository open it for all its projects, so a client must have the rights of them all.
+fn require_all_followers(app: &App, trust: Trust, url: &GitUrl) -> ApiResult<()> {
+    let view = app.backend.view();
+    for (project, source) in followers(&view.state, url) {
+        if !app.projects.includes(project) || (source.is_trusted && trust == Trust::Confined) {
+            let detail =
+                "this repository's keys also serve a project that the access token may not control";
+            return Err(refused(detail.to_owned(), "ask an administrator to do this"));
+        }
+    }
+    Ok(())
+}
+
+async fn prepare_repository(
+    app: &App,
+    trust: Trust,
+    url: &GitUrl,
+    wire::SetSource { token, host_keys, .. }: &wire::SetSource,
+) -> ApiResult<(RepositoryRecord, SealedSecret)> {
+    require_all_followers(app, trust, url)?;
+    let is_unfit = |text: &String| {
+        CREDENTIAL_BYTES_MAX < text.len() || text.is_empty() || text.contains(char::is_control)
+    };
+    let problem = match url.ssh_server() {
+        Some(_) if token.is_some() => {
+            "token: it works only with an HTTP URL; SSH uses a deploy key"
+        }
+        None if !host_keys.is_empty() => "host_keys: they work only with an SSH URL",
+        _ if token.iter().any(is_unfit) => "token: it must be one line of at most 4 KiB",
+        _ if HOST_KEYS_MAX < host_keys.len()
+            || host_keys
+                .iter()
+                .any(|key| is_unfit(key) || render::key_fingerprint(key).is_none()) =>
+        {
+            "host_keys: give at most 8 keys, each as `ssh-ed25519 AAAA...`"
+        }
+        Some(_) | None => {
+            let prepared =
+                app.delivery()?.prepare_repository(url, token.clone(), host_keys.clone()).await;
+            return prepared.map_err(|why| refused(why, "nothing was stored"));
+        }
+    };
+    Err(invalid(problem.to_owned()))
+}
+
+async fn remove(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<StatusCode> {
+    send(&app, &controlled_project(&app, trust, &project)?, SourceRequest::Remove).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn act(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::SourceAction>,
+) -> ApiResult<Json<wire::Source>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let request = match payload.action {
+        SourceVerb::Sync => SourceRequest::Sync { force: payload.force },
+        SourceVerb::Pause => SourceRequest::Pause(true),
+        SourceVerb::Resume => SourceRequest::Pause(false),
+        SourceVerb::Approve => {
+            let hash = payload.approval.and_then(|text| u128::from_str_radix(&text, 16).ok());
+            let missing = || invalid("approval: give the `approval` of the source".to_owned());
+            SourceRequest::Approve(ContentHash(hash.ok_or_else(missing)?))
+        }
+        other @ (SourceVerb::Other(_) | _) => {
+            return Err(invalid(format!(
+                "action: unknown value `{other}`; use one of {}",
+                SourceVerb::SPELLINGS.join(", ")
+            )));
+        }
+    };
+    send(&app, &project, request).await?;
+    show(&app, &project)
+}
+
+async fn plan(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::PlanSource>,
+) -> ApiResult<Json<wire::SourcePlan>> {
+    let project = controlled_project(&app, trust, &project)?;
+    check_variables(&payload.variables)?;
+    if payload.trusted {
+        trust.require_trusted("a trusted source")?;
+    }
+    let source = existing(&app.backend.view(), &project);
+    match (&payload.file, source) {
+        (Some(_), Ok(SourceRecord { git: Some((url, _)), .. })) => {
+            return Err(refused(
+                format!("`{project}` follows {url}"),
+                "edit its Compose file there",
+            ));
+        }
+        (Some(text), _) => check_file(text)?,
+        (None, source) => drop(source?),
+    }
+    let planned = app.delivery()?.plan(&project, payload).await;
+    Ok(Json(planned.map_err(|why| refused(why, "nothing was changed"))?))
+}
+
+/// The part of the output that the client wants.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+struct LogQuery {
+    /// The number of the first line: `next` of the previous response.
+    #[serde(default)]
+    since: u64,
+}
+
+async fn log(
+    State(app): State<App>,
+    trust: Trust,
+    scope: Scope,
+    PathParams(project): PathParams<String>,
+    QueryParams(LogQuery { since }): QueryParams<LogQuery>,
+) -> ApiResult<Json<wire::SourceLog>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let view = app.backend.view();
+    let source = view.source(&project).ok_or_else(|| no_source(&project))?;
+    let Some(status) = source.status else { return Ok(Json(wire::SourceLog::default())) };
+    let log = if status.node == view.me || scope == Scope::Node {
+        app.delivery()?.log(&project, since)
+    } else {
+        let path = format!("/v1/sources/{project}/log?since={since}");
+        fan_out::fetch_documents(&app, [status.node], &path, &HeaderMap::new())
+            .await
+            .0
+            .pop()
+            .map(|(_, log)| log)
+    };
+    Ok(Json(log.unwrap_or_else(|| {
+        let note = format!(
+            "The output is not available, as node {} has stopped since.",
+            view.name_of(status.node)
+        );
+        let detail = render::source(&view, &source).detail;
+        let lines: Vec<String> =
+            [note].into_iter().chain(detail.lines().map(str::to_owned)).collect();
+        let next = since.max(lines.len() as u64);
+        wire::SourceLog {
+            started_ms: status.started.0,
+            lines: lines.into_iter().filter(|_| since == 0).collect(),
+            next,
+        }
+    })))
+}
+
+async fn file(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<wire::SourceFile>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let file = open(&app, SourceSecret::File(project.clone()))?;
+    Ok(Json(wire::SourceFile {
+        file: file.ok_or(ApiError::NotFound { kind: "pasted file", name: project.to_string() })?,
+    }))
+}
+
+async fn webhook(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<wire::Webhook>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let view = app.backend.view();
+    let no_git =
+        || refused(format!("`{project}` follows no repository"), "add one with `fizz git add`");
+    let (url, _) = existing(&view, &project)?.git.ok_or_else(no_git)?;
+    let urls = view.webhook_hosts(&url).into_iter().map(|(host, tls)| {
+        format!(
+            "{}://{host}{}",
+            if tls.serves_https() { "https" } else { "http" },
+            webhook_path(&url)
+        )
+    });
+    let secret = app.delivery()?.webhook_secret(&url).map_err(ApiError::Conflict)?;
+    Ok(Json(wire::Webhook { urls: urls.collect(), secret }))
+}
+
+pub(super) fn seal(app: &App, secret: SourceSecret, text: &str) -> ApiResult<SealedSecret> {
+    let sealed = (app.backend.seal)(&SecretPath::Source(secret), text.as_bytes());
+    sealed.map_err(|why| ApiError::Encryption { name: "source".to_owned(), why })
+}
+
+pub(super) fn open(app: &App, secret: SourceSecret) -> ApiResult<Option<String>> {
+    let opened = app.backend.cluster.open_secret(&SecretPath::Source(secret));
+    let opened = opened.map_err(|why| ApiError::Encryption { name: "source".to_owned(), why })?;
+    Ok(opened.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+pub(super) async fn send(
+    app: &App,
+    project: &ProjectName,
+    request: SourceRequest,
+) -> ApiResult<()> {
+    match app.send_change(Request::Source(project.clone(), Box::new(request))).await {
+        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(refused(why, "")),
+        result => result.map(drop),
+    }
+}
+
+fn invalid(why: String) -> ApiError {
+    ApiError::Invalid(vec![why])
+}
+
+fn refused(detail: String, hint: &str) -> ApiError {
+    ApiError::Hinted { detail, hint: hint.to_owned() }
+}

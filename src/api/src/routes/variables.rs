@@ -1,0 +1,102 @@
+//! `/v1/variables`: the variables with which the nodes load the source of a project.
+
+use std::collections::BTreeMap;
+
+use axum::{Json, extract::State, http::StatusCode};
+use fizz_cluster::state::SourceSecret;
+use fizz_node::sources::{SourceRequest, variables_of};
+use fizz_wire as wire;
+
+use super::sources::{controlled_project, open, seal, send};
+use crate::{
+    app::App,
+    confinement::Trust,
+    extract::{self, PathParams},
+    lookup::parse_project,
+    problem::{ApiError, ApiResult},
+    rights::{RouteScope::Project, deploy, read},
+    table::Route,
+};
+
+const NAME_BYTES_MAX: usize = 128;
+const VALUE_BYTES_MAX: usize = 32 << 10;
+const CHANGES_MAX: usize = 512;
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/variables/{project}", read(Project), list)
+            .summary("Lists the names of a project's variables")
+            .list_response::<wire::Variable>("Variables"),
+        Route::get("/v1/variables/{project}/values", deploy(Project), reveal)
+            .audited()
+            .summary("Lists a project's variables with their values")
+            .list_response::<wire::Variable>("Variables"),
+        Route::post("/v1/variables/{project}", deploy(Project), set)
+            .summary("Sets and removes variables, and deploys the project's source with them")
+            .json_body::<wire::SetVariables>()
+            .empty_response("204", "The variables are stored"),
+    ]
+}
+
+async fn list(
+    State(app): State<App>,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<Vec<wire::Variable>>> {
+    let view = app.backend.view();
+    let project = parse_project(&project)?;
+    Ok(Json(
+        variables_of(&view.state, &project)
+            .map(|(name, _)| wire::Variable { name: name.clone(), value: None })
+            .collect(),
+    ))
+}
+
+async fn reveal(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+) -> ApiResult<Json<Vec<wire::Variable>>> {
+    let project = controlled_project(&app, trust, &project)?;
+    let view = app.backend.view();
+    let variables = variables_of(&view.state, &project).map(|(name, _)| {
+        let value = open(&app, SourceSecret::Variable(project.clone(), name.clone()))?;
+        Ok(wire::Variable { name: name.clone(), value })
+    });
+    variables.collect::<ApiResult<_>>().map(Json)
+}
+
+async fn set(
+    State(app): State<App>,
+    trust: Trust,
+    PathParams(project): PathParams<String>,
+    extract::Json(payload): extract::Json<wire::SetVariables>,
+) -> ApiResult<StatusCode> {
+    let project = controlled_project(&app, trust, &project)?;
+    check_variables(&payload.variables)?;
+    let sealed = payload.variables.into_iter().map(|(name, value)| {
+        let sealed = value
+            .map(|value| seal(&app, SourceSecret::Variable(project.clone(), name.clone()), &value));
+        Ok((name, sealed.transpose()?))
+    });
+    send(&app, &project, SourceRequest::Variables(sealed.collect::<ApiResult<_>>()?)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// An invalid name is not repeated, as it may be a value.
+pub(super) fn check_variables(variables: &BTreeMap<String, Option<String>>) -> ApiResult<()> {
+    let problems = variables.iter().filter_map(|(name, value)| {
+        let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        if !is_valid {
+            Some(format!("the name of a variable has 1 to {NAME_BYTES_MAX} letters, digits, `_`, `.` or `-`"))
+        } else {
+            let is_unfit = value.as_ref().is_some_and(|it| VALUE_BYTES_MAX < it.len() || it.contains('\0'));
+            is_unfit.then(|| format!("{name}: a value is a text of at most 32 KiB; use `fizz secret create` for a file"))
+        }
+    });
+    let too_many = (CHANGES_MAX < variables.len())
+        .then(|| format!("a project can have at most {CHANGES_MAX} variables"));
+    let problems: Vec<String> = too_many.into_iter().chain(problems).take(10).collect();
+    if problems.is_empty() { Ok(()) } else { Err(ApiError::Invalid(problems)) }
+}

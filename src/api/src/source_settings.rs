@@ -1,0 +1,82 @@
+//! Converts the settings of a source between the API's document and the record. Backups have that document, too.
+
+use std::path::{Component, Path};
+
+use fizz_cluster::state::SourceRecord;
+use fizz_model::{
+    WallTime,
+    git::{GitRef, GitUrl},
+};
+use fizz_wire::SourceSettings;
+
+const ITEMS_MAX: usize = 16;
+const TEXT_BYTES_MAX: usize = 512;
+
+/// The record of a source. `folder` applies if the settings have none.
+pub fn parse_source(settings: &SourceSettings, folder: String) -> Result<SourceRecord, String> {
+    let SourceSettings { url, branch, tags, files, profiles, trusted, paused, .. } = settings;
+    let reference = GitRef::new(branch.as_deref(), tags.as_deref())?;
+    let url = url
+        .as_deref()
+        .map(str::parse::<GitUrl>)
+        .transpose()
+        .map_err(|why| format!("url: {why}"))?;
+    if url.is_none() && (reference != GitRef::DefaultBranch || !files.is_empty()) {
+        return Err("a branch, tags and files need the `url` of a repository".to_owned());
+    }
+    let folder = settings.folder.clone().unwrap_or(folder);
+    let is_unfit = |text: &String| {
+        TEXT_BYTES_MAX < text.len() || text.is_empty() || text.contains(char::is_control)
+    };
+    if ITEMS_MAX < files.len().max(profiles.len())
+        || files.iter().chain(profiles).chain([&folder]).any(is_unfit)
+    {
+        return Err(format!(
+            "a source can have {ITEMS_MAX} files and profiles, and each name and its folder 1 to {TEXT_BYTES_MAX} printable bytes"
+        ));
+    }
+    let is_inside = |file: &&String| {
+        Path::new(file)
+            .components()
+            .all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
+    };
+    if let Some(file) = files.iter().find(|file| !is_inside(file) || *file == "-") {
+        return Err(format!(
+            "files: `{file}` is not in the repository; give its path from the repository's root"
+        ));
+    }
+    if !folder.starts_with('/') {
+        return Err(format!("folder: `{folder}` is not an absolute path on the nodes"));
+    }
+    Ok(SourceRecord {
+        git: url.map(|url| (url, reference)),
+        files: files.clone(),
+        profiles: profiles.clone(),
+        folder,
+        is_trusted: *trusted,
+        is_paused: *paused,
+        revision: WallTime::default(),
+        forced: WallTime::default(),
+        approved: None,
+    })
+}
+
+/// What a user has set for a source.
+#[must_use]
+pub fn settings_of(source: &SourceRecord) -> SourceSettings {
+    let (branch, tags) = match source.git.as_ref().map(|(_, reference)| reference) {
+        Some(GitRef::Branch(name)) => (Some(name.clone()), None),
+        Some(GitRef::Tags(pattern)) => (None, Some(pattern.clone())),
+        Some(GitRef::DefaultBranch) | None => (None, None),
+    };
+    SourceSettings {
+        url: source.git.as_ref().map(|(url, _)| url.to_string()),
+        branch,
+        tags,
+        files: source.files.clone(),
+        profiles: source.profiles.clone(),
+        folder: Some(source.folder.clone()),
+        trusted: source.is_trusted,
+        paused: source.is_paused,
+    }
+}

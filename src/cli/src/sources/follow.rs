@@ -1,0 +1,134 @@
+//! Follows the attempts to deploy a source.
+
+use std::time::Duration;
+
+use fizz_client::Route;
+use fizz_wire::{Source, SourceLog, SourceState};
+use tokio::time::sleep;
+
+use crate::{error::CliError, invocation::Invocation};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The position in the output of an attempt.
+#[derive(Default)]
+struct Cursor {
+    started_ms: u64,
+    next: u64,
+}
+
+impl Cursor {
+    /// The lines since the last call.
+    async fn read(
+        &mut self,
+        invocation: &Invocation,
+        project: &str,
+    ) -> Result<Vec<String>, CliError> {
+        let route =
+            |since: u64| Route::new(&["sources", project, "log"]).with_param("since", since);
+        let mut log: SourceLog = invocation.client.get(&route(self.next)).await?;
+        if log.started_ms != self.started_ms && self.next != 0 {
+            log = invocation.client.get(&route(0)).await?;
+        }
+        *self = Self { started_ms: log.started_ms, next: log.next };
+        Ok(log.lines)
+    }
+}
+
+async fn source(invocation: &Invocation, project: &str) -> Result<Source, CliError> {
+    invocation.client.get(&Route::new(&["sources", project])).await
+}
+
+fn is_changing(source: &Source) -> bool {
+    [SourceState::Preparing, SourceState::RollingOut].contains(&source.state)
+}
+
+/// `fizz git logs`.
+pub(super) async fn logs(
+    invocation: &Invocation,
+    project: &str,
+    follows: bool,
+) -> Result<(), CliError> {
+    let mut cursor = Cursor::default();
+    loop {
+        let source = source(invocation, project).await?;
+        cursor
+            .read(invocation, project)
+            .await?
+            .iter()
+            .try_for_each(|line| invocation.output.line(line))?;
+        if !(follows && is_changing(&source)) {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Shows the attempt that a request has just caused, and fails unless the project runs its result.
+pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result<(), CliError> {
+    let output = &invocation.output;
+    let mut current = source(invocation, project).await?;
+    // It may still be the attempt before the request.
+    let earlier = current
+        .started_ms
+        .filter(|started| *started < current.updated_ms && current.state == SourceState::Preparing);
+    let mut cursor = Cursor::default();
+    let mut has_announced_rollout = false;
+    loop {
+        if current.started_ms != earlier || !is_changing(&current) {
+            // The error below has the reason.
+            let lines = cursor.read(invocation, project).await?;
+            lines
+                .iter()
+                .take_while(|line| !line.starts_with("Failed: "))
+                .for_each(|line| output.note(line));
+        }
+        if !is_changing(&current) {
+            break;
+        }
+        if current.state == SourceState::RollingOut
+            && !std::mem::replace(&mut has_announced_rollout, true)
+        {
+            output.note(&format!("Waiting for the rollout, which continues if you press Ctrl-C. See `fizz -p {project} watch`."));
+        }
+        sleep(POLL_INTERVAL).await;
+        current = source(invocation, project).await?;
+    }
+    let (subject, detail) = (subject(&current), &current.detail);
+    let problem = match &current.state {
+        SourceState::Current => {
+            output.note(&format!("{project} is up to date."));
+            return Ok(());
+        }
+        SourceState::Overridden => {
+            output.note(&format!("{project} keeps the version that a user chose. To replace it, run `fizz git sync {project} --force`."));
+            return Ok(());
+        }
+        SourceState::AwaitingApproval => {
+            format!("{subject} changes data\n  hint: fizz git approve {project}")
+        }
+        SourceState::Retrying => {
+            format!("{detail}\n  hint: the nodes keep trying; see `fizz git ls`")
+        }
+        SourceState::RolledBack => format!("{subject} has failed, and was rolled back: {detail}"),
+        SourceState::Failed => format!("{subject} has failed: {detail}"),
+        other @ (SourceState::Preparing
+        | SourceState::RollingOut
+        | SourceState::Paused
+        | SourceState::Other(_)
+        | _) => format!("the source of {project} is {other}"),
+    };
+    Err(CliError::Failed(problem))
+}
+
+/// What the last attempt was about.
+pub(super) fn subject(source: &Source) -> String {
+    source.commit.as_ref().map_or_else(
+        || "the Compose file".to_owned(),
+        |commit| format!("commit {}", short(&commit.id)),
+    )
+}
+
+pub(super) fn short(commit: &str) -> &str {
+    commit.get(..7).unwrap_or(commit)
+}

@@ -1,0 +1,321 @@
+//! `fizz git`: the repositories that projects follow.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use fizz_client::{Route, time::now};
+use fizz_model::git::GitUrl;
+use fizz_wire::{
+    Commit, SetSource, Source, SourceAction, SourceSettings, SourceState, SourceVerb, Webhook,
+};
+
+use super::follow::{self, short};
+use crate::{
+    error::CliError,
+    invocation::Invocation,
+    output::{
+        Listing,
+        format::{ago, one_line, truncate},
+        table::columns,
+    },
+    security::secrets::read_value,
+};
+
+/// `fizz git`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum GitCommand {
+    /// Let a project follow a branch or tags of a repository, or change what it follows
+    Add(AddArgs),
+    /// List the projects that follow a repository, and the keys of the repositories
+    #[command(visible_alias = "list")]
+    Ls(Listing),
+    /// Look for a new commit now, or try a failed one again
+    Sync {
+        #[command(flatten)]
+        target: Waiting,
+        /// Deploy even if nothing has changed, which undoes a rollback
+        #[arg(long)]
+        force: bool,
+    },
+    /// Stop deploying new commits
+    Pause(Target),
+    /// Deploy new commits again
+    Resume(Waiting),
+    /// Deploy a commit whose changes to data wait for approval
+    Approve {
+        #[command(flatten)]
+        target: Waiting,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Show the output of the last attempt to deploy
+    Logs {
+        #[command(flatten)]
+        target: Target,
+        /// Follow the output until the attempt has ended
+        #[arg(short, long)]
+        follow: bool,
+    },
+    /// Show the URL and the secret with which a forge reports pushes
+    Webhook {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Stop following a repository; the project keeps running
+    #[command(visible_alias = "remove")]
+    Rm(Target),
+}
+
+/// `fizz git add`.
+#[derive(Args, Debug)]
+pub(crate) struct AddArgs {
+    /// URL of the repository, for HTTP or SSH
+    url: String,
+    /// Branch to follow [default: the repository's default branch]
+    #[arg(short, long, value_name = "NAME")]
+    branch: Option<String>,
+    /// Follow the highest version among the tags that match, such as 'v*'
+    #[arg(long, value_name = "PATTERN", conflicts_with = "branch")]
+    tags: Option<String>,
+    /// File with TOKEN or USER:TOKEN for HTTP, or `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Key of the SSH server, as 'ssh-ed25519 AAAA...' [default: the keys that it presents now]
+    #[arg(long, value_name = "KEY")]
+    host_key: Vec<String>,
+    /// Let the repository build images, and give its containers access to the nodes
+    #[arg(long)]
+    trusted: bool,
+    /// Deploy nothing until `fizz git resume`
+    #[arg(long)]
+    paused: bool,
+    /// Don't wait for the deployment
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// The project of a command.
+#[derive(Args, Debug)]
+pub(crate) struct Target {
+    /// Name of the project [default: the selected project]
+    #[arg(value_name = "PROJECT")]
+    project: Option<String>,
+}
+
+/// The project of a command that waits for its deployment.
+#[derive(Args, Debug)]
+pub(crate) struct Waiting {
+    #[command(flatten)]
+    target: Target,
+    /// Don't wait for the deployment
+    #[arg(short, long)]
+    detach: bool,
+}
+
+impl Target {
+    fn name(self, invocation: &Invocation) -> Result<String, CliError> {
+        self.project.map_or_else(|| invocation.project_name(), Ok)
+    }
+}
+
+/// `fizz git`.
+pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<(), CliError> {
+    let Invocation { client, output, .. } = invocation;
+    let action = |action| SourceAction { action, ..SourceAction::default() };
+    match command {
+        GitCommand::Add(args) => add(invocation, args).await,
+        GitCommand::Ls(listing) => {
+            let sources = list(invocation).await?;
+            output.listing(listing.format, &sources, || table(&sources))
+        }
+        GitCommand::Sync { target, force } => {
+            act(invocation, target, SourceAction { force, ..action(SourceVerb::Sync) }).await
+        }
+        GitCommand::Pause(target) => {
+            act(invocation, Waiting { target, detach: true }, action(SourceVerb::Pause)).await
+        }
+        GitCommand::Resume(target) => act(invocation, target, action(SourceVerb::Resume)).await,
+        GitCommand::Approve { target, yes } => approve(invocation, target, yes).await,
+        GitCommand::Logs { target, follow } => {
+            follow::logs(invocation, &target.name(invocation)?, follow).await
+        }
+        GitCommand::Webhook { target, listing } => {
+            let webhook: Webhook =
+                client.get(&Route::new(&["sources", &target.name(invocation)?, "webhook"])).await?;
+            let Some(url) = webhook.urls.first() else {
+                let message = "no host could receive the webhook\n  hint: give a service of the project a route with \
+                               `x-fizz.http`, or run `fizz console publish`";
+                return Err(CliError::Failed(message.to_owned()));
+            };
+            output.listing(listing.format, &webhook, || {
+                format!("URL:     {url}\nSecret:  {}", webhook.secret)
+            })
+        }
+        GitCommand::Rm(target) => {
+            let project = target.name(invocation)?;
+            client.delete::<serde_json::Value>(&Route::new(&["sources", &project])).await?;
+            output.note("The project keeps running, and keeps its variables.");
+            output.line(&project)
+        }
+    }
+}
+
+async fn list(invocation: &Invocation) -> Result<Vec<Source>, CliError> {
+    invocation.client.get(&Route::new(&["sources"])).await
+}
+
+async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
+    let Invocation { client, output, globals, .. } = invocation;
+    let url: GitUrl = args.url.parse().map_err(|why: &str| CliError::Usage(why.to_owned()))?;
+    if !globals.env_file.is_empty() {
+        return Err(CliError::Usage(
+            "the nodes can't read `--env-file`; store it with `fizz env import`".to_owned(),
+        ));
+    }
+    let project =
+        globals.project_name.clone().unwrap_or_else(|| fizz_client::project::normalize(url.name()));
+    let token = match &args.token_file {
+        // The name of a file that does not exist may be the token itself, and must not be repeated.
+        Some(file) if file.as_os_str() != "-" && !file.exists() => {
+            return Err(CliError::Usage("the file of `--token-file` does not exist".to_owned()));
+        }
+        Some(file) => Some(
+            String::from_utf8_lossy(&read_value(invocation, "Token: ", Some(file)).await?.0)
+                .trim()
+                .to_owned(),
+        ),
+        None => None,
+    };
+    let before = list(invocation).await?;
+    let own = before
+        .iter()
+        .find(|it| it.project == project)
+        .map(|it| it.settings.url.as_deref().unwrap_or("a pasted file"));
+    if let Some(own) = own.filter(|own| *own != url.as_str() && globals.project_name.is_none()) {
+        return Err(CliError::Usage(format!(
+            "`{project}` follows {own}; choose another name with `-p`, or give this one to replace it"
+        )));
+    }
+    let settings = SourceSettings {
+        url: Some(url.to_string()),
+        branch: args.branch,
+        tags: args.tags,
+        files: globals.file.clone(),
+        profiles: globals.profile.clone(),
+        folder: globals.project_directory.clone(),
+        trusted: args.trusted,
+        paused: args.paused,
+    };
+    let request = SetSource { settings, file: None, token, host_keys: args.host_key };
+    let source: Source = client.put(&Route::new(&["sources", &project]), &request).await?;
+    output.note(&format!("{project} follows {url}, {}.", followed(&source.settings)));
+    let sharing: Vec<&Source> =
+        before.iter().filter(|it| it.settings.url == source.settings.url).collect();
+    for other in sharing.iter().filter(|it| it.project != project) {
+        output.note(&format!("It shares the repository's keys with {}.", other.project));
+    }
+    if let Some(key) = source.deploy_key.as_ref().filter(|_| sharing.is_empty()) {
+        output.note(&format!(
+            "The server's keys are pinned. Compare them with those that it publishes:\n  {}",
+            source.host_keys.join("\n  ")
+        ));
+        output.note(&format!("Add this deploy key to the repository, with read access. Then run `fizz git sync {project}`."));
+        return output.line(key);
+    }
+    if args.detach || args.paused { Ok(()) } else { follow::deployment(invocation, &project).await }
+}
+
+async fn act(
+    invocation: &Invocation,
+    Waiting { target, detach }: Waiting,
+    action: SourceAction,
+) -> Result<(), CliError> {
+    let project = target.name(invocation)?;
+    let source: Source =
+        invocation.client.post(&Route::new(&["sources", &project, "actions"]), &action).await?;
+    match detach || source.state == SourceState::Paused {
+        true => invocation.output.line(&project),
+        false => follow::deployment(invocation, &project).await,
+    }
+}
+
+async fn approve(
+    invocation: &Invocation,
+    Waiting { target, detach }: Waiting,
+    yes: bool,
+) -> Result<(), CliError> {
+    let project = target.name(invocation)?;
+    let source: Source = invocation.client.get(&Route::new(&["sources", &project])).await?;
+    if source.approval.is_none() {
+        return Err(CliError::Failed(format!(
+            "{project} waits for no approval: its state is {}",
+            state_text(&source)
+        )));
+    }
+    invocation.output.note(&format!(
+        "{} changes data:\n  {}",
+        follow::subject(&source),
+        source.detail.replace('\n', "\n  ")
+    ));
+    if !yes
+        && std::io::IsTerminal::is_terminal(&std::io::stdin())
+        && !invocation.output.confirm("Deploy it?")?
+    {
+        return Err(CliError::Failed("nothing was changed".to_owned()));
+    }
+    let action =
+        SourceAction { action: SourceVerb::Approve, force: false, approval: source.approval };
+    act(invocation, Waiting { target: Target { project: Some(project) }, detach }, action).await
+}
+
+fn followed(settings: &SourceSettings) -> String {
+    match (&settings.url, &settings.branch, &settings.tags) {
+        (None, ..) => "-".to_owned(),
+        (_, Some(branch), _) => format!("branch {branch}"),
+        (_, None, Some(tags)) => format!("tags {tags}"),
+        (_, None, None) => "default branch".to_owned(),
+    }
+}
+
+fn state_text(source: &Source) -> String {
+    let state = source.state.as_str().replace('_', " ");
+    if source.detail.is_empty() {
+        state
+    } else {
+        format!("{state}: {}", truncate(&one_line(&source.detail), 100))
+    }
+}
+
+fn table(sources: &[Source]) -> String {
+    let commit =
+        |commit: &Option<Commit>| commit.as_ref().map_or("-", |it| short(&it.id)).to_owned();
+    let rows = sources.iter().map(|source| {
+        [
+            source.project.clone(),
+            source.settings.url.clone().unwrap_or_else(|| "(pasted file)".to_owned()),
+            followed(&source.settings),
+            commit(&source.running),
+            commit(&source.commit),
+            source.started_ms.map_or_else(|| "-".to_owned(), |time| ago(now(), time)),
+            state_text(source),
+        ]
+    });
+    let table =
+        columns(["PROJECT", "REPOSITORY", "FOLLOWS", "RUNS", "NEWEST", "LOADED", "STATUS"], rows);
+    let keys = sources.iter().filter_map(|source| {
+        let deploy_key = source
+            .deploy_key
+            .as_ref()
+            .map(|key| format!("\n  Deploy key:  {key}"))
+            .unwrap_or_default();
+        Some(format!(
+            "\n\n{}\n  SOPS key:    {}{deploy_key}",
+            source.settings.url.as_ref()?,
+            source.age_recipient.as_ref()?
+        ))
+    });
+    table + &keys.collect::<std::collections::BTreeSet<_>>().into_iter().collect::<String>()
+}

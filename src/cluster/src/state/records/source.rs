@@ -1,0 +1,362 @@
+//! The records of sources, from which the nodes deploy projects by themselves, and of their Git repositories. Users write
+//! a source and its repository. The nodes write what a poll has found, and how far a deployment has come.
+
+use std::collections::BTreeMap;
+
+use fizz_model::{
+    ContentHash, NodeId, ProjectName, WallTime,
+    git::{GitRef, GitUrl},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{
+    codec_error::CodecError,
+    encoding_version::{EncodingVersion, Feature},
+    lists::List,
+};
+
+/// The records and the secrets of sources.
+#[doc(hidden)]
+pub const SOURCES: Feature = Feature {
+    name: "Git sources and variables",
+    encoding_version: EncodingVersion(14),
+    first_release: "0.5",
+};
+
+/// Where the files of a project come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct SourceRecord {
+    /// Its repository, and what it follows there. `None`: it is one Compose file, which a user has pasted.
+    pub git: Option<(GitUrl, GitRef)>,
+    /// The paths of its Compose files in the repository. If empty, those with the default names.
+    pub files: Vec<String>,
+    /// The active profiles.
+    pub profiles: Vec<String>,
+    /// The folder on the nodes that stands for the Compose file's folder in the paths of data.
+    pub folder: String,
+    /// Whether it may do what needs a trusted access token.
+    pub is_trusted: bool,
+    /// Whether nothing is deployed.
+    pub is_paused: bool,
+    /// Grows with each request of a user.
+    pub revision: WallTime,
+    /// What was deployed before this time is deployed again, even if it has not changed.
+    pub forced: WallTime,
+    /// The changes to data that a user has approved.
+    pub approved: Option<ContentHash>,
+}
+
+/// The public facts about a repository that projects follow. Its credentials are a secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct RepositoryRecord {
+    /// The public half of its SSH key.
+    pub deploy_key: Option<String>,
+    /// The pinned keys of its SSH server, each as `TYPE BASE64`.
+    pub host_keys: Vec<String>,
+    /// The public half of the age key that decrypts its SOPS files.
+    pub age_recipient: String,
+}
+
+/// A secret that belongs to sources.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+pub enum SourceSecret {
+    /// The token and the private keys of a repository, and the secret of its webhook.
+    Repository(GitUrl),
+    /// A pasted Compose file.
+    File(ProjectName),
+    /// A variable of `fizz env`, by its name.
+    Variable(ProjectName, String),
+}
+
+/// What the last poll of a repository has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct PollRecord {
+    /// The commit of each followed reference. `None` if the reference is gone.
+    pub heads: BTreeMap<GitRef, Option<String>>,
+    /// Set if the last poll has failed.
+    pub failure: Option<Failures>,
+}
+
+/// A series of failed attempts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Failures {
+    /// When the first one failed.
+    pub since: WallTime,
+    /// Their number.
+    pub count: u32,
+    /// When the next attempt is due.
+    pub retry_at: WallTime,
+    /// Why the last one has failed.
+    pub reason: String,
+}
+
+/// The last attempt to deploy a source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct SourceStatusRecord {
+    /// The node that has made it, and has its output.
+    pub node: NodeId,
+    /// When it began.
+    pub started: WallTime,
+    /// The hash of everything whose change causes another attempt.
+    pub trigger: ContentHash,
+    /// The id of the commit, once it is fetched, and the first line of its message.
+    pub commit: Option<(String, String)>,
+    /// How far it has come.
+    pub stage: SourceStage,
+    /// When the source was last deployed, and the fingerprint of what was. It outlasts the project's versions.
+    pub deployed: Option<(WallTime, ContentHash)>,
+}
+
+/// How far an attempt to deploy a source has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum SourceStage {
+    /// The node fetches, loads, pulls or builds. The attempts before it may have failed.
+    Preparing(Option<Failures>),
+    /// The plan has these changes to data, which a user must approve by this hash.
+    AwaitingApproval(ContentHash, String),
+    /// It has failed for a reason that may pass.
+    Retrying(Failures),
+    /// It has failed, and would fail again.
+    Failed(String),
+    /// It was deployed, or there was nothing to deploy.
+    Done,
+}
+
+/// A rollout that the nodes began by themselves, and that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct FailedRolloutRecord {
+    /// When it failed.
+    pub time: WallTime,
+    /// The version that failed.
+    pub version: u64,
+    /// What it deployed, in words.
+    pub subject: String,
+    /// Why it failed.
+    pub reason: String,
+    /// The version to which the project has returned, if it could.
+    pub returned_to: Option<u64>,
+}
+
+/// The encodings on disk and between nodes. The order and the types of their fields and variants never change.
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct SourceEncoding {
+    git: Option<(String, RefEncoding)>,
+    files: List<String>,
+    profiles: List<String>,
+    folder: String,
+    is_trusted: bool,
+    is_paused: bool,
+    revision: u64,
+    forced: u64,
+    approved: Option<u128>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum RefEncoding {
+    DefaultBranch,
+    Branch(String),
+    Tags(String),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct RepositoryEncoding(Option<String>, List<String>, String);
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct PollEncoding(
+    List<(RefEncoding, Option<String>)>,
+    Option<FailuresEncoding>,
+);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct FailuresEncoding(u64, u32, u64, String);
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct SourceStatusEncoding {
+    node: u128,
+    started: u64,
+    trigger: u128,
+    commit: Option<(String, String)>,
+    stage: StageEncoding,
+    deployed: Option<(u64, u128)>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum StageEncoding {
+    Preparing(Option<FailuresEncoding>),
+    AwaitingApproval(u128, String),
+    Retrying(FailuresEncoding),
+    Failed(String),
+    Done,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::state) struct FailedRolloutEncoding(u64, u64, String, String, Option<u64>);
+
+pub(in crate::state) fn parse_git_url(text: &str) -> Result<GitUrl, CodecError> {
+    text.parse().map_err(|why: &str| CodecError::Damaged(why.to_owned()))
+}
+
+impl From<&GitRef> for RefEncoding {
+    fn from(reference: &GitRef) -> Self {
+        match reference.clone() {
+            GitRef::DefaultBranch => Self::DefaultBranch,
+            GitRef::Branch(name) => Self::Branch(name),
+            GitRef::Tags(pattern) => Self::Tags(pattern),
+        }
+    }
+}
+
+impl From<RefEncoding> for GitRef {
+    fn from(encoding: RefEncoding) -> Self {
+        match encoding {
+            RefEncoding::DefaultBranch => Self::DefaultBranch,
+            RefEncoding::Branch(name) => Self::Branch(name),
+            RefEncoding::Tags(pattern) => Self::Tags(pattern),
+        }
+    }
+}
+
+impl From<&Failures> for FailuresEncoding {
+    fn from(it: &Failures) -> Self {
+        Self(it.since.0, it.count, it.retry_at.0, it.reason.clone())
+    }
+}
+
+impl From<FailuresEncoding> for Failures {
+    fn from(FailuresEncoding(since, count, retry_at, reason): FailuresEncoding) -> Self {
+        Self { since: WallTime(since), count, retry_at: WallTime(retry_at), reason }
+    }
+}
+
+impl From<&SourceRecord> for SourceEncoding {
+    fn from(source: &SourceRecord) -> Self {
+        Self {
+            git: source.git.as_ref().map(|(url, reference)| (url.to_string(), reference.into())),
+            files: source.files.clone().into(),
+            profiles: source.profiles.clone().into(),
+            folder: source.folder.clone(),
+            is_trusted: source.is_trusted,
+            is_paused: source.is_paused,
+            revision: source.revision.0,
+            forced: source.forced.0,
+            approved: source.approved.map(|hash| hash.0),
+        }
+    }
+}
+
+impl SourceEncoding {
+    pub(in crate::state) fn into_record(self) -> Result<SourceRecord, CodecError> {
+        let git =
+            self.git.map(|(url, reference)| parse_git_url(&url).map(|url| (url, reference.into())));
+        Ok(SourceRecord {
+            git: git.transpose()?,
+            files: self.files.0,
+            profiles: self.profiles.0,
+            folder: self.folder,
+            is_trusted: self.is_trusted,
+            is_paused: self.is_paused,
+            revision: WallTime(self.revision),
+            forced: WallTime(self.forced),
+            approved: self.approved.map(ContentHash),
+        })
+    }
+}
+
+impl From<&RepositoryRecord> for RepositoryEncoding {
+    fn from(it: &RepositoryRecord) -> Self {
+        Self(it.deploy_key.clone(), it.host_keys.clone().into(), it.age_recipient.clone())
+    }
+}
+
+impl RepositoryEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<RepositoryRecord, CodecError> {
+        let Self(deploy_key, List(host_keys), age_recipient) = self;
+        Ok(RepositoryRecord { deploy_key, host_keys, age_recipient })
+    }
+}
+
+impl From<&PollRecord> for PollEncoding {
+    fn from(poll: &PollRecord) -> Self {
+        let heads = poll.heads.iter().map(|(reference, commit)| (reference.into(), commit.clone()));
+        Self(List(heads.collect()), poll.failure.as_ref().map(Into::into))
+    }
+}
+
+impl PollEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<PollRecord, CodecError> {
+        let Self(List(heads), failure) = self;
+        let heads = heads.into_iter().map(|(reference, commit)| (reference.into(), commit));
+        Ok(PollRecord { heads: heads.collect(), failure: failure.map(Into::into) })
+    }
+}
+
+impl From<&SourceStatusRecord> for SourceStatusEncoding {
+    fn from(status: &SourceStatusRecord) -> Self {
+        Self {
+            node: status.node.0,
+            started: status.started.0,
+            trigger: status.trigger.0,
+            commit: status.commit.clone(),
+            stage: match &status.stage {
+                SourceStage::Preparing(before) => {
+                    StageEncoding::Preparing(before.as_ref().map(Into::into))
+                }
+                SourceStage::AwaitingApproval(hash, text) => {
+                    StageEncoding::AwaitingApproval(hash.0, text.clone())
+                }
+                SourceStage::Retrying(failures) => StageEncoding::Retrying(failures.into()),
+                SourceStage::Failed(reason) => StageEncoding::Failed(reason.clone()),
+                SourceStage::Done => StageEncoding::Done,
+            },
+            deployed: status.deployed.map(|(time, fingerprint)| (time.0, fingerprint.0)),
+        }
+    }
+}
+
+impl SourceStatusEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<SourceStatusRecord, CodecError> {
+        Ok(SourceStatusRecord {
+            node: NodeId(self.node),
+            started: WallTime(self.started),
+            trigger: ContentHash(self.trigger),
+            commit: self.commit,
+            stage: match self.stage {
+                StageEncoding::Preparing(before) => SourceStage::Preparing(before.map(Into::into)),
+                StageEncoding::AwaitingApproval(hash, text) => {
+                    SourceStage::AwaitingApproval(ContentHash(hash), text)
+                }
+                StageEncoding::Retrying(failures) => SourceStage::Retrying(failures.into()),
+                StageEncoding::Failed(reason) => SourceStage::Failed(reason),
+                StageEncoding::Done => SourceStage::Done,
+            },
+            deployed: self
+                .deployed
+                .map(|(time, fingerprint)| (WallTime(time), ContentHash(fingerprint))),
+        })
+    }
+}
+
+impl From<&FailedRolloutRecord> for FailedRolloutEncoding {
+    fn from(it: &FailedRolloutRecord) -> Self {
+        Self(it.time.0, it.version, it.subject.clone(), it.reason.clone(), it.returned_to)
+    }
+}
+
+impl FailedRolloutEncoding {
+    #[expect(clippy::unnecessary_wraps, reason = "all encodings have the same interface")]
+    pub(in crate::state) fn into_record(self) -> Result<FailedRolloutRecord, CodecError> {
+        let Self(time, version, subject, reason, returned_to) = self;
+        Ok(FailedRolloutRecord { time: WallTime(time), version, subject, reason, returned_to })
+    }
+}

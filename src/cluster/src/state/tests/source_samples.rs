@@ -1,0 +1,72 @@
+//! Samples of the records of sources and of image updates, whose bytes [`super::encodings`] checks.
+
+use std::sync::Arc;
+
+use fizz_model::{
+    ContentHash, NodeId, ProjectName, WallTime,
+    git::{GitRef, GitUrl},
+};
+
+use crate::state::{
+    Change, FailedRolloutRecord, Failures, ImageCheckRecord, KnownImage, PollRecord,
+    RepositoryRecord, SecretPath, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord,
+};
+
+pub(super) fn changes() -> [Change; 9] {
+    let project: ProjectName = "p".parse().unwrap();
+    let url: GitUrl = "g@h:r".parse().unwrap();
+    let failures =
+        Failures { since: WallTime(1), count: 2, retry_at: WallTime(3), reason: "no".into() };
+    let source = SourceRecord {
+        git: Some((url.clone(), GitRef::Tags("v*".into()))),
+        files: vec!["c".into()],
+        profiles: vec!["d".into()],
+        folder: "/f".into(),
+        is_trusted: true,
+        is_paused: false,
+        revision: WallTime(2),
+        forced: WallTime(1),
+        approved: Some(ContentHash(3)),
+    };
+    let status = SourceStatusRecord {
+        node: NodeId(1),
+        started: WallTime(2),
+        trigger: ContentHash(3),
+        commit: Some(("c".into(), "s".into())),
+        stage: SourceStage::Retrying(failures.clone()),
+        deployed: Some((WallTime(4), ContentHash(5))),
+    };
+    let repository = RepositoryRecord {
+        deploy_key: Some("d".into()),
+        host_keys: vec!["h".into()],
+        age_recipient: "a".into(),
+    };
+    let heads =
+        [(GitRef::DefaultBranch, Some("c".into())), (GitRef::Branch("b".into()), None)].into();
+    let poll = PollRecord { heads, failure: Some(failures.clone()) };
+    let rollout = FailedRolloutRecord {
+        time: WallTime(1),
+        version: 3,
+        subject: "s".into(),
+        reason: "r".into(),
+        returned_to: Some(2),
+    };
+    let check = ImageCheckRecord {
+        checked: WallTime(1),
+        known: vec![KnownImage { tag: "t".into(), digest: "d".into(), since: WallTime(2) }],
+        failure: Some(failures),
+        registry_paused_until: WallTime(3),
+    };
+    let secret = |secret| Change::Secret(SecretPath::Source(secret), None);
+    [
+        Change::Source(project.clone(), Some(Arc::new(source))),
+        Change::SourceStatus(project.clone(), Some(Arc::new(status))),
+        Change::Repository(url.clone(), Some(Arc::new(repository))),
+        Change::Poll(url.clone(), Some(Arc::new(poll))),
+        Change::FailedRollout(project.clone(), Some(Arc::new(rollout))),
+        Change::ImageCheck("i".into(), Some(Arc::new(check))),
+        secret(SourceSecret::Repository(url)),
+        secret(SourceSecret::File(project.clone())),
+        secret(SourceSecret::Variable(project, "V".into())),
+    ]
+}

@@ -1,0 +1,79 @@
+//! Sources, their repositories and variables in backups.
+
+use std::sync::Arc;
+
+use fizz_api::source_settings::{parse_source, settings_of};
+use fizz_cluster::{
+    secrets::Vault,
+    state::{Change, ClusterState, RepositoryRecord, SecretPath, SourceSecret},
+};
+use fizz_model::{
+    ProjectName,
+    git::{GitUrl, default_folder},
+};
+use fizz_wire::{SavedRepositoryKeys, SavedSources, SecretValue};
+
+/// The sources, without their secrets.
+pub(super) fn collect(state: &ClusterState) -> SavedSources {
+    let projects =
+        state.sources().iter().map(|(project, source)| (project.to_string(), settings_of(source)));
+    SavedSources { projects: projects.collect(), ..SavedSources::default() }
+}
+
+pub(super) fn add_secret(
+    saved: &mut SavedSources,
+    state: &ClusterState,
+    secret: &SourceSecret,
+    value: SecretValue,
+) {
+    match secret {
+        SourceSecret::Repository(url) => {
+            let Some(record) = state.repositories().get(url) else { return };
+            let RepositoryRecord { deploy_key, host_keys, age_recipient } =
+                RepositoryRecord::clone(record);
+            saved.repositories.insert(
+                url.to_string(),
+                SavedRepositoryKeys { deploy_key, host_keys, age_recipient, credentials: value },
+            );
+        }
+        SourceSecret::File(project) => drop(saved.files.insert(project.to_string(), value)),
+        SourceSecret::Variable(project, name) => {
+            saved.variables.entry(project.to_string()).or_default().insert(name.clone(), value);
+        }
+    }
+}
+
+/// The restored sources are paused. A newer commit must not be deployed before the data is back.
+pub(super) fn restore(saved: &SavedSources, vault: &Vault) -> Result<Vec<Change>, String> {
+    let in_section = |why: &dyn std::fmt::Display| format!("sources: {why}");
+    let project = |name: &str| name.parse::<ProjectName>().map_err(|why| in_section(&why));
+    let sealed = |secret, value: &SecretValue| {
+        super::restore::secret_change(SecretPath::Source(secret), &value.0, vault)
+    };
+    let mut changes = vec![];
+    for (url, keys) in &saved.repositories {
+        let url: GitUrl = url.parse().map_err(|why| in_section(&why))?;
+        let SavedRepositoryKeys { deploy_key, host_keys, age_recipient, credentials } =
+            keys.clone();
+        changes.push(sealed(SourceSecret::Repository(url.clone()), &credentials)?);
+        changes.push(Change::Repository(
+            url,
+            Some(Arc::new(RepositoryRecord { deploy_key, host_keys, age_recipient })),
+        ));
+    }
+    for (name, text) in &saved.files {
+        changes.push(sealed(SourceSecret::File(project(name)?), text)?);
+    }
+    for (name, variables) in &saved.variables {
+        for (variable, value) in variables {
+            changes.push(sealed(SourceSecret::Variable(project(name)?, variable.clone()), value)?);
+        }
+    }
+    for (name, settings) in &saved.projects {
+        let mut source =
+            parse_source(settings, default_folder(name)).map_err(|why| in_section(&why))?;
+        source.is_paused = true;
+        changes.push(Change::Source(project(name)?, Some(Arc::new(source))));
+    }
+    Ok(changes)
+}

@@ -1,0 +1,283 @@
+//! Fetches, loads and deploys the sources that are this node's turn.
+
+use std::{sync::Arc, time::Duration};
+
+use fizz_client::error::problem_text;
+use fizz_cluster::state::{Failures, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord};
+use fizz_model::{
+    ContentHash, Millis, ProjectName,
+    git::{GitRef, GitUrl},
+};
+use fizz_node::{
+    NodeView, Request,
+    sources::{AutomaticRollout, Provenance, SourceRequest, next_failure},
+};
+use fizz_wire::{Deploy, ProblemKind};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{
+    Delivery, Failure, export::SharedRoot, job::Outcome, loader::BUILD_TIME_MAX, lock, log::Log,
+    polls::References,
+};
+use crate::duty::Duty;
+
+const ATTEMPTS_MAX: usize = 4;
+
+/// The pause before a source that is still due has its next attempt.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest text in a status.
+const DETAIL_CHARS_MAX: usize = 2_000;
+
+/// The duty to deploy sources.
+pub(crate) struct Attempts(pub(crate) Arc<Delivery>);
+
+impl Duty for Attempts {
+    type Item = ProjectName;
+
+    const RUN_TIME_MAX: Option<Duration> = Some(BUILD_TIME_MAX.saturating_mul(2));
+    const DEBOUNCE: Duration = Duration::from_millis(100);
+    const LIST_INTERVAL: Option<Duration> = Some(Duration::from_secs(5));
+
+    fn list(&self, view: &NodeView) -> Option<Vec<ProjectName>> {
+        lock(&self.0.logs).retain(|project, _| view.state.sources().get(project).is_some());
+        let now = self.0.now();
+        Some(
+            view.sources()
+                .filter(|source| source.is_own_turn(now))
+                .map(|source| source.project.clone())
+                .collect(),
+        )
+    }
+
+    fn may_start(project: &ProjectName, running: &[ProjectName]) -> bool {
+        running.len() < ATTEMPTS_MAX && !running.contains(project)
+    }
+
+    async fn run(&self, project: &ProjectName, unlisted: &CancellationToken) -> Option<Duration> {
+        if let Some(attempt) = Attempt::new(&self.0, project) {
+            let log = Arc::clone(&attempt.log);
+            if unlisted.run_until_cancelled(Box::pin(attempt.run())).await.is_none() {
+                log.add("Cancelled.");
+            }
+        }
+        Some(PAUSE)
+    }
+
+    async fn recover(&self) {
+        self.0.exports.remove_leftovers().await;
+    }
+}
+
+/// One attempt to deploy a source.
+struct Attempt<'a> {
+    delivery: &'a Delivery,
+    project: &'a ProjectName,
+    source: SourceRecord,
+    status: SourceStatusRecord,
+    /// The failures before it.
+    failures: Option<Failures>,
+    log: Arc<Log>,
+}
+
+impl<'a> Attempt<'a> {
+    fn new(delivery: &'a Delivery, project: &'a ProjectName) -> Option<Self> {
+        let view = delivery.node.view();
+        let now = delivery.now();
+        let source = view.source(project).filter(|source| source.is_own_turn(now))?;
+        // After a change the pauses are short again, but the outage has not ended.
+        let is_repeated = source.current_attempt().is_some();
+        let failures = source
+            .failures()
+            .map(|it| Failures { count: if is_repeated { it.count } else { 0 }, ..it.clone() });
+        let status = SourceStatusRecord {
+            node: view.me,
+            started: now,
+            trigger: source.trigger(),
+            commit: source.status.and_then(|it| it.commit.clone()),
+            stage: SourceStage::Preparing(failures.clone()),
+            deployed: source.last_deployed(),
+        };
+        Some(Self {
+            delivery,
+            project,
+            source: source.record.clone(),
+            status,
+            failures,
+            log: Arc::new(Log::new(now)),
+        })
+    }
+
+    async fn run(mut self) {
+        let mut views = self.delivery.node.views.clone();
+        let project = self.project;
+        let log = Arc::clone(&self.log);
+        let result = match self.begin().await {
+            Ok(references) => tokio::select! {
+                result = self.prepare(references.as_ref()) => result,
+                _ = views.wait_for(|view| view.source(project).is_none_or(|it| it.current_attempt().is_none())) => {
+                    return log.add("Cancelled, as the source has changed.");
+                }
+            },
+            Err(failure) => Err(failure),
+        };
+        self.status.stage = result.unwrap_or_else(|failure| {
+            let stage = match &failure {
+                Failure::Temporary(why) => SourceStage::Retrying(next_failure(
+                    self.failures.as_ref(),
+                    why,
+                    self.delivery.now(),
+                )),
+                Failure::Permanent(why) => {
+                    SourceStage::Failed(why.chars().take(DETAIL_CHARS_MAX).collect())
+                }
+            };
+            let reason = failure.into_text();
+            warn!(%project, reason, "can't deploy a source");
+            log.add(&format!("Failed: {reason}"));
+            stage
+        });
+        drop(self.record().await);
+    }
+
+    async fn record(&self) -> Result<(), Failure> {
+        lock(&self.delivery.logs).insert(self.project.clone(), Arc::clone(&self.log));
+        let request = Request::Source(
+            self.project.clone(),
+            Box::new(SourceRequest::Progress(self.status.clone())),
+        );
+        let response = self.delivery.node.request(request).await;
+        response.map(drop).map_err(|refusal| Failure::Temporary(refusal.to_string()))
+    }
+
+    /// Polls, so that no node deploys a commit that it only remembers, and records that this node has begun.
+    async fn begin(&mut self) -> Result<Option<References>, Failure> {
+        let Some((url, reference)) = &self.source.git else {
+            self.status.commit = None;
+            return self.record().await.map(|()| None);
+        };
+        let references = self.delivery.poll(url).await;
+        let head = self
+            .delivery
+            .node
+            .view()
+            .state
+            .polls()
+            .get(url)
+            .and_then(|poll| poll.heads.get(reference)?.clone());
+        self.status.commit = head.map(|id| {
+            self.status.commit.take().filter(|(own, _)| *own == id).unwrap_or((id, String::new()))
+        });
+        let references = references.map_err(Failure::Temporary)?;
+        self.record().await?;
+        Ok(Some(references))
+    }
+
+    async fn prepare(&mut self, references: Option<&References>) -> Result<SourceStage, Failure> {
+        let delivery = self.delivery;
+        let root = match self.source.git.as_ref().zip(references) {
+            Some(((url, reference), references)) => {
+                self.log.add(&format!("Fetching {url}, {reference}"));
+                delivery.export_head(url, reference, references).await?
+            }
+            None => delivery.export_file(self.project)?,
+        };
+        if let Some(commit) = root.get().and_then(|root| root.commit.clone()) {
+            self.log.add(&format!("Commit {}: {}", short(&commit.id), commit.subject));
+            self.status.commit = Some((commit.id, commit.subject));
+            self.record().await?;
+        }
+        let job = delivery.job(self.project, &self.source).map_err(Failure::Temporary)?;
+        match delivery.load(self.project, &root, job, &self.log).await? {
+            Outcome::Unchanged => self.log.add("Nothing has changed for this project."),
+            Outcome::NeedsApproval { hash, changes } => {
+                self.log.add(&format!(
+                    "These changes to data wait for `fizz git approve {}`:\n{changes}",
+                    self.project
+                ));
+                let hash = ContentHash(u128::from_str_radix(&hash, 16).unwrap_or_default());
+                return Ok(SourceStage::AwaitingApproval(
+                    hash,
+                    changes.chars().take(DETAIL_CHARS_MAX).collect(),
+                ));
+            }
+            Outcome::Ready { request, fingerprint, builds } => {
+                // The clocks of nodes differ, and this must count as the last deployment.
+                let earlier =
+                    self.status.deployed.map(|(time, _)| time + Millis(1)).unwrap_or_default();
+                let time_ms = delivery.now().max(earlier).max(self.source.forced).0;
+                self.deploy(
+                    *request,
+                    Provenance { commit: self.status.commit.clone(), time_ms, fingerprint, builds },
+                )
+                .await?;
+            }
+            Outcome::Planned(_) | Outcome::Failed(_) => {
+                return Err(Failure::Permanent("the loader has failed".to_owned()));
+            }
+        }
+        Ok(SourceStage::Done)
+    }
+
+    async fn deploy(&mut self, mut request: Deploy, provenance: Provenance) -> Result<(), Failure> {
+        let project = self.project;
+        if request.model.get("name").is_none_or(|name| name != project.as_str()) {
+            return Err(Failure::Permanent("the loader has returned another project".to_owned()));
+        }
+        let subject = match &provenance.commit {
+            Some((id, _)) => format!("commit {}", short(id)),
+            None => "pasted file".to_owned(),
+        };
+        provenance.add_to(&mut request.model);
+        AutomaticRollout::mark(
+            &self.delivery.node.view(),
+            project,
+            subject.clone(),
+            &mut request.model,
+        );
+        let deployed =
+            self.delivery.deployer.deploy(request, self.source.is_trusted).await.map_err(
+                |problem| match 500 <= problem.status
+                    || problem.kind == ProblemKind::VersionConflict
+                {
+                    true => Failure::Temporary(problem_text(&problem)),
+                    false => Failure::Permanent(problem_text(&problem)),
+                },
+            )?;
+        info!(%project, subject, version = deployed.version, "deployed a source");
+        self.log.add(&format!("Deployed as version {}.", deployed.version));
+        self.status.deployed = Some(provenance.stamp());
+        Ok(())
+    }
+}
+
+fn short(commit: &str) -> &str {
+    commit.get(..7).unwrap_or(commit)
+}
+
+impl Delivery {
+    /// Exports the commit that a source follows.
+    pub(super) async fn export_head(
+        &self,
+        url: &GitUrl,
+        reference: &GitRef,
+        references: &References,
+    ) -> Result<SharedRoot, Failure> {
+        let missing = || Failure::Temporary(format!("{url} has no {reference}"));
+        let (name, commit) = references.select(reference).ok_or_else(missing)?;
+        self.exports
+            .of_commit(&self.git(url).map_err(Failure::Temporary)?, url, (name, commit))
+            .await
+    }
+
+    /// Exports the pasted file of a project.
+    pub(super) fn export_file(&self, project: &ProjectName) -> Result<SharedRoot, Failure> {
+        let text = self.open(SourceSecret::File(project.clone())).map_err(Failure::Temporary)?;
+        self.exports.of_file(
+            &text.ok_or_else(|| {
+                Failure::Temporary("this node has not received the file".to_owned())
+            })?,
+        )
+    }
+}

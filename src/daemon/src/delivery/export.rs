@@ -1,0 +1,138 @@
+//! The folders in which sources are loaded. Each becomes the root directory of a loader, and has nothing but the files of
+//! one commit. They are not in the data directory, which `git` can't enter without root.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, Weak},
+};
+
+use fizz_client::project::Export;
+use fizz_git::{Commit, Git, GitError, MEMORY, NOBODY};
+use fizz_model::{NodeId, git::GitUrl};
+use tokio::sync::OnceCell;
+
+use super::{Failure, lock};
+
+/// On a disk, unlike `/tmp` of many systems.
+const PARENT: &str = "/var/tmp";
+
+/// Where a loader finds the files.
+pub(super) fn export_in_root() -> Export {
+    Export::new("/.export".into(), "repository")
+}
+
+/// The root directory of loaders, which is removed when this is dropped.
+pub(super) struct Root {
+    pub(super) path: PathBuf,
+    /// `None` for a pasted file.
+    pub(super) commit: Option<Commit>,
+}
+
+/// A root that the projects of a repository share for as long as one of them uses it.
+pub(super) type SharedRoot = Arc<OnceCell<Root>>;
+type WeakRoot = Weak<OnceCell<Root>>;
+
+pub(super) struct Exports {
+    /// The beginning of the names of this node's temporary folders.
+    prefix: String,
+    by_commit: Mutex<BTreeMap<(GitUrl, String), WeakRoot>>,
+}
+
+impl Exports {
+    pub(super) fn new(me: NodeId) -> Self {
+        Self { prefix: format!("fizz-{}-", me.short()), by_commit: Mutex::default() }
+    }
+
+    pub(super) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// Removes the folders of a daemon that was killed.
+    pub(super) async fn remove_leftovers(&self) {
+        let entries = [PARENT, MEMORY].into_iter().flat_map(fs::read_dir).flatten().flatten();
+        let own =
+            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&self.prefix));
+        let own =
+            own.filter(|entry| entry.metadata().is_ok_and(|it| [0, NOBODY].contains(&it.uid())));
+        let paths: Vec<PathBuf> = own.map(|entry| entry.path()).collect();
+        for path in paths {
+            drop(tokio::fs::remove_dir_all(path).await);
+        }
+    }
+
+    /// The export of a reference, which is expected to be at a commit.
+    pub(super) async fn of_commit(
+        &self,
+        git: &Git,
+        url: &GitUrl,
+        (name, commit): (&str, &str),
+    ) -> Result<SharedRoot, Failure> {
+        let shared = {
+            let mut by_commit = lock(&self.by_commit);
+            by_commit.retain(|_, root| root.strong_count() != 0);
+            let entry = by_commit.entry((url.clone(), commit.to_owned())).or_default();
+            let shared = entry.upgrade().unwrap_or_default();
+            *entry = Arc::downgrade(&shared);
+            shared
+        };
+        let export = async || {
+            let mut root = self.new_root()?;
+            root.commit = Some(git.export(url, name, &root.files()).await?);
+            Ok(root)
+        };
+        match shared.get_or_try_init(export).await.map(drop) {
+            Ok(()) => Ok(shared),
+            Err(GitError::Unavailable(why)) => {
+                Err(Failure::Temporary(format!("can't fetch {url}: {why}")))
+            }
+            Err(error @ GitError::TooLarge) => Err(Failure::Permanent(error.to_string())),
+        }
+    }
+
+    /// An export with one Compose file.
+    pub(super) fn of_file(&self, text: &str) -> Result<SharedRoot, Failure> {
+        let write = || {
+            let root = self.new_root()?;
+            let path = root.files().join("compose.yaml");
+            fs::File::create_new(&path).and_then(|mut file| {
+                io::Write::write_all(&mut file, text.as_bytes())?;
+                file.set_permissions(Permissions::from_mode(0o644))
+            })?;
+            io::Result::Ok(root)
+        };
+        let root = write()
+            .map_err(|error| Failure::Temporary(format!("can't write to {PARENT}: {error}")))?;
+        Ok(Arc::new(OnceCell::new_with(Some(root))))
+    }
+
+    fn new_root(&self) -> io::Result<Root> {
+        let path = tempfile::Builder::new().prefix(&self.prefix).tempdir_in(PARENT)?.keep();
+        let root = Root { path, commit: None };
+        let files = root.files();
+        fs::create_dir_all(&files)?;
+        for folder in files.ancestors().take_while(|folder| folder.starts_with(&root.path)) {
+            fs::set_permissions(folder, Permissions::from_mode(0o750))?;
+            chown(folder, (folder == files).then_some(NOBODY), Some(NOBODY))?;
+        }
+        Ok(root)
+    }
+}
+
+impl Root {
+    fn files(&self) -> PathBuf {
+        let inside = export_in_root().root;
+        self.path.join(inside.strip_prefix("/").unwrap_or(Path::new("")))
+    }
+}
+
+impl Drop for Root {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.path);
+        // There may be many files. If this fails, the next daemon removes them.
+        drop(tokio::task::spawn_blocking(move || fs::remove_dir_all(path)));
+    }
+}

@@ -1,0 +1,195 @@
+//! Asks registries for newer images, and deploys them for the services with `x-fizz.auto_update`.
+
+use std::{sync::Arc, time::Duration};
+
+use fizz_client::error::problem_text;
+use fizz_cluster::state::{Change, FailedRolloutRecord, ImageCheckRecord, KnownImage};
+use fizz_model::{Millis, ProjectName, ServiceKey, registry::split_tag, spec::ImageSeries};
+use fizz_node::{
+    NodeView,
+    sources::{FollowedImage, next_failure, record_image},
+};
+use fizz_runtime::{LookupError, newest_image};
+use fizz_wire::{Deploy, ReplaceCause};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::Delivery;
+use crate::duty::Duty;
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The longest pause that a registry can ask for.
+const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
+
+/// The pause before an update that was refused is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// The duty to update images.
+pub(crate) struct ImageUpdates(pub(crate) Arc<Delivery>);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Work {
+    Check(ImageSeries),
+    /// Replace an image of a project.
+    Deploy(ProjectName, String, KnownImage),
+    /// Remove the record of a series that no service follows.
+    Forget(String),
+}
+
+impl Duty for ImageUpdates {
+    type Item = Work;
+
+    const DEBOUNCE: Duration = Duration::from_secs(1);
+    const LIST_INTERVAL: Option<Duration> = Some(Duration::from_secs(15));
+
+    fn list(&self, view: &NodeView) -> Option<Vec<Work>> {
+        let now = self.0.now();
+        let followed = view.followed_images();
+        let checks = followed
+            .iter()
+            .filter(|it| it.is_check_due(now))
+            .map(|it| Work::Check(it.series.clone()));
+        let updates = followed.iter().filter_map(|it| {
+            let update = it.update(now).filter(|update| update.hold.is_none())?;
+            view.has_delivery_turn(it.project.as_str(), None).then(|| {
+                Work::Deploy(it.project.clone(), it.image.to_owned(), update.image.clone())
+            })
+        });
+        let is_decoded =
+            view.state.deployments().iter().all(|(name, _)| view.projects.contains_key(name));
+        let unused = view.state.image_checks().iter().filter(|(name, check)| {
+            is_decoded
+                && check.registry_paused_until < now
+                && followed.iter().all(|it| it.series.to_string() != **name)
+                && view.has_delivery_turn(name, None)
+        });
+        Some(
+            checks
+                .chain(updates)
+                .chain(unused.map(|(name, _)| Work::Forget(name.clone())))
+                .collect(),
+        )
+    }
+
+    /// One at a time, so that a registry's request for a pause stops the next check.
+    fn may_start(_: &Work, running: &[Work]) -> bool {
+        running.is_empty()
+    }
+
+    async fn run(&self, work: &Work, _: &CancellationToken) -> Option<Duration> {
+        match work {
+            Work::Check(series) => drop(check(&self.0, series).await),
+            Work::Forget(name) => self.0.write(Change::ImageCheck(name.clone(), None)).await,
+            Work::Deploy(project, image, newer) => {
+                deploy(&self.0, project, image, newer).await;
+                return Some(RETRY_INTERVAL);
+            }
+        }
+        Some(Duration::from_secs(5))
+    }
+}
+
+/// Asks for the newest image of a series. Records the answer if a service follows it, or if it concerns the whole registry.
+pub(super) async fn check(delivery: &Delivery, series: &ImageSeries) -> Result<KnownImage, String> {
+    let since = delivery.now();
+    let paused_until = delivery.node.view().registry_paused_until(series);
+    if since < paused_until {
+        return Err(format!("the registry has asked for a pause until {}", paused_until.utc()));
+    }
+    let lookup =
+        async { newest_image(series, delivery.logins.credentials(&series.name).await).await };
+    let timed_out =
+        |_| LookupError { reason: "the registry has not answered in time".to_owned(), pause: None };
+    let result = timeout(CHECK_TIMEOUT, lookup).await.map_err(timed_out).flatten();
+    let result = result.map(|(tag, digest)| KnownImage { tag, digest, since });
+    let view = delivery.node.view();
+    let before = view.state.image_checks().get(&series.to_string()).map(AsRef::as_ref);
+    let record = match &result {
+        Ok(newest) => record_image(before, newest.clone()),
+        Err(LookupError { reason, pause }) => ImageCheckRecord {
+            failure: Some(next_failure(
+                before.and_then(|it| it.failure.as_ref()),
+                reason,
+                delivery.now(),
+            )),
+            registry_paused_until: delivery.now()
+                + Millis::from_secs(pause.unwrap_or_default().min(PAUSE_MAX).as_secs()),
+            ..before.cloned().unwrap_or_default()
+        },
+    };
+    let is_followed = view.followed_images().iter().any(|it| it.series == *series);
+    if is_followed || result.as_ref().is_err_and(|error| error.pause.is_some()) {
+        delivery.write(Change::ImageCheck(series.to_string(), Some(Arc::new(record)))).await;
+    }
+    result.map_err(|error| error.reason)
+}
+
+async fn deploy(delivery: &Delivery, project: &ProjectName, image: &str, newer: &KnownImage) {
+    let view = delivery.node.view();
+    let followed =
+        view.followed_images().into_iter().find(|it| it.project == project && it.image == image);
+    let Some(request) = followed.and_then(|it| request(&view, &it, newer)) else { return };
+    let version = request.if_version.unwrap_or_default();
+    let attempt = async {
+        let dry_run = Deploy { dry_run: true, ..request.clone() };
+        let plan =
+            delivery.deployer.deploy(dry_run, true).await.map_err(|it| problem_text(&it))?.plan;
+        let mut reasons = plan.services.iter().flat_map(|service| &service.reasons);
+        if reasons.any(|it| {
+            [ReplaceCause::Config, ReplaceCause::Secret, ReplaceCause::Network].contains(&it.cause)
+        }) || plan.data.iter().any(|change| change.needs_confirmation())
+        {
+            return Err("that would change more than the image; deploy the project once".to_owned());
+        }
+        delivery.deployer.deploy(request, true).await.map_err(|it| problem_text(&it))
+    };
+    match attempt.await {
+        Ok(deployed) => {
+            info!(%project, image, tag = newer.tag, version = deployed.version, "deployed a newer image")
+        }
+        Err(reason) => {
+            warn!(%project, image, reason, "can't deploy a newer image");
+            let subject = format!("image {}:{}", split_tag(image).0, newer.tag);
+            let record = FailedRolloutRecord {
+                time: delivery.now(),
+                version,
+                subject,
+                reason,
+                returned_to: None,
+            };
+            delivery.write(Change::FailedRollout(project.clone(), Some(Arc::new(record)))).await;
+        }
+    }
+}
+
+/// The request that changes nothing but the image.
+fn request(view: &NodeView, followed: &FollowedImage<'_>, newer: &KnownImage) -> Option<Deploy> {
+    let deployment = view.state.deployments().get(followed.project)?;
+    let (model, pinned) = followed.updated_model(newer)?;
+    let services = || followed.services.iter().map(|it| it.name.to_string());
+    // `fizz scale` is not undone.
+    let scaled = followed.services.iter().filter_map(|spec| {
+        let record = view
+            .state
+            .services()
+            .get(&ServiceKey { project: followed.project.clone(), service: spec.name.clone() })?;
+        let declared = model["services"][spec.name.as_str()]
+            .pointer("/deploy/replicas")
+            .or(model["services"][spec.name.as_str()].get("scale"));
+        (u64::from(record.replicas) != declared.and_then(serde_json::Value::as_u64).unwrap_or(1))
+            .then(|| (spec.name.to_string(), record.replicas))
+    });
+    Some(Deploy {
+        scale: scaled.collect(),
+        model,
+        working_dir: deployment.working_dir.clone(),
+        files: deployment.files.clone(),
+        services: services().collect(),
+        no_deps: true,
+        images: services().map(|name| (name, pinned.clone())).collect(),
+        if_version: Some(deployment.version),
+        ..Deploy::default()
+    })
+}

@@ -1,0 +1,163 @@
+//! Runs the process that loads a source, and serves the API to it.
+
+use std::{
+    collections::BTreeMap, io, os::unix::fs::chown, path::Path, process::Stdio, time::Duration,
+};
+
+use fizz_cluster::state::{SecretPath, SourceRecord, SourceSecret};
+use fizz_git::NOBODY;
+use fizz_model::ProjectName;
+use fizz_node::sources::variables_of;
+use rand_core::{OsRng, RngCore};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::UnixListener,
+    process::{Child, Command},
+    sync::mpsc,
+    time::timeout,
+};
+use zeroize::Zeroizing;
+
+use super::{
+    Delivery, Failure,
+    export::SharedRoot,
+    job::{Job, Outcome, hash_text},
+    log::Log,
+    worker::COMMAND,
+};
+
+/// The deadline of all pulls and builds of a deployment, and that of a plan.
+pub(super) const BUILD_TIME_MAX: Duration = Duration::from_secs(30 * 60);
+const PLAN_TIME_MAX: Duration = Duration::from_secs(60);
+
+const OUTCOME_BYTES_MAX: u64 = 32 << 20;
+const LINE_BYTES_MAX: u64 = 64 << 10;
+
+impl Delivery {
+    /// The job that deploys a source, as far as it does not depend on the commit.
+    pub(super) fn job(&self, project: &ProjectName, source: &SourceRecord) -> Result<Job, String> {
+        let view = self.node.view();
+        let mut variables = BTreeMap::new();
+        for (name, _) in variables_of(&view.state, project) {
+            let value = self.open(SourceSecret::Variable(project.clone(), name.clone()))?;
+            variables.extend(value.map(|value| (name.clone(), value.to_string())));
+        }
+        let keys = source.git.as_ref().map(|(url, _)| self.keys(url)).transpose()?;
+        // A fingerprint is an HMAC with the cluster's key. No variable has an empty name, so this one is never stored.
+        let hash_key = self
+            .vault
+            .seal(&SecretPath::Source(SourceSecret::Variable(project.clone(), String::new())), b"");
+        let stored = view.source(project);
+        Ok(Job {
+            project: project.to_string(),
+            files: source.files.clone(),
+            profiles: source.profiles.clone(),
+            folder: source.folder.clone(),
+            is_trusted: source.is_trusted,
+            variables,
+            age_identity: keys.map(|keys| keys.age_identity.clone()),
+            hash_key: hash_key.map_err(|error| error.to_string())?.fingerprint,
+            unchanged: stored.and_then(|it| it.unchanged_fingerprint()).map(hash_text),
+            approved: source.approved.map(hash_text),
+            builds: stored.and_then(|it| it.running()).map(|it| it.builds).unwrap_or_default(),
+            ..Job::default()
+        })
+    }
+
+    /// Runs a loader in the root of an export. Dropping the future kills it, which cancels its pulls and builds.
+    pub(super) async fn load(
+        &self,
+        project: &ProjectName,
+        root: &SharedRoot,
+        mut job: Job,
+        log: &Log,
+    ) -> Result<Outcome, Failure> {
+        let failed =
+            |error: io::Error| Failure::Temporary(format!("can't run the loader: {error}"));
+        let (Some(root), Some(this)) = (root.get(), self.this.upgrade()) else {
+            return Err(Failure::Temporary("the daemon is stopping".to_owned()));
+        };
+        let socket = format!("api-{:x}.sock", OsRng.next_u64());
+        let listener = listen(&root.path.join(&socket)).map_err(failed)?;
+        job.socket = format!("/{socket}");
+        job.commit = root.commit.as_ref().map(|commit| commit.id.clone());
+        let mut child = spawn(&root.path).map_err(failed)?;
+        let loader = child.id();
+        let (sender, streams) = mpsc::channel(1);
+        let accept = async {
+            loop {
+                let (stream, _) = listener.accept().await?;
+                // Other processes may run as `nobody`, too.
+                if stream.peer_cred()?.pid().and_then(|pid| u32::try_from(pid).ok()) == loader {
+                    drop(sender.send(stream).await);
+                }
+            }
+        };
+        let limit = if job.is_dry_run { PLAN_TIME_MAX } else { BUILD_TIME_MAX };
+        let result = tokio::select! {
+            result = timeout(limit, exchange(&mut child, &job, log)) => result,
+            result = accept => Ok(result),
+            () = self.deployer.serve_loader((project, job.is_trusted), this, streams) => Ok(Err(io::ErrorKind::BrokenPipe.into())),
+        };
+        match result {
+            Ok(Ok(Outcome::Failed(failure))) => Err(failure),
+            Ok(outcome) => outcome.map_err(failed),
+            Err(_) => Err(Failure::Permanent(format!(
+                "it was cancelled after {} minutes",
+                limit.as_secs() / 60
+            ))),
+        }
+    }
+}
+
+fn listen(path: &Path) -> io::Result<UnixListener> {
+    let listener = UnixListener::bind(path)?;
+    chown(path, Some(NOBODY), None)?;
+    Ok(listener)
+}
+
+fn spawn(root: &Path) -> io::Result<Child> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("fizz").arg(COMMAND).arg(root).env_clear().current_dir("/").kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
+}
+
+/// Sends the job, and reads the log and the outcome. The loader exits when its input closes, as when this daemon is killed.
+async fn exchange(child: &mut Child, job: &Job, log: &Log) -> io::Result<Outcome> {
+    let (Some(mut input), Some(output), Some(lines)) =
+        (child.stdin.take(), child.stdout.take(), child.stderr.take())
+    else {
+        return Err(io::ErrorKind::BrokenPipe.into());
+    };
+    let text = Zeroizing::new(serde_json::to_vec(job)?);
+    // If the loader has failed already, its outcome says why.
+    let send = async { drop(input.write_all(&text).await.and(input.write_all(b"\n").await)) };
+    let mut outcome = Zeroizing::new(vec![]);
+    let mut output = output.take(OUTCOME_BYTES_MAX);
+    let read_log = async {
+        let mut lines = BufReader::new(lines);
+        let mut line = vec![];
+        while (&mut lines)
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+            .await
+            .is_ok_and(|bytes| bytes != 0)
+        {
+            log.add(&String::from_utf8_lossy(&line));
+            line.clear();
+        }
+    };
+    let read_outcome = async {
+        let result = output.read_to_end(&mut outcome).await;
+        drop(output);
+        result
+    };
+    tokio::join!(send, read_outcome, read_log).1?;
+    let status = child.wait().await?;
+    let crash = || {
+        Failure::Permanent(format!(
+            "the loader has ended without a result ({status}); the project may be too large"
+        ))
+    };
+    Ok(serde_json::from_slice(&outcome).unwrap_or_else(|_| Outcome::Failed(crash())))
+}

@@ -1,0 +1,59 @@
+//! Plans the deployment of a source for a user, who may want to see the effect of changes before they are stored.
+
+use fizz_api::{present_folder, source_settings::parse_source};
+use fizz_cluster::state::SourceRecord;
+use fizz_model::ProjectName;
+use fizz_wire::{Commit, PlanSource, SourcePlan, SourceSettings};
+
+use super::{
+    Delivery, Failure,
+    job::{Job, Outcome},
+    log::Log,
+};
+
+pub(super) async fn plan(
+    delivery: &Delivery,
+    project: &ProjectName,
+    changes: PlanSource,
+) -> Result<SourcePlan, Failure> {
+    let busy =
+        |_| Failure::Temporary("this node computes other plans; try again in a moment".to_owned());
+    let _permit = delivery.plans.try_acquire().map_err(busy)?;
+    let view = delivery.node.view();
+    let mut source = match view.state.sources().get(project) {
+        Some(source) => SourceRecord::clone(source),
+        None => parse_source(&SourceSettings::default(), present_folder(&view, project))
+            .map_err(Failure::Permanent)?,
+    };
+    let root = match (&changes.file, &source.git) {
+        (Some(text), _) => {
+            source.is_trusted = changes.trusted;
+            delivery.exports.of_file(text)?
+        }
+        (None, Some((url, reference))) => {
+            let references = delivery.poll(url).await.map_err(Failure::Temporary)?;
+            delivery.export_head(url, reference, &references).await?
+        }
+        (None, None) => delivery.export_file(project)?,
+    };
+    let mut job = Job {
+        is_dry_run: true,
+        unchanged: None,
+        ..delivery.job(project, &source).map_err(Failure::Temporary)?
+    };
+    for (name, value) in changes.variables {
+        match value {
+            Some(value) => job.variables.insert(name, value),
+            None => job.variables.remove(&name),
+        };
+    }
+    let Outcome::Planned(planned) = delivery.load(project, &root, job, &Log::default()).await?
+    else {
+        return Err(Failure::Permanent("the loader has returned no plan".to_owned()));
+    };
+    let commit = root
+        .get()
+        .and_then(|root| root.commit.clone())
+        .map(|it| Commit { id: it.id, subject: it.subject });
+    Ok(SourcePlan { commit, ..*planned })
+}

@@ -1,0 +1,156 @@
+//! Keeps the values of `fizz env` and of SOPS files encrypted after they were interpolated. Wherever one has ended up in a
+//! service's `environment`, a reference to a secret replaces it, so the container still gets the same text.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use fizz_compose::hide::names_credential;
+use serde_json::{Value, json};
+
+/// A shorter value is sealed only if its name says that it is a credential. Words such as `postgres` would be removed from
+/// every log.
+const BYTES_MIN: usize = 12;
+const CREDENTIAL_BYTES_MIN: usize = 4;
+
+/// The values, longest first, each with the key of its secret.
+pub(super) struct SealedValues(Vec<(String, String)>);
+
+impl SealedValues {
+    pub(super) fn new(
+        variables: &BTreeMap<String, String>,
+        decrypted: Vec<(String, String)>,
+    ) -> Self {
+        let mut values: Vec<(String, String)> = vec![];
+        for (name, value) in variables.clone().into_iter().chain(decrypted) {
+            // A reference is filled in without the line breaks at the end.
+            let value = value.trim_end_matches(['\r', '\n']);
+            let bytes_min = if names_credential(&name) { CREDENTIAL_BYTES_MIN } else { BYTES_MIN };
+            if bytes_min <= value.len()
+                && !value.contains("{{secret")
+                && values.iter().all(|(own, _)| own != value)
+            {
+                let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+                let mut keys = (1..).map(|number| {
+                    if number == 1 { format!("env.{name}") } else { format!("env.{name}.{number}") }
+                });
+                let key =
+                    keys.find(|key| values.iter().all(|(_, own)| own != key)).unwrap_or_default();
+                values.push((value.to_owned(), key));
+            }
+        }
+        values.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
+        Self(values)
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(value, _)| value.as_str())
+    }
+
+    /// Replaces the values in a canonical model, and adds those that it had to the project's secrets.
+    pub(super) fn move_to_secrets(
+        &self,
+        model: &mut Value,
+        secrets: &mut BTreeMap<String, String>,
+    ) {
+        let mut all_used = BTreeSet::new();
+        let services =
+            model.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten();
+        for (_, service) in
+            services.filter(|(_, service)| service["x-fizz"]["placeholders"] != false)
+        {
+            let mut used = BTreeSet::new();
+            self.replace_variables(service, &mut used);
+            for step in
+                service.get_mut("pre_start").and_then(Value::as_array_mut).into_iter().flatten()
+            {
+                self.replace_variables(step, &mut used);
+            }
+            if !used.is_empty() {
+                let mut mounts = service["secrets"].as_array().cloned().unwrap_or_default();
+                mounts.extend(used.iter().map(
+                    |(_, key)| json!({"source": key, "target": format!("/run/secrets/{key}")}),
+                ));
+                service["secrets"] = mounts.into();
+            }
+            all_used.extend(used);
+        }
+        for (value, key) in all_used {
+            let name = format!("{}_{key}", model["name"].as_str().unwrap_or_default());
+            model["secrets"][key] = json!({"name": name, "environment": key.split('.').nth(1)});
+            secrets.insert(key.clone(), STANDARD.encode(value));
+        }
+    }
+
+    fn replace_variables<'a>(
+        &'a self,
+        owner: &mut Value,
+        used: &mut BTreeSet<&'a (String, String)>,
+    ) {
+        for (_, value) in
+            owner.get_mut("environment").and_then(Value::as_object_mut).into_iter().flatten()
+        {
+            let Value::String(text) = value else { continue };
+            let (mut rest, mut replaced) = (text.as_str(), String::new());
+            while let Some(first) = rest.chars().next() {
+                // After a brace, a reference would not be recognized.
+                let found = self
+                    .0
+                    .iter()
+                    .find(|(value, _)| rest.starts_with(value) && !replaced.ends_with('{'));
+                let action = rest.find("}}").filter(|_| rest.starts_with("{{")).map(|end| end + 2);
+                let bytes =
+                    found.map(|(value, _)| value.len()).or(action).unwrap_or(first.len_utf8());
+                let (part, after) = rest.split_at(bytes);
+                replaced += &found.map_or_else(
+                    || part.to_owned(),
+                    |(_, key)| format!("{{{{secret \"{key}\"}}}}"),
+                );
+                used.extend(found);
+                rest = after;
+            }
+            *text = replaced;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fizz_model::spec::SecretReference;
+
+    use super::*;
+
+    #[test]
+    fn containers_get_the_same_texts_and_the_model_has_no_value() {
+        let variables = [
+            ("DB_PASSWORD", "hunter2"),
+            ("USER", "postgres"),
+            ("CERT", "long enough\nto be sealed\n"),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let sealed =
+            SealedValues::new(&variables, vec![("DB_PASSWORD".into(), "hunter2-more".into())]);
+        let before = json!({"URL": "postgres://postgres:hunter2@db", "B": "hunter2-more", "C": "long enough\nto be sealed\n",
+            "D": "{{.Task.Slot}}é", "E": null});
+        let mut model = json!({"name": "shop", "services": {"web": {"environment": before}, "db": {"image": "db"}}});
+        let mut secrets = BTreeMap::new();
+        sealed.move_to_secrets(&mut model, &mut secrets);
+
+        assert!(
+            !model.to_string().contains("hunter2") && !model.to_string().contains("enough"),
+            "{model}"
+        );
+        assert_eq!(
+            Vec::from_iter(secrets.keys()),
+            ["env.CERT", "env.DB_PASSWORD", "env.DB_PASSWORD.2"]
+        );
+        assert_eq!(model["services"]["db"], json!({"image": "db"}));
+        for (name, text) in model["services"]["web"]["environment"].as_object().unwrap() {
+            let content =
+                |key: &str| STANDARD.decode(&secrets[key]).map(|it| String::from_utf8(it).unwrap());
+            assert_eq!(
+                text.as_str().map(|it| SecretReference::expand(it, content).unwrap()).as_deref(),
+                before[name].as_str()
+            );
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! The loader: a process without privileges, whose root directory is the export of a source. It loads the project, and
+//! prepares its deployment as `fizz up` does, with the API rights of the source. It has no variables of its own.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    io::{self, Write},
+    path::Path,
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc,
+    },
+    thread,
+    time::Duration,
+};
+
+use fizz_client::{
+    Client, DeployOptions, Error, Notice, Notifier, Project,
+    context::choice::DaemonChoice,
+    deploy::prepare,
+    error::problem_lines,
+    images::{
+        build_inputs::build_inputs,
+        event::{Direction, ImageEvent},
+    },
+};
+use fizz_compose::{LoadRequest, check_confinement, json};
+use fizz_model::spec::PullPolicy;
+use fizz_node::sources::BuiltImage;
+use fizz_wire::{Plan, PlannedAction, SourcePlan};
+use nix::sys::resource::{Resource, setrlimit};
+use ring::hmac;
+use serde_json::json;
+
+use super::{
+    Failure,
+    export::export_in_root,
+    job::{Job, Outcome},
+    sealed_values::SealedValues,
+    sops::DecryptingFiles,
+};
+use crate::redaction::Redactor;
+
+/// The argument that selects this program. The path of its root directory follows.
+pub(super) const COMMAND: &str = "load-source";
+
+/// The variable with the id of the commit.
+const COMMIT_VARIABLE: &str = "FIZZ_COMMIT";
+
+const MEMORY_BYTES_MAX: u64 = 2 << 30;
+
+/// How long it may take to read the files, before anything is pulled or built.
+const LOAD_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// Runs the loader, if these arguments of the binary ask for it.
+#[doc(hidden)]
+pub fn run_loader(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    let [command, root]: [OsString; 2] = arguments.collect::<Vec<_>>().try_into().ok()?;
+    (command == COMMAND).then(|| {
+        let failed =
+            |error| Outcome::Failed(Failure::Temporary(format!("can't start the loader: {error}")));
+        finish(&work(Path::new(&root)).unwrap_or_else(failed))
+    })
+}
+
+fn finish(outcome: &Outcome) -> ExitCode {
+    let mut output = io::stdout().lock();
+    match serde_json::to_writer(&mut output, outcome).is_ok() && output.flush().is_ok() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    }
+}
+
+fn work(root: &Path) -> io::Result<Outcome> {
+    setrlimit(Resource::RLIMIT_DATA, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+    fizz_subprocess::confine_to(root, c"fizz-loader")?;
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    let job: Job = serde_json::from_str(&line)?;
+    thread::Builder::new().spawn(|| {
+        drop(io::copy(&mut io::stdin(), &mut io::sink()));
+        std::process::exit(1);
+    })?;
+    let (loading, loaded) = mpsc::channel::<()>();
+    thread::Builder::new().spawn(move || {
+        if loaded.recv_timeout(LOAD_TIME_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+            finish(&Outcome::Failed(Failure::Permanent(
+                "its files take more than 2 minutes to read".to_owned(),
+            )));
+            std::process::exit(1);
+        }
+    })?;
+    let files = DecryptingFiles::new(job.age_identity.as_deref());
+    let result = load(&job, &files);
+    drop(loading);
+    let sealed = SealedValues::new(&job.variables, files.variables());
+    let output = Arc::new(Output::new(&sealed, result.as_ref().ok().map(|it| &it.project)));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = result.and_then(|loaded| runtime.block_on(deploy(&job, loaded, &output)));
+    Ok(result.unwrap_or_else(|error| {
+        let is_temporary = output.has_failed_pull.load(Relaxed)
+            || matches!(&error, Error::Daemon { .. })
+            || matches!(&error, Error::Refused(problem) if 500 <= problem.status);
+        let text = output.clean(&error.to_string());
+        Outcome::Failed(if is_temporary {
+            Failure::Temporary(text)
+        } else {
+            Failure::Permanent(text)
+        })
+    }))
+}
+
+/// A project that needs no more of its files, except to build.
+struct Loaded {
+    project: Project,
+    fingerprint: String,
+    /// The hash of each build's inputs, by service.
+    inputs: BTreeMap<String, String>,
+}
+
+fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
+    let export = export_in_root();
+    let first = job.files.first().map(|file| export.root.join(file));
+    let folder = first.as_deref().and_then(Path::parent).unwrap_or(&export.root);
+    let mut environment = job.variables.clone();
+    environment.insert("PWD".to_owned(), folder.display().to_string());
+    environment.extend(job.commit.clone().map(|commit| (COMMIT_VARIABLE.to_owned(), commit)));
+    let request = LoadRequest {
+        files: job.files.clone(),
+        profiles: job.profiles.clone(),
+        project_name: Some(job.project.clone()),
+        working_dir: export.root.clone(),
+        environment,
+        ..LoadRequest::default()
+    };
+    let mut project = Project::load_from(request, files, &[], false).map_err(|error| {
+        if matches!(error, Error::NoComposeFile(_)) {
+            return Error::Failed(
+                "the repository's root has no compose.yaml; add the source again with `-f PATH`"
+                    .to_owned(),
+            );
+        }
+        error
+    })?;
+    files.refuse_configs(&project.model).map_err(Error::Failed)?;
+    SealedValues::new(&job.variables, files.variables())
+        .move_to_secrets(&mut project.model, &mut project.secrets);
+    project.detach_from(&export, Path::new(&job.folder))?;
+    let mut inputs = BTreeMap::new();
+    for service in
+        project.spec.services.values().filter(|service| service.has_build && job.is_trusted)
+    {
+        inputs.insert(service.name.to_string(), hash(job, &build_inputs(&project, service)?));
+    }
+    let fingerprint =
+        hash(job, json!([project.model, project.secrets, inputs]).to_string().as_bytes());
+    Ok(Loaded { project, fingerprint, inputs })
+}
+
+fn hash(job: &Job, bytes: &[u8]) -> String {
+    hex::encode(
+        &hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &job.hash_key), bytes).as_ref()[..16],
+    )
+}
+
+async fn deploy(
+    job: &Job,
+    Loaded { mut project, fingerprint, inputs }: Loaded,
+    output: &Arc<Output>,
+) -> Result<Outcome, Error> {
+    if job.unchanged.as_ref() == Some(&fingerprint) {
+        return Ok(Outcome::Unchanged);
+    }
+    let kept = select_builds(job, &inputs, &mut project);
+    let for_notices = Arc::clone(output);
+    let notifier = Notifier::new(move |(Notice::Warning(text) | Notice::Waiting(text))| {
+        for_notices.line(text)
+    });
+    let client =
+        Client::new(&DaemonChoice::Host(format!("unix://{}", job.socket)), Some(notifier))?;
+    let options = DeployOptions { remove_orphans: true, ..DeployOptions::default() };
+    let planned = fizz_client::plan(&client, &project, &options).await?;
+    let mut plan = planned.plan.clone();
+    fizz_client::deploy::forget_images(&mut plan, |service| kept.contains_key(service));
+    let warnings =
+        [&project.warnings, planned.ignored_keys(), &project.locate_warnings(&plan.warnings)]
+            .map(problem_lines);
+    let warnings: Vec<String> =
+        warnings.iter().flat_map(|text| text.lines()).map(|line| output.clean(line)).collect();
+    warnings.iter().for_each(|line| output.line(line));
+    project.check_errors(&plan.errors).map_err(|error| with_trust_hint(job, &project, error))?;
+    if job.is_dry_run {
+        let builds = planned.services_to_build().to_vec();
+        return Ok(Outcome::Planned(Box::new(SourcePlan { plan, commit: None, builds, warnings })));
+    }
+    if let Some(unplaced) = plan.unplaced.first() {
+        let text = output.clean(&format!("{}: {}", unplaced.path.join("."), unplaced.message));
+        return Ok(Outcome::Failed(Failure::Temporary(text)));
+    }
+    if let Some(outcome) = missing_approval(job, &plan, &fingerprint) {
+        return Ok(outcome);
+    }
+    let mut request = prepare(&client, planned, &|image, event| output.show(image, event)).await?;
+    request.images.extend(kept);
+    let built = |(service, inputs): (String, String)| {
+        let image = request.images.get(&service)?.clone();
+        Some((service, BuiltImage { inputs, image }))
+    };
+    let builds = inputs.into_iter().filter_map(built).collect();
+    for service in plan.services.iter().filter(|service| service.action != PlannedAction::Keep) {
+        output.line(&format!("Service {}: {}", service.service, service.action));
+    }
+    Ok(Outcome::Ready { request: Box::new(request), fingerprint, builds })
+}
+
+/// Has the services built whose inputs have changed. Returns the images of the others, which another node would not
+/// build alike.
+fn select_builds(
+    job: &Job,
+    inputs: &BTreeMap<String, String>,
+    project: &mut Project,
+) -> BTreeMap<String, String> {
+    let mut kept = BTreeMap::new();
+    for (name, service) in &mut project.spec.services {
+        let Some(inputs) = inputs.get(name.as_str()) else { continue };
+        let service = Arc::make_mut(service);
+        if let Some(built) = job.builds.get(name.as_str()).filter(|built| built.inputs == *inputs) {
+            kept.insert(name.to_string(), built.image.clone());
+            service.has_build = false;
+            service.pull = PullPolicy::Never;
+        } else if matches!(service.pull, PullPolicy::Missing | PullPolicy::Never) {
+            service.pull = PullPolicy::Build;
+        }
+    }
+    kept
+}
+
+fn with_trust_hint(job: &Job, project: &Project, error: Error) -> Error {
+    if job.is_trusted
+        || !check_confinement(&json::to_tree(&project.model), &project.spec.name).has_errors()
+    {
+        return error;
+    }
+    Error::Failed(format!("{error}\n  hint: to allow this, add the source again with `--trusted`"))
+}
+
+/// An approval is for these changes of this version only.
+fn missing_approval(job: &Job, plan: &Plan, fingerprint: &str) -> Option<Outcome> {
+    let changes: Vec<_> = plan.data.iter().filter(|change| change.needs_confirmation()).collect();
+    let effects: Vec<_> =
+        changes.iter().map(|change| (change.effect.as_str(), &change.subject)).collect();
+    let hash = hash(job, json!([fingerprint, effects]).to_string().as_bytes());
+    let lines: Vec<String> =
+        changes.iter().map(|change| format!("{}: {}", change.subject, change.message)).collect();
+    (!changes.is_empty() && job.approved.as_ref() != Some(&hash))
+        .then(|| Outcome::NeedsApproval { hash, changes: lines.join("\n") })
+}
+
+/// Writes the log, which the daemon reads from standard error.
+struct Output {
+    redactor: Redactor,
+    has_failed_pull: AtomicBool,
+}
+
+impl Output {
+    fn new(sealed: &SealedValues, project: Option<&Project>) -> Self {
+        use base64::{Engine, engine::general_purpose::STANDARD};
+        let secrets = project
+            .iter()
+            .flat_map(|it| it.secrets.values())
+            .filter_map(|text| STANDARD.decode(text).ok());
+        let secrets: Vec<Vec<u8>> = secrets.collect();
+        let values = secrets.iter().map(Vec::as_slice).chain(sealed.values().map(str::as_bytes));
+        Self { redactor: Redactor::of_values(values), has_failed_pull: AtomicBool::new(false) }
+    }
+
+    /// A text without secrets, and with paths from the root of the repository.
+    fn clean(&self, text: &str) -> String {
+        let root = export_in_root().root.display().to_string();
+        let mut text = text.replace(&format!("{root}/"), "").replace(&root, ".");
+        self.redactor.redact(&mut text);
+        text
+    }
+
+    fn line(&self, text: &str) {
+        // It fails only if the daemon is gone.
+        drop(writeln!(io::stderr(), "{}", self.clean(text)));
+    }
+
+    fn show(&self, image: &str, event: ImageEvent<'_>) {
+        match event {
+            ImageEvent::TransferStarted(Direction::Pull) => self.line(&format!("Pulling {image}")),
+            ImageEvent::TransferFailed { reason, has_fallback, .. } => {
+                self.has_failed_pull.fetch_or(!has_fallback, Relaxed);
+                self.line(&format!("{image}: {reason}"));
+            }
+            ImageEvent::BuildStarted => self.line(&format!("Building {image}")),
+            ImageEvent::BuildOutput { service, line } => self.line(&format!("{service} | {line}")),
+            ImageEvent::TransferStarted(_)
+            | ImageEvent::TransferProgress(_)
+            | ImageEvent::TransferDone(_)
+            | ImageEvent::BuildxStarted
+            | ImageEvent::BuildDone
+            | ImageEvent::BuildFailed(_) => {}
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Runs `git` and SSH's tools for a daemon: as `nobody`, with limits, and with the credentials of one repository.
+
+use std::{fs, io, os::unix::fs::chown, path::Path, time::Duration};
+
+use fizz_model::git::GitUrl;
+use nix::sys::{
+    prctl,
+    resource::{Resource, setrlimit},
+    stat::{Mode, umask},
+};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use crate::{EXPORT_BYTES_MAX, Git, GitError, process};
+
+/// The id of the user `nobody` and of its group.
+pub const NOBODY: u32 = 65_534;
+
+/// A file system in memory, so that no key reaches a disk.
+pub const MEMORY: &str = "/dev/shm";
+
+const MEMORY_BYTES_MAX: u64 = 2 << 30;
+const KEY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The variables of the daemon that `git` needs to reach a server.
+const INHERITED: [&str; 7] =
+    ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+
+const SSH: &str = "ssh -F /dev/null -i \"$HOME/key\" -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 \
+    -o ServerAliveInterval=15 -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o GlobalKnownHostsFile=/dev/null \
+    -o UserKnownHostsFile=\"$HOME/known_hosts\"";
+
+const SETTINGS: &str =
+    "[credential]\nhelper =\nhelper = store\n[http]\nlowSpeedLimit = 1\nlowSpeedTime = 30\n";
+
+/// What gives access to a repository, and to its submodules on the same server.
+#[derive(Clone, Copy, Default)]
+pub struct Credentials<'a> {
+    /// For HTTP: `TOKEN` or `USER:TOKEN`.
+    pub token: Option<&'a str>,
+    /// For SSH: the private key.
+    pub private_key: Option<&'a str>,
+    /// For SSH: the server's keys, each as `TYPE BASE64`.
+    pub host_keys: &'a [String],
+}
+
+impl Git {
+    /// Runs `git` as `nobody`, who must own the directory of an export. This process must be root. The credentials are in a
+    /// directory of [`MEMORY`] whose name begins with `prefix`.
+    pub fn confined(
+        url: &GitUrl,
+        credentials: Credentials<'_>,
+        prefix: &str,
+    ) -> Result<Self, GitError> {
+        let home = new_home(prefix)?;
+        let write = |name: &str, text: &str| {
+            let path = home.path().join(name);
+            fs::write(&path, text)?;
+            fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+            chown(&path, Some(NOBODY), Some(NOBODY))
+        };
+        write(".gitconfig", SETTINGS)?;
+        if let Some(((scheme, server), token)) = url.http_server().zip(credentials.token) {
+            let (user, token) = token.split_once(':').unwrap_or(("x-access-token", token));
+            let [user, token] =
+                [user, token].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+            write(".git-credentials", &format!("{scheme}://{user}:{token}@{server}\n"))?;
+        }
+        if let Some(((host, port), key)) = url.ssh_server().zip(credentials.private_key) {
+            write("key", key)?;
+            let name = if port == 22 { host.to_owned() } else { format!("[{host}]:{port}") };
+            let lines: Vec<String> =
+                credentials.host_keys.iter().map(|key| format!("{name} {key}\n")).collect();
+            write("known_hosts", &lines.concat())?;
+        }
+        // Only now may another process of that user put links there.
+        chown(home.path(), Some(NOBODY), Some(NOBODY))?;
+        Ok(Self { home: Some(home) })
+    }
+}
+
+fn new_home(prefix: &str) -> io::Result<TempDir> {
+    let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    tempfile::Builder::new().prefix(prefix).permissions(permissions).tempdir_in(MEMORY)
+}
+
+pub(crate) fn confine(command: &mut Command, home: &Path) {
+    command
+        .env_clear()
+        .envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    command
+        .env("HOME", home)
+        .env("LC_ALL", "C")
+        .env("GIT_TERMINAL_PROMPT", "0")
+        .env("GIT_SSH_COMMAND", SSH);
+    command.uid(NOBODY).gid(NOBODY).process_group(0).current_dir("/");
+    let restrict = || {
+        // Containers and builds must be able to read the files.
+        umask(Mode::S_IWGRP | Mode::S_IWOTH);
+        setrlimit(Resource::RLIMIT_FSIZE, EXPORT_BYTES_MAX, EXPORT_BYTES_MAX)?;
+        setrlimit(Resource::RLIMIT_DATA, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+        Ok(prctl::set_no_new_privs()?)
+    };
+    // SAFETY: between `fork` and `exec`, the closure only makes system calls. It allocates nothing and takes no lock.
+    unsafe { command.pre_exec(restrict) };
+}
+
+/// A new Ed25519 key for SSH: its private and its public half.
+pub async fn generate_deploy_key() -> Result<(String, String), GitError> {
+    let home = new_home("fizz-key-")?;
+    let path = home.path().join("key");
+    let mut command = Command::new("ssh-keygen");
+    command.args(["-q", "-t", "ed25519", "-N", "", "-C", "fizz", "-f"]).arg(&path);
+    process::run(command, false, KEY_TIMEOUT).await?;
+    Ok((
+        fs::read_to_string(&path)?,
+        fs::read_to_string(path.with_extension("pub"))?.trim().to_owned(),
+    ))
+}
+
+/// The keys that an SSH server presents, each as `TYPE BASE64`.
+pub async fn scan_host_keys(host: &str, port: u16) -> Result<Vec<String>, GitError> {
+    let mut command = Command::new("ssh-keyscan");
+    confine(&mut command, Path::new("/"));
+    command.args(["-T", "10", "-t", "ed25519,ecdsa,rsa", "-p", &port.to_string(), "--", host]);
+    let output = process::run(command, true, KEY_TIMEOUT).await?;
+    let lines = output.lines().filter(|line| !line.starts_with('#'));
+    let mut keys: Vec<String> =
+        lines.filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect();
+    keys.sort();
+    Ok(keys)
+}

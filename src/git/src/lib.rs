@@ -1,0 +1,170 @@
+//! Lists the references of a remote Git repository, and exports a commit with its submodules, by running `git`.
+//!
+//! A repository is untrusted: it is reached only over HTTP or SSH, and everything has a limit of size and time.
+
+#[cfg(target_os = "linux")]
+mod confined;
+mod process;
+
+use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
+
+#[cfg(target_os = "linux")]
+pub use confined::{Credentials, MEMORY, NOBODY, generate_deploy_key, scan_host_keys};
+use fizz_model::git::GitUrl;
+use tokio::{process::Command, time::sleep};
+use walkdir::WalkDir;
+
+/// How long a server may take to list its references, and how long each step of an export may take.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// The most bytes and files of an export, with what Git stores for it.
+const EXPORT_BYTES_MAX: u64 = 1 << 30;
+const EXPORT_FILES_MAX: usize = 200_000;
+
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const SUBJECT_CHARS_MAX: usize = 100;
+
+/// Why a repository could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GitError {
+    /// A program has failed, which may pass.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The commit exceeds the limits.
+    #[error(
+        "the commit has more than 1 GiB or {EXPORT_FILES_MAX} files; move the project to a smaller repository"
+    )]
+    TooLarge,
+}
+
+impl From<io::Error> for GitError {
+    fn from(error: io::Error) -> Self {
+        Self::Unavailable(format!("can't prepare a folder for git: {error}"))
+    }
+}
+
+/// An exported commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    /// Its full id.
+    pub id: String,
+    /// The beginning of its message, without control characters.
+    pub subject: String,
+}
+
+/// A way to run `git`.
+#[derive(Debug, Default)]
+pub struct Git {
+    /// The home of the user without privileges. `None`: `git` runs as this user, with their settings and credentials.
+    home: Option<tempfile::TempDir>,
+}
+
+impl Git {
+    fn command(&self, directory: &Path, arguments: &[&str]) -> Command {
+        let mut command = Command::new("git");
+        #[cfg(target_os = "linux")]
+        if let Some(home) = &self.home {
+            confined::confine(&mut command, home.path());
+        }
+        // Without unpacking, a download is one file, which a limit on the size of files stops.
+        command
+            .args(["-c", "fetch.unpackLimit=1", "-c", "gc.auto=0", "-c", "maintenance.auto=false"])
+            .args(arguments);
+        command.env("GIT_ALLOW_PROTOCOL", "https:http:ssh").env("GIT_LFS_SKIP_SMUDGE", "1");
+        // A hook of another repository may have started this process.
+        command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+        command.current_dir(directory);
+        command
+    }
+
+    /// The commit of `HEAD` and of each branch and tag, by its full name.
+    pub async fn references(&self, url: &GitUrl) -> Result<BTreeMap<String, String>, GitError> {
+        let arguments = ["ls-remote", "--", url.as_str(), "HEAD", "refs/heads/*", "refs/tags/*"];
+        let directory = self.home.as_ref().map_or(Path::new("."), tempfile::TempDir::path);
+        let output =
+            process::run(self.command(directory, &arguments), self.home.is_some(), LIST_TIMEOUT)
+                .await?;
+        let lines = output.lines().filter_map(|line| line.split_once('\t'));
+        // The commit of an annotated tag follows the tag itself.
+        Ok(lines
+            .map(|(id, name)| (name.trim_end_matches("^{}").to_owned(), id.to_owned()))
+            .collect())
+    }
+
+    /// Writes the files of a reference or a commit to an empty directory.
+    pub async fn export(
+        &self,
+        url: &GitUrl,
+        reference: &str,
+        directory: &Path,
+    ) -> Result<Commit, GitError> {
+        let git = async |arguments: &[&str]| {
+            process::run(self.command(directory, arguments), self.home.is_some(), EXPORT_TIMEOUT)
+                .await
+        };
+        let steps = async {
+            git(&["init", "--quiet", "--template="]).await?;
+            // Relative URLs of submodules refer to it.
+            git(&["remote", "add", "--", "origin", url.as_str()]).await?;
+            git(&["fetch", "--quiet", "--depth=1", "--no-tags", "--", "origin", reference]).await?;
+            git(&["checkout", "--quiet", "--detach", "FETCH_HEAD"]).await?;
+            if directory.join(".gitmodules").exists() {
+                git(&[
+                    "submodule",
+                    "--quiet",
+                    "update",
+                    "--init",
+                    "--recursive",
+                    "--checkout",
+                    "--depth=1",
+                ])
+                .await?;
+            }
+            git(&["log", "-1", "--no-show-signature", "--format=%H %s"]).await
+        };
+        let growth = async {
+            while !is_too_large(directory).await {
+                sleep(SIZE_CHECK_INTERVAL).await;
+            }
+        };
+        let result = tokio::select! {
+            result = steps => result,
+            () = growth => Err(GitError::TooLarge),
+        };
+        if is_too_large(directory).await {
+            return Err(GitError::TooLarge);
+        }
+        let line = result?;
+        let directory = directory.to_owned();
+        tokio::task::spawn_blocking(move || remove_metadata(&directory))
+            .await
+            .map_err(io::Error::other)??;
+        let (id, subject) = line.split_once(' ').unwrap_or((&line, ""));
+        let subject = subject.chars().filter(|c| !c.is_control()).take(SUBJECT_CHARS_MAX).collect();
+        Ok(Commit { id: id.to_owned(), subject })
+    }
+}
+
+async fn is_too_large(directory: &Path) -> bool {
+    let entries = WalkDir::new(directory).into_iter().flatten();
+    let sizes =
+        entries.map(|entry| entry.metadata().map_or(0, |it| it.len())).take(EXPORT_FILES_MAX + 1);
+    let count = move || {
+        sizes.fold((0, 0_u64), |(files, bytes), size| (files + 1, bytes.saturating_add(size)))
+    };
+    let counted = tokio::task::spawn_blocking(count).await;
+    counted.is_ok_and(|(files, bytes)| EXPORT_FILES_MAX < files || EXPORT_BYTES_MAX <= bytes)
+}
+
+/// Removes each `.git`. It differs between fetches, and would end up in images.
+fn remove_metadata(directory: &Path) -> io::Result<()> {
+    fs::remove_dir_all(directory.join(".git"))?;
+    for entry in WalkDir::new(directory) {
+        let entry = entry?;
+        if entry.file_name() == ".git" && entry.file_type().is_file() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,251 @@
+//! The address of a Git repository, and what a project follows in it.
+
+use std::{cmp::Ordering, fmt, str::FromStr};
+
+const URL_BYTES_MAX: usize = 512;
+const REF_BYTES_MAX: usize = 200;
+
+/// The folder on the nodes for the relative paths of a new project that Git does not track.
+#[must_use]
+pub fn default_folder(project: &str) -> String {
+    format!("/srv/fizz/{project}")
+}
+
+/// The URL of a repository on a server: `https://`, `http://`, `ssh://`, or `USER@HOST:PATH`. It has no password, and
+/// `git` and `ssh` can't take any part of it for an option.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GitUrl(String);
+
+impl GitUrl {
+    /// The URL as it was written, without a slash at its end.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The scheme, what follows it up to the path, and the path.
+    fn parts(&self) -> (&str, &str, &str) {
+        let (scheme, rest, separator) = match self.0.split_once("://") {
+            Some((scheme, rest)) => (scheme, rest, '/'),
+            None => ("ssh", self.0.as_str(), ':'),
+        };
+        let (authority, path) = rest.split_once(separator).unwrap_or((rest, ""));
+        (scheme, authority, path)
+    }
+
+    /// The host and the port of an SSH server. `None` for HTTP.
+    #[must_use]
+    pub fn ssh_server(&self) -> Option<(&str, u16)> {
+        let ("ssh", authority, _) = self.parts() else { return None };
+        let server = authority.rsplit('@').next()?;
+        let (host, port) = match server.rsplit_once(':').filter(|_| !server.ends_with(']')) {
+            Some((host, port)) => (host, port.parse().ok()?),
+            None => (server, 22),
+        };
+        Some((host.trim_matches(['[', ']']), port))
+    }
+
+    /// The scheme and `HOST[:PORT]` of an HTTP server. `None` for SSH.
+    #[must_use]
+    pub fn http_server(&self) -> Option<(&str, &str)> {
+        let (scheme, authority, _) = self.parts();
+        (scheme != "ssh").then_some((scheme, authority))
+    }
+
+    /// The repository's name: the end of its path, without `.git`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        let name = self.parts().2.rsplit('/').next().unwrap_or_default();
+        name.strip_suffix(".git").unwrap_or(name)
+    }
+}
+
+/// The error never repeats the text, which may contain a password.
+impl FromStr for GitUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let url = Self(text.trim().trim_end_matches('/').to_owned());
+        let (scheme, authority, path) = url.parts();
+        let (user, server) = authority.rsplit_once('@').unwrap_or(("", authority));
+        if user.contains(':') || (scheme != "ssh" && !user.is_empty()) {
+            return Err(
+                "the URL contains credentials; remove them, and use a token or a deploy key",
+            );
+        }
+        let is_plain = |text: &str, allowed: &str| {
+            !text.starts_with('-')
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || allowed.contains(c))
+        };
+        let has_server = !server.is_empty() && (url.0.contains("://") || !user.is_empty());
+        let is_valid = ["https", "http", "ssh"].contains(&scheme)
+            && has_server
+            && !path.is_empty()
+            && url.0.len() <= URL_BYTES_MAX
+            && (scheme != "ssh"
+                || url.ssh_server().is_some_and(|(host, _)| is_plain(host, ".-_:")))
+            && is_plain(user, ".-_")
+            && is_plain(server, ".-_:[]")
+            && is_plain(path, ".-_/~%+@");
+        match is_valid {
+            true => Ok(url),
+            false => Err(
+                "it is not the URL of a Git repository; write it as `https://HOST/PATH`, `git@HOST:PATH` or \
+                 `ssh://git@HOST:PORT/PATH`",
+            ),
+        }
+    }
+}
+
+impl fmt::Display for GitUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// What a project follows in its repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GitRef {
+    /// The branch that the server names as `HEAD`.
+    #[default]
+    DefaultBranch,
+    /// A branch.
+    Branch(String),
+    /// The highest version among the tags that match a pattern, in which `*` stands for any text.
+    Tags(String),
+}
+
+impl GitRef {
+    /// The reference that a user's options select.
+    pub fn new(branch: Option<&str>, tags: Option<&str>) -> Result<Self, String> {
+        let checked = |what: &str, text: &str, forbidden: &str| {
+            let is_valid = (1..=REF_BYTES_MAX).contains(&text.len())
+                && !text.starts_with('-')
+                && !text.contains(|c: char| {
+                    c.is_whitespace() || c.is_control() || forbidden.contains(c)
+                });
+            is_valid
+                .then(|| text.to_owned())
+                .ok_or_else(|| format!("`{}` is not {what}", text.escape_debug()))
+        };
+        match (branch, tags) {
+            (None, None) => Ok(Self::DefaultBranch),
+            (Some(name), None) => {
+                checked("the name of a branch", name, "~^:?[\\*").map(Self::Branch)
+            }
+            (None, Some(pattern)) => {
+                checked("a pattern of tags, in which only `*` is special", pattern, "~^:?[\\")
+                    .map(Self::Tags)
+            }
+            (Some(_), Some(_)) => {
+                Err("a project follows either a branch or tags; choose one".to_owned())
+            }
+        }
+    }
+
+    /// The one that it selects among the full names of a repository's references.
+    pub fn select<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+        match self {
+            Self::DefaultBranch => names.find(|name| *name == "HEAD"),
+            Self::Branch(branch) => {
+                names.find(|name| name.strip_prefix("refs/heads/") == Some(branch))
+            }
+            Self::Tags(pattern) => names
+                .filter(|name| {
+                    name.strip_prefix("refs/tags/").is_some_and(|tag| matches(pattern, tag))
+                })
+                .max_by(|a, b| compare_versions(a, b)),
+        }
+    }
+}
+
+impl fmt::Display for GitRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DefaultBranch => f.write_str("default branch"),
+            Self::Branch(name) => write!(f, "branch {name}"),
+            Self::Tags(pattern) => write!(f, "tags {pattern}"),
+        }
+    }
+}
+
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
+    between
+        .and_then(|text| {
+            middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))
+        })
+        .is_some()
+}
+
+/// Orders numbers by their values. A pre-release such as `v2.0-rc1` is lower than its release.
+fn compare_versions(a: &str, b: &str) -> Ordering {
+    let key = |text: &str| {
+        let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+        let ranked = runs.map(|run| match run {
+            [b'-', ..] => (0, 0, run.to_vec()),
+            [b'0'..=b'9', ..] => {
+                let digits: Vec<u8> =
+                    run.iter().copied().skip_while(|digit| *digit == b'0').collect();
+                (2, digits.len(), digits)
+            }
+            _ => (2, 0, run.to_vec()),
+        });
+        ranked.chain([(1, 0, vec![])]).collect::<Vec<_>>()
+    };
+    key(a).cmp(&key(b))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_a_server_and_nothing_else() {
+        let url = |text: &str| text.parse::<GitUrl>().unwrap();
+        assert_eq!(url("git@example.com:team/shop.git").ssh_server(), Some(("example.com", 22)));
+        assert_eq!(url("ssh://git@[::1]:2222/shop").ssh_server(), Some(("::1", 2222)));
+        assert_eq!(
+            url("https://example.com:3000/a/shop.git/").http_server(),
+            Some(("https", "example.com:3000"))
+        );
+        assert_eq!(url("git@example.com:shop.git").name(), "shop");
+        for text in [
+            "/srv/shop",
+            "./a:b",
+            "file:///srv/shop",
+            "ext::sh -c id",
+            "git://example.com/a",
+            "ssh://-oProxyCommand=id/a",
+            "ssh://[-oProxyCommand]/a",
+            "git@example.com:-a",
+            "https://example.com",
+            "https://example.com/a b",
+            "https://example.com/a?token=secret",
+            "https://user:secret@example.com/a",
+            "https://secret@example.com/a",
+            "ssh://git@example.com:port/a",
+        ] {
+            assert!(text.parse::<GitUrl>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn tags_select_the_highest_version_that_matches() {
+        let names =
+            ["v1.9.0", "v1.10.0", "v1.10.0-rc1", "v2.0.0-rc2", "v2.0.0-rc10", "web-3", "v1.10"];
+        let names = names.map(|tag| format!("refs/tags/{tag}"));
+        let select = |pattern: &str| {
+            let selected =
+                GitRef::Tags(pattern.to_owned()).select(names.iter().map(String::as_str));
+            selected.map(|name| name.trim_start_matches("refs/tags/"))
+        };
+        assert_eq!(select("v1.*"), Some("v1.10.0"));
+        assert_eq!(select("v*"), Some("v2.0.0-rc10"));
+        assert_eq!(select("v*.*.0"), Some("v1.10.0"));
+        assert_eq!(select("v1.9.0"), Some("v1.9.0"));
+        assert_eq!(select("x*"), None);
+    }
+}

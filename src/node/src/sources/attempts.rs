@@ -1,0 +1,221 @@
+//! A source as one node sees it: its state, and whether this node is to make an attempt to deploy it.
+
+use fizz_cluster::state::{
+    FailedRolloutRecord, Failures, PollRecord, SecretPath, SourceRecord, SourceSecret, SourceStage,
+    SourceStatusRecord,
+};
+use fizz_compose::diff::template_hash;
+use fizz_model::{ContentHash, Millis, ProjectName, WallTime};
+use serde_json::json;
+
+use super::{Provenance, variables_of};
+use crate::NodeView;
+
+/// The pause after the first failure, which doubles up to the second value.
+const BACKOFF_MIN: Millis = Millis::from_secs(5);
+const BACKOFF_MAX: Millis = Millis::from_secs(300);
+
+/// The longest reason in a record. It may quote a server or a build.
+pub(super) const REASON_CHARS_MAX: usize = 2_000;
+
+/// The source of a project.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    /// The project.
+    pub project: &'a ProjectName,
+    /// What the user has set.
+    pub record: &'a SourceRecord,
+    /// The last attempt.
+    pub status: Option<&'a SourceStatusRecord>,
+    /// The last poll of its repository.
+    pub poll: Option<&'a PollRecord>,
+    view: &'a NodeView,
+}
+
+/// The state of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceState<'a> {
+    /// Nothing is deployed.
+    Paused,
+    /// A node fetches, loads, pulls or builds, or is about to.
+    Preparing,
+    /// A user must approve these changes to data, by this hash.
+    AwaitingApproval(ContentHash, &'a str),
+    /// Attempts or polls fail, and are repeated.
+    Retrying(&'a Failures),
+    /// Nothing was deployed, for this reason.
+    Failed(&'a str),
+    /// The services are being updated.
+    RollingOut,
+    /// Their update has failed.
+    RolloutFailed(&'a FailedRolloutRecord),
+    /// A user has rolled back or deployed another version since.
+    Overridden,
+    /// The project runs what the source has.
+    Current,
+}
+
+/// A series of failures after one more.
+#[must_use]
+pub fn next_failure(before: Option<&Failures>, reason: &str, now: WallTime) -> Failures {
+    let count = before.map_or(0, |it| it.count);
+    Failures {
+        since: before.map_or(now, |it| it.since),
+        count: count.saturating_add(1),
+        retry_at: now + Millis(BACKOFF_MIN.0 << count.min(16)).min(BACKOFF_MAX),
+        reason: reason.chars().take(REASON_CHARS_MAX).collect(),
+    }
+}
+
+impl NodeView {
+    /// The source of a project.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn source<'a>(&'a self, project: &'a ProjectName) -> Option<Source<'a>> {
+        let record = self.state.sources().get(project)?;
+        let status = self.state.source_statuses().get(project).map(AsRef::as_ref);
+        let poll =
+            record.git.as_ref().and_then(|(url, _)| self.state.polls().get(url)).map(AsRef::as_ref);
+        Some(Source { project, record, status, poll, view: self })
+    }
+
+    /// All sources.
+    #[doc(hidden)]
+    pub fn sources(&self) -> impl Iterator<Item = Source<'_>> {
+        self.state.sources().iter().filter_map(|(project, _)| self.source(project))
+    }
+}
+
+impl<'a> Source<'a> {
+    /// The hash of what users have set for it.
+    #[must_use]
+    pub fn trigger(&self) -> ContentHash {
+        let state = &self.view.state;
+        let origin = match &self.record.git {
+            Some((url, _)) => SourceSecret::Repository(url.clone()),
+            None => SourceSecret::File(self.project.clone()),
+        };
+        let origin = state.secrets().get(&SecretPath::Source(origin)).map(AsRef::as_ref);
+        let secrets = variables_of(state, self.project).map(|(_, sealed)| sealed).chain(origin);
+        let fingerprints = secrets.map(|sealed| sealed.fingerprint.as_slice());
+        ContentHash(template_hash(&json!({"revision": self.record.revision.0}), fingerprints).0)
+    }
+
+    /// Whether the last poll has found another commit than this one.
+    #[must_use]
+    pub fn has_other_head(&self, commit: Option<&str>) -> bool {
+        let head =
+            self.record.git.as_ref().and_then(|(_, reference)| self.poll?.heads.get(reference));
+        head.is_some_and(|head| head.as_deref() != commit)
+    }
+
+    /// The last attempt, unless something has changed since it began.
+    #[must_use]
+    pub fn current_attempt(&self) -> Option<&'a SourceStatusRecord> {
+        self.status.filter(|status| {
+            let commit = status.commit.as_ref().map(|(id, _)| id.as_str());
+            status.trigger == self.trigger() && !self.has_other_head(commit)
+        })
+    }
+
+    /// The failures that the next attempt follows.
+    #[must_use]
+    pub fn failures(&self) -> Option<&'a Failures> {
+        match &self.status?.stage {
+            SourceStage::Preparing(failures) => failures.as_ref(),
+            SourceStage::Retrying(failures) => Some(failures),
+            SourceStage::AwaitingApproval(..) | SourceStage::Failed(_) | SourceStage::Done => None,
+        }
+    }
+
+    /// Whether this node is to make an attempt now, or to continue its own.
+    #[must_use]
+    pub fn is_own_turn(&self, now: WallTime) -> bool {
+        let is_due = self.current_attempt().is_none_or(|status| match &status.stage {
+            SourceStage::Preparing(_) => true,
+            // A later time comes from a wrong clock.
+            SourceStage::Retrying(it) => it.retry_at <= now || now + BACKOFF_MAX < it.retry_at,
+            SourceStage::AwaitingApproval(..) | SourceStage::Failed(_) | SourceStage::Done => false,
+        });
+        let view = self.view;
+        let is_removing =
+            view.state.deployments().get(self.project).is_some_and(|it| it.removal.is_some());
+        if self.record.is_paused || is_removing || !is_due {
+            return false;
+        }
+        let is_working = |status: &&SourceStatusRecord| {
+            matches!(status.stage, SourceStage::Preparing(_))
+                && view.state.members().any(|(id, _)| id == status.node)
+                && view.unreachable_state(status.node).is_none()
+        };
+        // The projects of a repository have one turn, so that they share a fetch.
+        let key = self.record.git.as_ref().map_or(self.project.as_str(), |(url, _)| url.as_str());
+        match self.status.filter(is_working) {
+            Some(status) => status.node == view.me && view.may_deliver(),
+            None => view.has_delivery_turn(key, self.failures()),
+        }
+    }
+
+    /// The source of the running version.
+    #[must_use]
+    pub fn running(&self) -> Option<Provenance> {
+        Provenance::of(&self.view.state.deployments().get(self.project)?.model)
+    }
+
+    /// When the source was last deployed, and its fingerprint then. A rollback does not change this.
+    #[must_use]
+    pub fn last_deployed(&self) -> Option<(WallTime, ContentHash)> {
+        let revisions = self
+            .view
+            .state
+            .revisions_of(self.project)
+            .filter_map(|(_, it)| Provenance::of(&it.model));
+        revisions
+            .chain(self.running())
+            .map(|it| it.stamp())
+            .chain(self.status.and_then(|it| it.deployed))
+            .max()
+    }
+
+    /// The fingerprint for which an attempt deploys nothing.
+    #[must_use]
+    pub fn unchanged_fingerprint(&self) -> Option<ContentHash> {
+        self.view.state.deployments().get(self.project)?;
+        self.last_deployed()
+            .filter(|(time, _)| self.record.forced <= *time)
+            .map(|(_, fingerprint)| fingerprint)
+    }
+
+    /// Its state.
+    #[must_use]
+    pub fn state(&self) -> SourceState<'a> {
+        let view = self.view;
+        match self.current_attempt().map(|status| &status.stage) {
+            _ if self.record.is_paused => SourceState::Paused,
+            None | Some(SourceStage::Preparing(_)) => SourceState::Preparing,
+            Some(SourceStage::AwaitingApproval(hash, changes)) => {
+                SourceState::AwaitingApproval(*hash, changes)
+            }
+            Some(SourceStage::Retrying(failures)) => SourceState::Retrying(failures),
+            Some(SourceStage::Failed(reason)) => SourceState::Failed(reason),
+            Some(SourceStage::Done) => {
+                if let Some(failure) = view.failed_rollout(self.project) {
+                    SourceState::RolloutFailed(failure)
+                } else if view.is_rolling_out_automatically(self.project) {
+                    SourceState::RollingOut
+                } else if let Some(failures) = self.poll.and_then(|poll| poll.failure.as_ref()) {
+                    SourceState::Retrying(failures)
+                } else if self.is_overridden() {
+                    SourceState::Overridden
+                } else {
+                    SourceState::Current
+                }
+            }
+        }
+    }
+
+    fn is_overridden(&self) -> bool {
+        let deployed = self.status.and_then(|status| status.deployed);
+        self.running().map(|it| it.stamp().1) != deployed.map(|(_, fingerprint)| fingerprint)
+    }
+}

@@ -1,0 +1,154 @@
+//! Rollouts that no user watches. If one service of such a version fails, the whole project is rolled back, whatever its
+//! `failure_action`.
+
+use std::sync::Arc;
+
+use fizz_cluster::state::{
+    Change, ClusterState, FailedRolloutRecord, ServiceRecord, Stage, Template,
+};
+use fizz_model::{ProjectName, ServiceKey};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{attempts::REASON_CHARS_MAX, provenance::read_key};
+use crate::{
+    NodeView, Now, ROLLOUT_ABORTED, Refusal, RollbackRequest,
+    deployments::rollout::{RollbackData, roll_back},
+    store::Store,
+};
+
+const KEY: &str = "x-automatic-rollout";
+
+/// A key of the model, which marks a version as automatic. Later versions may inherit the key, but not its number.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AutomaticRollout {
+    version: u64,
+    /// The last version that has not failed.
+    fallback: Option<u64>,
+    /// What it deploys, in words.
+    pub subject: String,
+}
+
+impl AutomaticRollout {
+    /// Reads it from the stored model of a version.
+    #[must_use]
+    pub fn of(model: &str, version: u64) -> Option<Self> {
+        read_key::<Self>(model, KEY).filter(|it| it.version == version)
+    }
+
+    fn current(state: &ClusterState, project: &ProjectName) -> Option<Self> {
+        let deployment = state.deployments().get(project).filter(|it| it.removal.is_none())?;
+        Self::of(&deployment.model, deployment.version)
+    }
+
+    /// Marks the model of a project's next version.
+    pub fn mark(view: &NodeView, project: &ProjectName, subject: String, model: &mut Value) {
+        let version = view.state.deployments().get(project).map(|it| it.version);
+        let is_unproven =
+            view.failed_rollout(project).is_some() || view.is_rolling_out_automatically(project);
+        let unproven = Self::current(&view.state, project).filter(|_| is_unproven);
+        let fallback = unproven.map_or(version, |it| it.fallback);
+        model[KEY] = json!(Self { version: version.unwrap_or(0) + 1, fallback, subject });
+    }
+
+    /// The services that it changes, each with its record and the template of this version.
+    fn changed_services<'a>(
+        &self,
+        state: &'a ClusterState,
+        project: &'a ProjectName,
+    ) -> impl Iterator<Item = (&'a ServiceKey, &'a ServiceRecord, &'a Template)> + use<'a> {
+        let revision = |version| {
+            state.revisions_of(project).filter(|(key, _)| Some(key.version) == version).last()
+        };
+        let (new, old) = (revision(Some(self.version)), revision(self.fallback));
+        state.services_of(project).filter_map(move |(key, record)| {
+            let template = new?.1.services.get(&key.service)?;
+            let is_kept = old
+                .and_then(|(_, it)| it.services.get(&key.service))
+                .is_some_and(|it| it.is_same(template));
+            (!is_kept && record.wants_containers()).then_some((key, &**record, template))
+        })
+    }
+}
+
+impl NodeView {
+    /// The failure of a project's automatic rollout, until the project has another version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failed_rollout(&self, project: &ProjectName) -> Option<&FailedRolloutRecord> {
+        let failure = self.state.failed_rollouts().get(project)?;
+        let version = self.state.deployments().get(project)?.version;
+        (version == failure.version + u64::from(failure.returned_to.is_some())).then_some(failure)
+    }
+
+    /// Whether the current version of a project is automatic, and some of its services are still being updated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_rolling_out_automatically(&self, project: &ProjectName) -> bool {
+        AutomaticRollout::current(&self.state, project).is_some_and(|rollout| {
+            let mut changed = rollout.changed_services(&self.state, project);
+            changed.any(|(_, record, _)| {
+                record.rollout.stage != Stage::Done || record.rollout.last_failure.is_some()
+            })
+        })
+    }
+
+    /// The version of an automatic rollout that fails, and why, unless that is recorded already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failing_rollout(&self, project: &ProjectName) -> Option<(u64, String)> {
+        let is_open = |service: &ServiceRecord| {
+            service.rollout.stage != Stage::Done || service.rollout.last_failure.is_some()
+        };
+        self.state.services_of(project).find(|(_, service)| is_open(service))?;
+        let rollout = AutomaticRollout::current(&self.state, project)
+            .filter(|_| self.failed_rollout(project).is_none())?;
+        let mut reasons =
+            rollout.changed_services(&self.state, project).filter_map(|(key, record, template)| {
+                let failure =
+                    record.rollout.last_failure.as_ref().filter(|(hash, _)| *hash == template.hash);
+                let stuck = self.stuck.get(key).filter(|_| record.rollout.stage != Stage::Done);
+                let reason = failure.map(|(_, reason)| reason).or(stuck)?;
+                (&**reason != ROLLOUT_ABORTED).then(|| format!("{}: {reason}", key.service))
+            });
+        Some((rollout.version, reasons.next()?))
+    }
+}
+
+/// Rolls a failed version back. Returns the record of its failure.
+pub(super) fn fail_rollout(
+    store: &mut Store,
+    project: &ProjectName,
+    version: u64,
+    reason: &str,
+    now: Now,
+) -> Result<Change, Refusal> {
+    let rollout =
+        AutomaticRollout::current(&store.state, project).filter(|it| it.version == version);
+    let rollout = rollout.ok_or_else(|| {
+        Refusal::Conflict(format!("`{project}` is no longer at version {version}"))
+    })?;
+    let mut reason: String = reason.chars().take(REASON_CHARS_MAX).collect();
+    let request = RollbackRequest {
+        project: project.clone(),
+        service: None,
+        version: rollout.fallback,
+        content: None,
+        if_version: Some(version),
+        dry_run: false,
+    };
+    let returned_to = rollout.fallback.filter(|_| {
+        let result = roll_back(store, &request, RollbackData::Keep, now);
+        result
+            .map_err(|refusal| reason = format!("{reason}; it can't be rolled back: {refusal}"))
+            .is_ok()
+    });
+    let record = FailedRolloutRecord {
+        time: now.wall,
+        version,
+        subject: rollout.subject,
+        reason,
+        returned_to,
+    };
+    Ok(Change::FailedRollout(project.clone(), Some(Arc::new(record))))
+}

@@ -1,0 +1,20 @@
+//! Deployments that the nodes begin by themselves: from the source of a project, or for a newer image
+//! (`docs/protocol/delivery.md`).
+
+mod attempts;
+mod automatic_rollouts;
+mod image_updates;
+mod provenance;
+mod requests;
+mod turns;
+mod webhooks;
+
+pub use attempts::{Source, SourceState, next_failure};
+pub use automatic_rollouts::AutomaticRollout;
+pub use image_updates::{FollowedImage, Hold, ImageUpdate, keep_updated_images, record_image};
+pub use provenance::{BuiltImage, Provenance};
+pub(crate) use requests::{change_source, pause_for_removal};
+pub use requests::{followers, variables_of};
+pub use webhooks::webhook_path;
+
+pub use crate::request::source::SourceRequest;

@@ -1,0 +1,268 @@
+//! Sources, from which the nodes deploy projects by themselves, and the variables of those projects.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Plan, SecretValue, text_enum::text_enum};
+
+text_enum! {
+    /// The state of a source.
+    pub enum SourceState {
+        #![non_exhaustive]
+        /// The project runs what the source has.
+        Current = "current",
+        /// A node fetches, loads, pulls or builds.
+        Preparing = "preparing",
+        /// The plan has changes to data that a user must approve.
+        AwaitingApproval = "awaiting_approval",
+        /// The services are being updated.
+        RollingOut = "rolling_out",
+        /// The repository or an image is unavailable. The nodes keep trying.
+        Retrying = "retrying",
+        /// The files are invalid, a build has failed, or the first rollout has.
+        Failed = "failed",
+        /// The rollout has failed, and the project has returned to an earlier version.
+        RolledBack = "rolled_back",
+        /// A user has rolled back or deployed another version. It stays until the source changes.
+        Overridden = "overridden",
+        /// Nothing is deployed.
+        Paused = "paused",
+    }
+}
+
+text_enum! {
+    /// What to do with a source.
+    pub enum SourceVerb {
+        #![non_exhaustive]
+        /// Look for a new commit now, and try a failed one again.
+        Sync = "sync",
+        /// Stop deploying.
+        Pause = "pause",
+        /// Deploy again.
+        Resume = "resume",
+        /// Approve the changes to data that wait.
+        Approve = "approve",
+    }
+}
+
+/// What a user sets for a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SourceSettings {
+    /// The URL of its Git repository. Absent if it is a pasted file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The branch that it follows. Without this and `tags`, it follows the default branch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub branch: Option<String>,
+    /// A pattern of tags, of which it follows the highest version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tags: Option<String>,
+    /// The paths of its Compose files in the repository. If empty, those with the default names.
+    pub files: Vec<String>,
+    /// The active profiles.
+    pub profiles: Vec<String>,
+    /// The folder on the nodes for relative paths that Git does not track. By default, the project's present folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+    /// Whether it may build, and give containers access to the nodes.
+    pub trusted: bool,
+    /// Whether nothing is deployed.
+    pub paused: bool,
+}
+
+/// A request to add or replace a source. It has no `Debug`, as it has credentials.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SetSource {
+    /// Its settings.
+    pub settings: SourceSettings,
+    /// The text of its Compose file, if it has no URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// For HTTP: `TOKEN` or `USER:TOKEN`. If absent, the repository keeps its token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// For SSH: the server's keys, each as `TYPE BASE64`. If empty, the repository keeps its keys, or the node asks the
+    /// server for them.
+    pub host_keys: Vec<String>,
+}
+
+/// The source of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct Source {
+    /// The project.
+    pub project: String,
+    /// What the user has set.
+    pub settings: SourceSettings,
+    /// When a user last changed it, or asked for a sync.
+    pub updated_ms: u64,
+    /// Its state.
+    pub state: SourceState,
+    /// The cause of its state, or the changes that wait for approval. It may have several lines.
+    pub detail: String,
+    /// The commit of the last attempt to deploy.
+    pub commit: Option<Commit>,
+    /// The commit that the project runs.
+    pub running: Option<Commit>,
+    /// The node of the last attempt.
+    pub node: Option<String>,
+    /// When that attempt began.
+    pub started_ms: Option<u64>,
+    /// The id by which a user approves the changes that wait.
+    pub approval: Option<String>,
+    /// For SSH: the public key that needs read access to the repository.
+    pub deploy_key: Option<String>,
+    /// For SSH: the type and the SHA-256 fingerprint of each pinned key of the server.
+    pub host_keys: Vec<String>,
+    /// The public key for which the repository's SOPS files must be encrypted.
+    pub age_recipient: Option<String>,
+}
+
+/// A commit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct Commit {
+    /// Its full id.
+    pub id: String,
+    /// The first line of its message. Empty until it is fetched.
+    pub subject: String,
+}
+
+/// A request to do something with a source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SourceAction {
+    /// What to do.
+    pub action: SourceVerb,
+    /// For `sync`: deploy even if nothing has changed since the last deployment.
+    #[serde(default)]
+    pub force: bool,
+    /// For `approve`: the `approval` of the source.
+    #[serde(default)]
+    pub approval: Option<String>,
+}
+
+/// A request for the plan of a source, with changes that are not stored.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[doc(hidden)]
+pub struct PlanSource {
+    /// A Compose file in place of the pasted one. With it, the project needs no source yet.
+    pub file: Option<String>,
+    /// With `file`: whether the source will be trusted.
+    pub trusted: bool,
+    /// Changes of variables. Null removes one.
+    pub variables: BTreeMap<String, Option<String>>,
+}
+
+/// What a deployment of a source would change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct SourcePlan {
+    /// The plan.
+    pub plan: Plan,
+    /// The commit that was planned.
+    pub commit: Option<Commit>,
+    /// The services whose images would be built.
+    pub builds: Vec<String>,
+    /// The warnings about the files, with their positions.
+    pub warnings: Vec<String>,
+}
+
+/// A part of the output of the last attempt to deploy a source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct SourceLog {
+    /// When the attempt began. Another time means another attempt, whose lines are counted from 0.
+    pub started_ms: u64,
+    /// The lines.
+    pub lines: Vec<String>,
+    /// The number of the next line, for `since`.
+    pub next: u64,
+}
+
+/// The text of a pasted Compose file.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct SourceFile {
+    /// The text.
+    pub file: String,
+}
+
+/// What a forge needs to report pushes.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct Webhook {
+    /// The URLs that reach it. Each is enough.
+    pub urls: Vec<String>,
+    /// The secret with which the forge signs its requests.
+    pub secret: String,
+}
+
+/// A variable of a project.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct Variable {
+    /// Its name.
+    pub name: String,
+    /// Its value, if that was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+}
+
+/// A request to change variables, all at once.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SetVariables {
+    /// The new values by name. Null removes a variable.
+    pub variables: BTreeMap<String, Option<String>>,
+}
+
+/// The sources and variables in a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SavedSources {
+    /// The sources by project.
+    pub projects: BTreeMap<String, SourceSettings>,
+    /// The pasted files by project.
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub files: BTreeMap<String, SecretValue>,
+    /// The repositories by URL.
+    pub repositories: BTreeMap<String, SavedRepositoryKeys>,
+    /// The variables by project and name.
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, String>>)]
+    pub variables: BTreeMap<String, BTreeMap<String, SecretValue>>,
+}
+
+impl SavedSources {
+    /// Whether the cluster had none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The keys of a Git repository in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct SavedRepositoryKeys {
+    /// The public half of its SSH key.
+    pub deploy_key: Option<String>,
+    /// The pinned keys of its SSH server.
+    pub host_keys: Vec<String>,
+    /// The public half of its age key.
+    pub age_recipient: String,
+    /// Its token, its private keys and the secret of its webhook, as JSON.
+    #[schema(value_type = String)]
+    pub credentials: SecretValue,
+}
