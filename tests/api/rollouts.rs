@@ -37,7 +37,7 @@ async fn the_placement_of_each_replica_is_explained() {
     let replicas = explanation["replicas"].as_array().unwrap();
     assert_eq!(replicas.len(), 2, "{explanation}");
     assert_eq!((&replicas[1]["slot"], &replicas[1]["node_name"]), (&json!(2), &json!("here")));
-    assert_eq!(replicas[1]["why"], "it is already there");
+    assert_eq!(replicas[1]["why"], "no other node is eligible");
     assert_eq!(replicas[1]["runs_on"], json!(["here"]));
     assert_eq!(
         (&explanation["nodes"][0]["name"], &explanation["with"]),

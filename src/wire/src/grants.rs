@@ -88,4 +88,7 @@ pub struct Access {
     /// When its access ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
+    /// Whether it may build images, and give containers access to the nodes.
+    #[serde(default)]
+    pub trusted: bool,
 }

@@ -131,8 +131,8 @@ pub use secrets::{
     SecretRotated, SecretsLock,
 };
 pub use services::{
-    Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
-    ServiceNode, ServiceVerb,
+    ActionPlan, Cron, FailedChange, PlannedContainer, RolloutStage, Service, ServiceAction,
+    ServiceIntent, ServiceMode, ServiceNode, ServiceVerb,
 };
 pub use sources::{
     Commit, PlanSource, SavedRepositoryKeys, SavedSources, SetSource, SetVariables, Source,

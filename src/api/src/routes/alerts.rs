@@ -147,6 +147,8 @@ fn to_wire(subject: &str, record: &SilenceRecord) -> wire::Silence {
 
 /// A token for some projects may silence those, and their services.
 fn require_right(app: &App, subject: &str) -> ApiResult<()> {
+    let subject =
+        ["image:", "source:"].iter().find_map(|it| subject.strip_prefix(it)).unwrap_or(subject);
     let project = subject.split_once('/').map_or(subject, |(project, _)| project);
     if app.is_visible(project) { Ok(()) } else { app.require_all_projects("this silence") }
 }

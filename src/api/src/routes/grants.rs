@@ -49,6 +49,7 @@ pub(super) async fn own(
         role: caller.map_or(AccessRole::Admin, |caller| caller.grant.role).into(),
         projects: app.projects.patterns().map(ToString::to_string).collect(),
         expires_ms: caller.map(|caller| caller.grant.expires.0),
+        trusted: caller.is_none_or(|caller| caller.grant.trusted),
     })
 }
 

@@ -21,6 +21,7 @@ mod deployments;
 mod doctor;
 mod dns_providers;
 mod reboot;
+mod action_plans;
 mod registries;
 pub(crate) mod sources;
 mod variables;
@@ -90,6 +91,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(http());
     table.extend(addresses::routes());
     table.extend(dns_providers::routes());
+    table.extend(action_plans::routes());
     table.extend(sources::routes());
     table.extend(variables::routes());
     table.extend(registries::routes());

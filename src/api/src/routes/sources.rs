@@ -228,7 +228,11 @@ async fn act(
     PathParams(project): PathParams<String>,
     extract::Json(payload): extract::Json<wire::SourceAction>,
 ) -> ApiResult<Json<wire::Source>> {
-    let project = controlled_project(&app, trust, &project)?;
+    // These deploy nothing but what was pushed.
+    let is_harmless =
+        [SourceVerb::Sync, SourceVerb::Pause].contains(&payload.action) && !payload.force;
+    let project =
+        controlled_project(&app, if is_harmless { Trust::Trusted } else { trust }, &project)?;
     let request = match payload.action {
         SourceVerb::Sync => SourceRequest::Sync { force: payload.force },
         SourceVerb::Pause => SourceRequest::Pause(true),
@@ -286,12 +290,11 @@ struct LogQuery {
 
 async fn log(
     State(app): State<App>,
-    trust: Trust,
     scope: Scope,
     PathParams(project): PathParams<String>,
     QueryParams(LogQuery { since }): QueryParams<LogQuery>,
 ) -> ApiResult<Json<wire::SourceLog>> {
-    let project = controlled_project(&app, trust, &project)?;
+    let project = parse_project(&project)?;
     let view = app.backend.view();
     let source = view.source(&project).ok_or_else(|| no_source(&project))?;
     let Some(status) = source.status else { return Ok(Json(wire::SourceLog::default())) };

@@ -1,15 +1,18 @@
 //! `/v1/volume-backups`: makes, lists, restores and removes backups of volumes, on the node that has the data.
 //!
-//! Only administrators may use these routes, as requests name paths of nodes and servers that nodes connect to.
+//! Requests may name paths of nodes and servers that nodes connect to, which is for administrators. The role `deploy` may
+//! only list and restore the backups that a project has configured.
 
 use axum::{
+    Extension,
     body::Body,
     extract::State,
     http::header,
     response::{IntoResponse, Response},
 };
+use fizz_cluster::access::{Target, authorize};
 use fizz_model::{
-    NodeId,
+    AccessRole, NodeId,
     spec::{BackupCredential, BackupRepository, S3Options},
 };
 use fizz_node::{BackupSource, NodeView};
@@ -21,10 +24,11 @@ use tokio::sync::oneshot;
 use crate::{
     app::App,
     extract::{JSON, Json},
+    guard::Authenticated,
     lookup, member,
     problem::{ApiError, ApiResult},
     render::protection::protections,
-    rights::ADMIN,
+    rights::{ADMIN, RouteScope::Cluster, deploy},
     table::Route,
     volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply},
 };
@@ -42,7 +46,7 @@ const NAME_CHARS_MAX: usize = 64;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(CREATE, ADMIN, overview)
+        Route::get(CREATE, deploy(Cluster), overview)
             .summary("Lists the volumes and paths that have backups configured, or that are lost")
             .list_response::<wire::VolumeProtection>("Volumes and paths"),
         Route::post(CHECK, ADMIN, check)
@@ -53,11 +57,11 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Backs up a volume or path with restic, and responds when the backup is complete")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackedUp>("200", "The backup"),
-        Route::post(LIST, ADMIN, list)
+        Route::post(LIST, deploy(Cluster), list)
             .summary("Lists the backups of a volume or path, oldest first")
             .json_body::<VolumeBackupRequest>()
             .list_response::<wire::VolumeSnapshot>("Backups"),
-        Route::post(RESTORE, ADMIN, restore)
+        Route::post(RESTORE, deploy(Cluster), restore)
             .summary("Restores a volume or path that no running container uses, and sets its current data aside")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeRestored>("200", "The backup, and the location of the previous data"),
@@ -93,8 +97,10 @@ async fn create(
 
 async fn list(
     State(app): State<App>,
+    caller: Option<Extension<Authenticated>>,
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
+    require_configured(&app, caller.as_deref(), &request)?;
     refuse_restore_fields(&request)?;
     let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
     run(&app, node, LIST, request, BackupAction::List).await
@@ -102,8 +108,10 @@ async fn list(
 
 async fn restore(
     State(app): State<App>,
+    caller: Option<Extension<Authenticated>>,
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
+    require_configured(&app, caller.as_deref(), &request)?;
     let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
     let snapshot = request.snapshot.clone().filter(|id| id != LATEST);
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
@@ -119,6 +127,45 @@ async fn remove(
     };
     let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
     run(&app, node, REMOVE, request, |reply| BackupAction::Remove { snapshot, reply }).await
+}
+
+/// Fails unless the caller is an administrator, or asks only about the configured backups of data, where it is.
+fn require_configured(
+    app: &App,
+    caller: Option<&Authenticated>,
+    request: &VolumeBackupRequest,
+) -> ApiResult<()> {
+    let Some(caller) = caller.filter(|caller| caller.grant.role < AccessRole::Admin) else {
+        return Ok(());
+    };
+    let VolumeBackupRequest {
+        volume,
+        node,
+        repository,
+        secrets,
+        from,
+        s3_region,
+        s3_bucket_lookup,
+        ..
+    } = request;
+    let view = app.backend.view();
+    let node = node
+        .as_deref()
+        .map(|text| lookup::node(&view, text))
+        .transpose()?
+        .map(|(id, _)| view.name_of(id));
+    let is_configured = protections(&view).iter().any(|it| {
+        it.volume == *volume
+            && it.repository.is_some()
+            && node.iter().all(|node| it.nodes.contains(node))
+    });
+    let is_plain = secrets.is_empty()
+        && [repository, from, s3_region, s3_bucket_lookup].iter().all(|it| it.is_none());
+    if is_configured && is_plain {
+        return Ok(());
+    }
+    let denied = authorize(&caller.grant, AccessRole::Admin, Target::Cluster);
+    denied.map_err(|why| ApiError::Denied { token: caller.name.clone(), why })
 }
 
 fn check_name(name: &str) -> ApiResult<()> {

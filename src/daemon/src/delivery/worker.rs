@@ -17,9 +17,9 @@ use std::{
 };
 
 use fizz_client::{
-    Client, DeployOptions, Error, Notice, Notifier, Project,
+    Client, DeployOptions, Error, Notice, Notifier, PlannedDeployment, Project,
     context::choice::DaemonChoice,
-    deploy::prepare,
+    deploy::{forget_images, plan_with_files, prepare},
     error::problem_lines,
     images::{
         build_inputs::build_inputs,
@@ -182,8 +182,9 @@ async fn deploy(
         Client::new(&DaemonChoice::Host(format!("unix://{}", job.socket)), Some(notifier))?;
     let options = DeployOptions { remove_orphans: true, ..DeployOptions::default() };
     let planned = fizz_client::plan(&client, &project, &options).await?;
-    let mut plan = planned.plan.clone();
-    fizz_client::deploy::forget_images(&mut plan, |service| kept.contains_key(service));
+    let mut plan = plan_with(&client, &project, &planned, &kept).await?;
+    // Without trust a build is refused, and so would be its image.
+    plan.errors.retain(|error| job.is_trusted || !is_about_built_image(&project, &error.path));
     let warnings =
         [&project.warnings, planned.ignored_keys(), &project.locate_warnings(&plan.warnings)]
             .map(problem_lines);
@@ -235,6 +236,27 @@ fn select_builds(
         }
     }
     kept
+}
+
+/// The plan with the images that are kept. Their names may belong to builds that were never deployed.
+async fn plan_with(
+    client: &Client,
+    project: &Project,
+    planned: &PlannedDeployment<'_>,
+    kept: &BTreeMap<String, String>,
+) -> Result<Plan, Error> {
+    if kept.is_empty() {
+        return Ok(planned.plan.clone());
+    }
+    let mut request = planned.request.clone();
+    request.images.extend(kept.clone());
+    let mut plan = plan_with_files(client, project, &mut request).await?;
+    forget_images(&mut plan, |name| planned.services_to_build().iter().any(|it| it == name));
+    Ok(plan)
+}
+
+fn is_about_built_image(project: &Project, path: &[String]) -> bool {
+    matches!(path, [_, service, key] if key == "image" && project.build_of(service).is_some())
 }
 
 fn with_trust_hint(job: &Job, project: &Project, error: Error) -> Error {

@@ -9,3 +9,4 @@ pub(super) mod prefetch;
 pub(super) mod rebalance;
 pub(super) mod services;
 pub(super) mod spreading;
+mod original_reason;

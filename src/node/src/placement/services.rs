@@ -19,6 +19,7 @@ use fizz_scheduler::{
 use super::{
     data_waits::{nodes_for, take_waiting, used_anonymous_volumes},
     inputs::{NewReplicas, PlacementInput, existing_containers, placement_group, placement_inputs},
+    original_reason::OriginalReasons,
 };
 use crate::{
     Now, PlacementExplanation, Placements, Refusal, Response,
@@ -273,10 +274,20 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
     let mut response = PlacementExplanation::default();
     let assignments =
         placement.assignments.iter().filter(|assignment| assignment.service == key.service);
+    let explanations = scheduler::explain(
+        &request_group,
+        &key.service,
+        store.node_cache.nodes(),
+        store.containers.usage(),
+    );
+    let eligible: Vec<NodeId> =
+        explanations.iter().filter(|it| it.rejections.is_empty()).map(|it| it.node).collect();
+    let origins = OriginalReasons::new(store, key, &request_group, eligible);
     let pinned: Vec<(Slot, NodeId)> = used_anonymous_volumes(store, key).collect();
     let reason =
         |replica: &scheduler::Assignment| match pinned.contains(&(replica.slot, replica.node)) {
             true => HAS_ANONYMOUS_DATA.to_owned(),
+            false if replica.reason == scheduler::PlacementReason::Kept => origins.of(replica),
             false => replica.reason.to_string(),
         };
     response.assignments = assignments
@@ -292,12 +303,6 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         response.unplaced.push((replica.slot, replica.reason.to_string()));
         response.waits_for_data = Some(replica.reason.to_string());
     }
-    let explanations = scheduler::explain(
-        &request_group,
-        &key.service,
-        store.node_cache.nodes(),
-        store.containers.usage(),
-    );
     let describe = |rejection: &Rejection| rejection.describe_for(key);
     response.nodes = explanations
         .iter()

@@ -2,7 +2,7 @@
 
 use fizz_cluster::state::{
     FailedRolloutRecord, Failures, PollRecord, SecretPath, SourceRecord, SourceSecret, SourceStage,
-    SourceStatusRecord,
+    SourceStatusRecord, Stage,
 };
 use fizz_compose::diff::template_hash;
 use fizz_model::{ContentHash, Millis, ProjectName, WallTime};
@@ -201,7 +201,7 @@ impl<'a> Source<'a> {
             Some(SourceStage::Done) => {
                 if let Some(failure) = view.failed_rollout(self.project) {
                     SourceState::RolloutFailed(failure)
-                } else if view.is_rolling_out_automatically(self.project) {
+                } else if view.is_rolling_out_automatically(self.project) || self.is_returning() {
                     SourceState::RollingOut
                 } else if let Some(failures) = self.poll.and_then(|poll| poll.failure.as_ref()) {
                     SourceState::Retrying(failures)
@@ -212,6 +212,17 @@ impl<'a> Source<'a> {
                 }
             }
         }
+    }
+
+    /// Whether a rollback is still in progress. A commit that reverts a failed one changes no service.
+    fn is_returning(&self) -> bool {
+        let mut services = self.view.state.services_of(self.project);
+        !self.is_overridden()
+            && services.any(|(key, it)| {
+                [Stage::Progressing, Stage::RollingBack].contains(&it.rollout.stage)
+                    && it.wants_containers()
+                    && !self.view.stuck.contains_key(key)
+            })
     }
 
     fn is_overridden(&self) -> bool {

@@ -1,8 +1,8 @@
-//! The audit trail.
+//! The audit trail. The role `deploy` reads only the entries about its projects, without the addresses of callers.
 
-use axum::{Json, extract::State, http::HeaderMap};
+use axum::{Extension, Json, extract::State, http::HeaderMap};
 use fizz_history::Selection;
-use fizz_model::{ProjectName, WallTime};
+use fizz_model::{AccessRole, ProjectName, WallTime};
 use fizz_wire::{AuditEntry, AuditPage, Revision};
 
 use super::query::{HistoryQuery, PAGE_LENGTH, gather, member_path};
@@ -10,6 +10,7 @@ use crate::{
     app::App,
     extract::QueryParams,
     fan_out::{self, Scope},
+    guard::Authenticated,
     problem::ApiResult,
 };
 
@@ -21,6 +22,7 @@ const REQUEST_TIME_MAX_MS: u64 = 5 * 60_000;
 pub(super) async fn list(
     State(app): State<App>,
     scope: Scope,
+    caller: Option<Extension<Authenticated>>,
     QueryParams(query): QueryParams<HistoryQuery>,
 ) -> ApiResult<(HeaderMap, Json<AuditPage>)> {
     let selection = query.selection(&app)?;
@@ -41,6 +43,13 @@ pub(super) async fn list(
         pages.into_iter().flat_map(|page| page.entries).filter(is_selected).collect();
     entries.sort_by(|a, b| (a.at_ms, &a.id).cmp(&(b.at_ms, &b.id)));
     entries.dedup_by(|a, b| a.id == b.id);
+    if caller.is_some_and(|caller| caller.grant.role < AccessRole::Admin) {
+        entries.retain_mut(|entry| {
+            entry.caller.address = None;
+            entry.versions.retain(|project, _| app.is_visible(project));
+            entry.project.as_ref().is_some_and(|project| app.is_visible(project))
+        });
+    }
     Ok((warnings, Json(AuditPage { entries, next_ms })))
 }
 
@@ -82,7 +91,7 @@ pub(in crate::routes) async fn add_callers(
             }
         }
     }
-    // The address is for administrators, who can read the audit trail.
+    // The address is for administrators.
     revisions
         .iter_mut()
         .filter_map(|revision| revision.caller.as_mut())

@@ -47,7 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Shows the past resource usage of services or nodes")
             .query::<usage::UsageQuery>()
             .response::<wire::UsageHistory>("200", "A series for each service or node"),
-        Route::get(audit::PATH, ADMIN, audit::list)
+        Route::get(audit::PATH, crate::rights::deploy(Filtered), audit::list)
             .summary("Lists who changed what, from where, and with which result")
             .query::<HistoryQuery>()
             .response::<wire::AuditPage>("200", "A page of the audit trail"),
