@@ -15,7 +15,7 @@ GET = ("wget", "-qO-", "http://127.0.0.1/")
 
 @dataclass(frozen=True)
 class Version:
-    """What differs between the files that the operator deploys. The texts are those of `catalogue.SHOP_SETUP`."""
+    """What differs between the files that the operator deploys. Most texts are those of `catalogue.SHOP_SETUP`."""
 
     repository: str
     standby: str
@@ -30,6 +30,7 @@ class Version:
     database_revision: int = 1
     mount: str = DATA_PATH
     migration_status: int = 0
+    web_crashes: bool = False
     webs: int = 2
     members: int = 3
 
@@ -39,6 +40,7 @@ class Version:
 
 def compose_file(version: Version, engine: str) -> dict:
     client = {"DATABASE_HOST": version.database, "VERSION": str(version.number)}
+    crash = {"command": ["sh", "-c", "exit 1"]} if version.web_crashes else {}
     services = {
         version.database: database(version, engine),
         "migrate": {
@@ -48,7 +50,7 @@ def compose_file(version: Version, engine: str) -> dict:
             "stop_signal": "SIGKILL",
             "x-fizz": {"job": {"retries": 0}},
         },
-        "web": server("web", version) | {
+        "web": server("web", version) | crash | {
             "environment": client,
             "secrets": ["token"],
             "expose": [80],
@@ -101,7 +103,7 @@ def protection(version: Version) -> dict:
     backup = {"to": version.repository, "keep": {"daily": 7, "weekly": 4}, "secrets": {"password": "backup_password"}}
     schedule = {"schedule": "*/5 * * * *"} if version.backups == "scheduled" else {}
     standby = {} if version.standby == "none" else {"standby": {"copies": 1, "every": version.standby}}
-    return {"backup": backup | schedule} | standby
+    return ({} if version.backups == "none" else {"backup": backup | schedule}) | standby
 
 
 def server(kind: str, version: Version) -> dict:

@@ -1,4 +1,4 @@
-"""The machines: three nodes, and a fourth machine outside the cluster for the customer, the pager and the backups."""
+"""The machines: three nodes, and a fourth machine outside the cluster for the customer, the pager, backups and Git."""
 
 import ctypes
 import itertools

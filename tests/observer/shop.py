@@ -15,6 +15,7 @@ from lab import NODES, OUTSIDE, Lab
 from ledger import Contents
 from members import Members
 from servers import Program, Servers
+from source import Source
 from writes import Failure, Writes
 
 BACKUP_PORT = 8000
@@ -33,6 +34,7 @@ class Shop(Installation):
         self.members = Members(self.cluster, self.servers, self.version)
         self.writes = Writes(judge, self.cluster, self.customer, self.pager)
         self.ledger = self.writes.ledger
+        self.source = Source(self, engine)
 
     def first_version(self, setup: dict[str, str]) -> Version:
         """Leaves out the keys that this release does not know."""
@@ -72,6 +74,8 @@ class Shop(Installation):
         self.judge.spawn(self.truth.watch)
 
     def write_file(self, version: Version) -> None:
+        # `fizz up` refuses a project that follows a repository.
+        self.source.pause()
         (self.lab.dir / "compose.yaml").write_text(json.dumps(compose_file(version, self.engine), indent=2))
 
     def prepare_step(self) -> None:

@@ -140,5 +140,7 @@ def unreachable(shop: Shop, port: int) -> Iterator[None]:
     table = f"inet port{port}"
     chain = f"chain input {{ type filter hook input priority 0; tcp dport {port} tcp flags & syn == 0 drop; }}"
     shop.lab.act_on(OUTSIDE, "nft", f"table {table} {{ {chain}; }}")
-    yield
-    shop.lab.act_on(OUTSIDE, "nft", f"delete table {table}")
+    try:
+        yield
+    finally:
+        shop.lab.act_on(OUTSIDE, "nft", f"delete table {table}")

@@ -31,6 +31,7 @@ def down(shop: Shop) -> None:
 @step(1)
 def down_with_volumes(shop: Shop) -> None:
     """Deletes the shop's data, but not that of a profile that is not active."""
+    shop.edit_file(shop.version)
     shop.fizz.must("--profile", "archive", "up", "--wait")
     archive = next(it["node_name"] for it in shop.cluster.volumes() if it["name"] == ARCHIVE_VOLUME)
     shop.plan_outage()

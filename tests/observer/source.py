@@ -1,0 +1,107 @@
+"""The shop's source: the commits that the operator pushes, and what Fizz says that it has done with them."""
+
+import json
+import re
+from functools import cached_property
+
+from application import PROJECT, Version, compose_file
+from command_line import Refused, Result
+from forge import Forge
+from installation import Installation
+from judge import Violation
+
+# The nodes are still at work in these states.
+BUSY = ("preparing", "rolling_out", "retrying")
+PROBLEMS = ("source_failing", "rollout_failed")
+
+
+class Source:
+    def __init__(self, shop: Installation, engine: str) -> None:
+        self.shop = shop
+        self.fizz = shop.fizz
+        self.engine = engine
+        self.is_followed = False
+        # The newest commit.
+        self.commit = ""
+
+    @cached_property
+    def forge(self) -> Forge:
+        """It starts with the first step that needs it."""
+        return Forge(self.shop.lab, self.shop.judge)
+
+    def follow(self) -> None:
+        """Lets the shop follow a repository that has the running version. It does so until the next `fizz up`."""
+        self.push(self.shop.version)
+        self.is_followed = True
+        state = self.listing().get("state")
+        if state is None:
+            self.fizz.must("git", "add", self.forge.url, "--branch", "main", "-p", PROJECT, "--trusted")
+        else:
+            self.fizz.must("git", "resume" if state == "paused" else "sync", PROJECT)
+        if self.listing().get("state") == "overridden":
+            self.fizz.must("git", "sync", PROJECT, "--force")
+        self.expect_state("current")
+
+    def pause(self) -> None:
+        if self.is_followed:
+            self.is_followed = self.fizz.attempt("git", "pause", PROJECT).status != 0
+
+    def push(self, version: Version) -> None:
+        """A variable can override the number. Each version has its own, so that none that is left affects a later one."""
+        text = json.dumps(compose_file(version, self.engine), indent=2)
+        text = text.replace(f'"VERSION": "{version.number}"', f'"VERSION": "${{{variable(version)}:-{version.number}}}"')
+        self.push_file("compose.yaml", text, f"version {version.number}")
+
+    def push_file(self, file: str, text: str, subject: str) -> None:
+        self.commit = self.forge.push(file, text, subject)
+
+    def sync(self) -> Result:
+        return self.fizz.attempt("git", "sync", PROJECT)
+
+    def webhook(self) -> tuple[str, str]:
+        """The URL and the secret."""
+        text = self.fizz.must("git", "webhook", PROJECT).stdout
+        return re.search(r"http\S+", text)[0], re.search(r"Secret: +(\S+)", text)[1]
+
+    def listing(self, node: str = "") -> dict:
+        return next((it for it in self.fizz.query("git", "ls", node=node) or [] if it["project"] == PROJECT), {})
+
+    def outcome(self, node: str = "") -> str | None:
+        """The state, once the nodes are done with the newest commit."""
+        listing = self.listing(node)
+        is_done = (listing.get("commit") or {}).get("id") == self.commit and listing["state"] not in BUSY
+        return listing["state"] if is_done else None
+
+    def expect_state(self, *states: str) -> str:
+        """Waits until all nodes report the same one of these states for the newest commit, and returns it."""
+        seen = {}
+
+        def is_reached() -> bool:
+            seen.update({node: self.outcome(node) for node in self.fizz.nodes})
+            return any(set(seen.values()) == {state} for state in states)
+
+        if not self.shop.judge.wait(is_reached, interval=1):
+            listed = " ".join(self.fizz.ask("git", "ls").text.split())
+            raise Violation(5, f"commit {self.commit[:7]} does not become {' or '.join(states)}, but {seen}: {listed}")
+        return seen[self.fizz.nodes[0]]
+
+    def history(self) -> list[dict]:
+        result = self.fizz.ask("-p", PROJECT, "history", "-o", "json")
+        if result.status != 0:
+            raise Refused(str(result))
+        return json.loads(result.stdout)
+
+    def deployments(self) -> list[int]:
+        """The versions that deploy the newest commit."""
+        return sorted({it["version"] for it in self.history() if it.get("automatic") == f"commit {self.commit[:7]}"})
+
+    def problems(self) -> list[str]:
+        return [it["kind"] for it in self.shop.cluster.problems() if it["kind"] in PROBLEMS]
+
+    def expect_problem(self, kind: str) -> None:
+        complaint = f"commit {self.commit[:7]} is not deployed, and `fizz status` has no problem of the kind {kind}"
+        self.shop.judge.expect(3, lambda: kind in self.problems(), complaint)
+
+
+def variable(version: Version) -> str:
+    return f"VERSION_{version.number}"
