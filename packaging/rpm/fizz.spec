@@ -18,6 +18,8 @@ License: Apache-2.0
 Requires: nftables
 Requires: systemd
 Recommends: (docker-ce or moby-engine or podman)
+Recommends: git-core
+Recommends: openssh-clients
 Recommends: restic
 Recommends: rsync
 # The line of fizz.sysusers in Base64. RPM 4.19 and newer generate this, and create the group from it.

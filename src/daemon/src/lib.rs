@@ -38,6 +38,7 @@ mod http;
 pub mod identity;
 mod images;
 mod listeners;
+mod lock;
 mod members;
 mod mesh;
 mod node_handle;

@@ -1,6 +1,12 @@
 //! Runs `git` and SSH's tools for a daemon: as `nobody`, with limits, and with the credentials of one repository.
 
-use std::{fs, io, os::unix::fs::chown, path::Path, time::Duration};
+use std::{
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::{PermissionsExt, chown},
+    path::Path,
+    time::Duration,
+};
 
 use fizz_model::git::GitUrl;
 use nix::sys::{
@@ -12,7 +18,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::{EXPORT_BYTES_MAX, Git, GitError, process};
+use crate::{
+    error::{EXPORT_BYTES_MAX, GitError},
+    process,
+};
 
 /// The id of the user `nobody` and of its group.
 pub const NOBODY: u32 = 65_534;
@@ -45,43 +54,39 @@ pub struct Credentials<'a> {
     pub host_keys: &'a [String],
 }
 
-impl Git {
-    /// Runs `git` as `nobody`, who must own the directory of an export. This process must be root. The credentials are in a
-    /// directory of [`MEMORY`] whose name begins with `prefix`.
-    pub fn confined(
-        url: &GitUrl,
-        credentials: Credentials<'_>,
-        prefix: &str,
-    ) -> Result<Self, GitError> {
-        let home = new_home(prefix)?;
-        let write = |name: &str, text: &str| {
-            let path = home.path().join(name);
-            fs::write(&path, text)?;
-            fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
-            chown(&path, Some(NOBODY), Some(NOBODY))
-        };
-        write(".gitconfig", SETTINGS)?;
-        if let Some(((scheme, server), token)) = url.http_server().zip(credentials.token) {
-            let (user, token) = token.split_once(':').unwrap_or(("x-access-token", token));
-            let [user, token] =
-                [user, token].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
-            write(".git-credentials", &format!("{scheme}://{user}:{token}@{server}\n"))?;
-        }
-        if let Some(((host, port), key)) = url.ssh_server().zip(credentials.private_key) {
-            write("key", key)?;
-            let name = if port == 22 { host.to_owned() } else { format!("[{host}]:{port}") };
-            let lines: Vec<String> =
-                credentials.host_keys.iter().map(|key| format!("{name} {key}\n")).collect();
-            write("known_hosts", &lines.concat())?;
-        }
-        // Only now may another process of that user put links there.
-        chown(home.path(), Some(NOBODY), Some(NOBODY))?;
-        Ok(Self { home: Some(home) })
+/// A home directory with the credentials of a repository.
+pub(crate) fn home_with(
+    url: &GitUrl,
+    credentials: Credentials<'_>,
+    prefix: &str,
+) -> io::Result<TempDir> {
+    let home = new_home(prefix)?;
+    let write = |name: &str, text: &str| {
+        let path = home.path().join(name);
+        fs::write(&path, text)?;
+        fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+        chown(&path, Some(NOBODY), Some(NOBODY))
+    };
+    write(".gitconfig", SETTINGS)?;
+    if let Some(((scheme, server), token)) = url.http_server().zip(credentials.token) {
+        let (user, token) = token.split_once(':').unwrap_or(("x-access-token", token));
+        let [user, token] = [user, token].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+        write(".git-credentials", &format!("{scheme}://{user}:{token}@{server}\n"))?;
     }
+    if let Some(((host, port), key)) = url.ssh_server().zip(credentials.private_key) {
+        write("key", key)?;
+        let name = if port == 22 { host.to_owned() } else { format!("[{host}]:{port}") };
+        let lines: Vec<String> =
+            credentials.host_keys.iter().map(|key| format!("{name} {key}\n")).collect();
+        write("known_hosts", &lines.concat())?;
+    }
+    // Only now may another process of that user put links there.
+    chown(home.path(), Some(NOBODY), Some(NOBODY))?;
+    Ok(home)
 }
 
 fn new_home(prefix: &str) -> io::Result<TempDir> {
-    let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    let permissions = Permissions::from_mode(0o700);
     tempfile::Builder::new().prefix(prefix).permissions(permissions).tempdir_in(MEMORY)
 }
 

@@ -4,12 +4,15 @@
 
 #[cfg(target_os = "linux")]
 mod confined;
+mod error;
 mod process;
 
 use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
 
 #[cfg(target_os = "linux")]
 pub use confined::{Credentials, MEMORY, NOBODY, generate_deploy_key, scan_host_keys};
+pub use error::GitError;
+use error::{EXPORT_BYTES_MAX, EXPORT_FILES_MAX};
 use fizz_model::git::GitUrl;
 use tokio::{process::Command, time::sleep};
 use walkdir::WalkDir;
@@ -18,31 +21,8 @@ use walkdir::WalkDir;
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// The most bytes and files of an export, with what Git stores for it.
-const EXPORT_BYTES_MAX: u64 = 1 << 30;
-const EXPORT_FILES_MAX: usize = 200_000;
-
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SUBJECT_CHARS_MAX: usize = 100;
-
-/// Why a repository could not be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum GitError {
-    /// A program has failed, which may pass.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The commit exceeds the limits.
-    #[error(
-        "the commit has more than 1 GiB or {EXPORT_FILES_MAX} files; move the project to a smaller repository"
-    )]
-    TooLarge,
-}
-
-impl From<io::Error> for GitError {
-    fn from(error: io::Error) -> Self {
-        Self::Unavailable(format!("can't prepare a folder for git: {error}"))
-    }
-}
 
 /// An exported commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +41,17 @@ pub struct Git {
 }
 
 impl Git {
+    /// Runs `git` as `nobody`, who must own the directory of an export. This process must be root. The credentials are in a
+    /// directory of [`MEMORY`] whose name begins with `prefix`.
+    #[cfg(target_os = "linux")]
+    pub fn confined(
+        url: &GitUrl,
+        credentials: Credentials<'_>,
+        prefix: &str,
+    ) -> Result<Self, GitError> {
+        Ok(Self { home: Some(confined::home_with(url, credentials, prefix)?) })
+    }
+
     fn command(&self, directory: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new("git");
         #[cfg(target_os = "linux")]

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::GitError;
+use crate::error::GitError;
 
 /// The longest output, which is enough for about 100,000 references.
 const OUTPUT_BYTES_MAX: u64 = 8 << 20;
@@ -63,6 +63,9 @@ pub(crate) async fn run(
     drop(group);
     match status.success() {
         true => Ok(output),
+        false if errors.lines().any(|it| it.starts_with("fatal: transport '")) => {
+            Err(GitError::Transport)
+        }
         false if errors.trim().is_empty() => Err(failed(status.to_string())),
         false => Err(failed(summary(&errors))),
     }

@@ -1,5 +1,5 @@
-//! The bounds on what clients and backends can make the HTTP proxy hold or wait for. `docs/guide/http-proxy.md` lists
-//! them for users.
+//! The bounds on what clients and backends can make the HTTP proxy hold or wait for. `docs/guide/http-proxy.md` and
+//! `docs/protocol/http.md` list them.
 
 use std::time::Duration;
 

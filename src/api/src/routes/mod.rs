@@ -23,6 +23,7 @@ mod dns_providers;
 mod reboot;
 mod action_plans;
 mod registries;
+mod source_access;
 pub(crate) mod sources;
 mod variables;
 mod events;

@@ -5,22 +5,23 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use fizz_cluster::state::{
-    RepositoryRecord, SOURCES, SealedSecret, SecretPath, SourceRecord, SourceSecret,
-};
+use fizz_cluster::state::{RepositoryRecord, SealedSecret, SourceRecord, SourceSecret};
 use fizz_model::{
     ContentHash, ProjectName,
     git::{GitUrl, default_folder},
 };
 use fizz_node::{
-    NodeView, Refusal, Request,
+    NodeView,
     sources::{SourceRequest, followers, webhook_path},
 };
 use fizz_wire::{self as wire, SourceVerb};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::variables::check_variables;
+use super::{
+    source_access::{controlled_project, open, refused, seal, send},
+    variables::check_variables,
+};
 use crate::{
     app::App,
     confinement::{Trust, require_confined_project},
@@ -99,19 +100,6 @@ fn show(app: &App, project: &ProjectName) -> ApiResult<Json<wire::Source>> {
 
 fn no_source(project: &ProjectName) -> ApiError {
     ApiError::NotFound { kind: "source", name: project.to_string() }
-}
-
-/// Parses the name of a project whose source the client may control. Whoever controls a trusted one is root on the nodes.
-pub(super) fn controlled_project(app: &App, trust: Trust, project: &str) -> ApiResult<ProjectName> {
-    let project = parse_project(project)?;
-    let view = app.backend.view();
-    view.state
-        .supports(SOURCES)
-        .map_err(|error| refused(error.to_string(), "run `fizz cluster upgrade`"))?;
-    if view.state.sources().get(&project).is_some_and(|source| source.is_trusted) {
-        trust.require_trusted("a trusted source")?;
-    }
-    Ok(project)
 }
 
 fn existing(view: &NodeView, project: &ProjectName) -> ApiResult<SourceRecord> {
@@ -358,32 +346,6 @@ async fn webhook(
     Ok(Json(wire::Webhook { urls: urls.collect(), secret }))
 }
 
-pub(super) fn seal(app: &App, secret: SourceSecret, text: &str) -> ApiResult<SealedSecret> {
-    let sealed = (app.backend.seal)(&SecretPath::Source(secret), text.as_bytes());
-    sealed.map_err(|why| ApiError::Encryption { name: "source".to_owned(), why })
-}
-
-pub(super) fn open(app: &App, secret: SourceSecret) -> ApiResult<Option<String>> {
-    let opened = app.backend.cluster.open_secret(&SecretPath::Source(secret));
-    let opened = opened.map_err(|why| ApiError::Encryption { name: "source".to_owned(), why })?;
-    Ok(opened.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-pub(super) async fn send(
-    app: &App,
-    project: &ProjectName,
-    request: SourceRequest,
-) -> ApiResult<()> {
-    match app.send_change(Request::Source(project.clone(), Box::new(request))).await {
-        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(refused(why, "")),
-        result => result.map(drop),
-    }
-}
-
 fn invalid(why: String) -> ApiError {
     ApiError::Invalid(vec![why])
-}
-
-fn refused(detail: String, hint: &str) -> ApiError {
-    ApiError::Hinted { detail, hint: hint.to_owned() }
 }

@@ -7,7 +7,7 @@ use fizz_cluster::state::SourceSecret;
 use fizz_node::sources::{SourceRequest, variables_of};
 use fizz_wire as wire;
 
-use super::sources::{controlled_project, open, seal, send};
+use super::source_access::{controlled_project, open, seal, send};
 use crate::{
     app::App,
     confinement::Trust,

@@ -105,7 +105,7 @@ pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result
             return Ok(());
         }
         SourceState::AwaitingApproval => {
-            format!("{subject} changes data\n  hint: fizz git approve {project}")
+            format!("{subject} waits for approval\n  hint: fizz git approve {project}")
         }
         SourceState::Retrying => {
             format!("{detail}\n  hint: the nodes keep trying; see `fizz git ls`")

@@ -256,7 +256,7 @@ async fn approve(
         )));
     }
     invocation.output.note(&format!(
-        "{} changes data:\n  {}",
+        "{} has these effects:\n  {}",
         follow::subject(&source),
         source.detail.replace('\n', "\n  ")
     ));

@@ -193,11 +193,7 @@ fn grant_change(name: &str, saved: &SavedGrant) -> Result<Change, String> {
     Ok(Change::Grant(parse("grants", name)?, Some(Arc::new(record))))
 }
 
-pub(super) fn secret_change(
-    path: SecretPath,
-    value: &[u8],
-    vault: &Vault,
-) -> Result<Change, String> {
+fn secret_change(path: SecretPath, value: &[u8], vault: &Vault) -> Result<Change, String> {
     let sealed = vault.seal(&path, value).map_err(|error| error.to_string())?;
     Ok(Change::Secret(path, Some(Arc::new(sealed))))
 }

@@ -48,7 +48,9 @@ pub(super) fn restore(saved: &SavedSources, vault: &Vault) -> Result<Vec<Change>
     let in_section = |why: &dyn std::fmt::Display| format!("sources: {why}");
     let project = |name: &str| name.parse::<ProjectName>().map_err(|why| in_section(&why));
     let sealed = |secret, value: &SecretValue| {
-        super::restore::secret_change(SecretPath::Source(secret), &value.0, vault)
+        let path = SecretPath::Source(secret);
+        let sealed = vault.seal(&path, &value.0).map_err(|why| in_section(&why));
+        sealed.map(|sealed| Change::Secret(path, Some(Arc::new(sealed))))
     };
     let mut changes = vec![];
     for (url, keys) in &saved.repositories {

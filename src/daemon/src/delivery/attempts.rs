@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{
-    Delivery, Failure, export::SharedRoot, job::Outcome, loader::BUILD_TIME_MAX, lock, log::Log,
+    Delivery, export::SharedRoot, failure::Failure, job::Outcome, loader::BUILD_TIME_MAX, log::Log,
     polls::References,
 };
-use crate::duty::Duty;
+use crate::{duty::Duty, lock::lock};
 
 const ATTEMPTS_MAX: usize = 4;
 
@@ -193,7 +193,7 @@ impl<'a> Attempt<'a> {
             Outcome::Unchanged => self.log.add("Nothing has changed for this project."),
             Outcome::NeedsApproval { hash, changes } => {
                 self.log.add(&format!(
-                    "These changes to data wait for `fizz git approve {}`:\n{changes}",
+                    "These changes wait for `fizz git approve {}`:\n{changes}",
                     self.project
                 ));
                 let hash = ContentHash(u128::from_str_radix(&hash, 16).unwrap_or_default());

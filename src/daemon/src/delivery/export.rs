@@ -15,7 +15,8 @@ use fizz_git::{Commit, Git, GitError, MEMORY, NOBODY};
 use fizz_model::{NodeId, git::GitUrl};
 use tokio::sync::OnceCell;
 
-use super::{Failure, lock};
+use super::failure::Failure;
+use crate::lock::lock;
 
 /// On a disk, unlike `/tmp` of many systems.
 const PARENT: &str = "/var/tmp";
@@ -89,7 +90,9 @@ impl Exports {
             Err(GitError::Unavailable(why)) => {
                 Err(Failure::Temporary(format!("can't fetch {url}: {why}")))
             }
-            Err(error @ GitError::TooLarge) => Err(Failure::Permanent(error.to_string())),
+            Err(error @ (GitError::TooLarge | GitError::Transport)) => {
+                Err(Failure::Permanent(error.to_string()))
+            }
         }
     }
 

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{Delivery, lock};
-use crate::{duty::Duty, redaction::Redactor};
+use super::Delivery;
+use crate::{duty::Duty, lock::lock, redaction::Redactor};
 
 /// How long a failure must last. Right after a deployment, a node may still report that of the version before.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);

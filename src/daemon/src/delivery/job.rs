@@ -6,7 +6,7 @@ use fizz_node::sources::BuiltImage;
 use fizz_wire::{Deploy, SourcePlan};
 use serde::{Deserialize, Serialize};
 
-use super::Failure;
+use super::failure::Failure;
 
 /// What a loader is to do.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,6 +30,10 @@ pub(super) struct Job {
     pub(super) approved: Option<String>,
     /// The images that the running version has built.
     pub(super) builds: BTreeMap<String, BuiltImage>,
+    /// What the running services are pinned to, by the name of their image.
+    pub(super) pins: BTreeMap<String, String>,
+    /// Whether the running version was not deployed from this source.
+    pub(super) takes_over: bool,
     /// The path of the API's socket in the loader's root.
     pub(super) socket: String,
 }

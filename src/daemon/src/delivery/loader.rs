@@ -7,7 +7,7 @@ use std::{
 use fizz_cluster::state::{SecretPath, SourceRecord, SourceSecret};
 use fizz_git::NOBODY;
 use fizz_model::ProjectName;
-use fizz_node::sources::variables_of;
+use fizz_node::{NodeView, sources::variables_of};
 use rand_core::{OsRng, RngCore};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -19,8 +19,9 @@ use tokio::{
 use zeroize::Zeroizing;
 
 use super::{
-    Delivery, Failure,
+    Delivery,
     export::SharedRoot,
+    failure::Failure,
     job::{Job, Outcome, hash_text},
     log::Log,
     worker::COMMAND,
@@ -60,6 +61,8 @@ impl Delivery {
             unchanged: stored.and_then(|it| it.unchanged_fingerprint()).map(hash_text),
             approved: source.approved.map(hash_text),
             builds: stored.and_then(|it| it.running()).map(|it| it.builds).unwrap_or_default(),
+            pins: pins(&view, project),
+            takes_over: stored.and_then(|it| it.running()).is_none(),
             ..Job::default()
         })
     }
@@ -108,6 +111,15 @@ impl Delivery {
             ))),
         }
     }
+}
+
+fn pins(view: &NodeView, project: &ProjectName) -> BTreeMap<String, String> {
+    let pins = view.state.services_of(project).filter_map(|(key, record)| {
+        let spec =
+            view.projects.get(project)?.services.get(&key.service).filter(|it| !it.has_build)?;
+        Some((spec.container.image.clone(), record.template.image.as_ref()?.to_string()))
+    });
+    pins.collect()
 }
 
 fn listen(path: &Path) -> io::Result<UnixListener> {

@@ -5,10 +5,10 @@ use std::{collections::VecDeque, sync::Mutex};
 use fizz_model::WallTime;
 use fizz_wire::SourceLog;
 
-use super::lock;
+use crate::lock::lock;
 
 const LINES_MAX: usize = 1_000;
-pub(super) const LINE_CHARS_MAX: usize = 500;
+const LINE_CHARS_MAX: usize = 500;
 
 #[derive(Default)]
 pub(super) struct Log {

@@ -6,7 +6,8 @@ use fizz_model::ProjectName;
 use fizz_wire::{Commit, PlanSource, SourcePlan, SourceSettings};
 
 use super::{
-    Delivery, Failure,
+    Delivery,
+    failure::Failure,
     job::{Job, Outcome},
     log::Log,
 };

@@ -2,21 +2,18 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use fizz_cluster::state::{Change, ClusterState, PollRecord};
-use fizz_model::{
-    WallTime,
-    git::{GitRef, GitUrl},
-};
+use fizz_cluster::state::{Change, PollRecord};
+use fizz_model::git::{GitRef, GitUrl};
 use fizz_node::{
-    NodeView, Refusal,
+    NodeView,
     sources::{followers, next_failure},
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Delivery, lock};
-use crate::duty::Duty;
+use super::Delivery;
+use crate::{duty::Duty, lock::lock};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -121,18 +118,4 @@ impl Delivery {
             tokio::join!(polls, sleep(PUSH_INTERVAL));
         }
     }
-}
-
-/// Keeps a poll that was in progress from outlasting its repository.
-pub(super) fn require_repository(
-    state: &ClusterState,
-    change: &Change,
-    _: WallTime,
-) -> Result<(), Refusal> {
-    if let Change::Poll(url, Some(_)) = change
-        && state.repositories().get(url).is_none()
-    {
-        return Err(Refusal::NotFound { what: "repository", name: url.to_string() });
-    }
-    Ok(())
 }

@@ -19,6 +19,7 @@ use age::x25519;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fizz_client::project::LocalFiles;
 use fizz_compose::{dotenv, files::Files, problem::Problems};
+use fizz_model::spec::ProjectSpec;
 use serde_json::Value;
 use sha2::{Digest, Sha256, Sha512};
 
@@ -29,8 +30,13 @@ const DAMAGED: &str = "it was changed without `sops`, or is damaged";
 pub(super) struct DecryptingFiles {
     files: LocalFiles,
     identity: Option<x25519::Identity>,
-    /// The variables of each file that was decrypted.
-    decrypted: RefCell<BTreeMap<PathBuf, BTreeMap<String, String>>>,
+    decrypted: RefCell<BTreeMap<PathBuf, DecryptedFile>>,
+}
+
+struct DecryptedFile {
+    content: Vec<u8>,
+    /// Empty unless it is a dotenv file.
+    variables: BTreeMap<String, String>,
 }
 
 impl DecryptingFiles {
@@ -44,26 +50,17 @@ impl DecryptingFiles {
 
     /// The variables of the dotenv files that were decrypted.
     pub(super) fn variables(&self) -> Vec<(String, String)> {
-        self.decrypted
-            .borrow()
-            .values()
-            .flatten()
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect()
+        self.decrypted.borrow().values().flat_map(|file| file.variables.clone()).collect()
     }
 
     /// Fails if a decrypted file has become a config, which is stored as it is.
-    pub(super) fn refuse_configs(&self, model: &Value) -> Result<(), String> {
-        let is_decrypted = |config: &Value| {
-            config["file"]
-                .as_str()
-                .is_some_and(|it| self.decrypted.borrow().contains_key(Path::new(it)))
-        };
-        match model["configs"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .find(|(_, config)| is_decrypted(config))
+    pub(super) fn refuse_configs(&self, project: &ProjectSpec) -> Result<(), String> {
+        let decrypted = self.decrypted.borrow();
+        let is_decrypted = |content: &[u8]| decrypted.values().any(|file| file.content == content);
+        match project
+            .configs
+            .iter()
+            .find(|(_, config)| config.content.as_deref().is_some_and(is_decrypted))
         {
             Some((key, _)) => Err(format!(
                 "configs.{key}: its file is encrypted, but configs are not; move it to `secrets`"
@@ -106,7 +103,9 @@ impl DecryptingFiles {
                 plain
             }
         };
-        self.decrypted.borrow_mut().insert(path.to_owned(), variables);
+        self.decrypted
+            .borrow_mut()
+            .insert(path.to_owned(), DecryptedFile { content: plain.clone(), variables });
         Ok(Some(plain))
     }
 }

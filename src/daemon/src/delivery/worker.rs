@@ -27,7 +27,7 @@ use fizz_client::{
     },
 };
 use fizz_compose::{LoadRequest, check_confinement, json};
-use fizz_model::spec::PullPolicy;
+use fizz_model::{ClusterImage, ImageId, spec::PullPolicy};
 use fizz_node::sources::BuiltImage;
 use fizz_wire::{Plan, PlannedAction, SourcePlan};
 use nix::sys::resource::{Resource, setrlimit};
@@ -35,8 +35,8 @@ use ring::hmac;
 use serde_json::json;
 
 use super::{
-    Failure,
     export::export_in_root,
+    failure::Failure,
     job::{Job, Outcome},
     sealed_values::SealedValues,
     sops::DecryptingFiles,
@@ -144,7 +144,7 @@ fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
         }
         error
     })?;
-    files.refuse_configs(&project.model).map_err(Error::Failed)?;
+    files.refuse_configs(&project.spec).map_err(Error::Failed)?;
     SealedValues::new(&job.variables, files.variables())
         .move_to_secrets(&mut project.model, &mut project.secrets);
     project.detach_from(&export, Path::new(&job.folder))?;
@@ -173,7 +173,7 @@ async fn deploy(
     if job.unchanged.as_ref() == Some(&fingerprint) {
         return Ok(Outcome::Unchanged);
     }
-    let kept = select_builds(job, &inputs, &mut project);
+    let kept = select_images(job, &inputs, &mut project);
     let for_notices = Arc::clone(output);
     let notifier = Notifier::new(move |(Notice::Warning(text) | Notice::Waiting(text))| {
         for_notices.line(text)
@@ -216,22 +216,36 @@ async fn deploy(
     Ok(Outcome::Ready { request: Box::new(request), fingerprint, builds })
 }
 
-/// Has the services built whose inputs have changed. Returns the images of the others, which another node would not
-/// build alike.
-fn select_builds(
+/// Has the services built whose inputs have changed. Returns the images that stay: another node would not build them alike,
+/// and might get another image for a tag such as `latest`.
+fn select_images(
     job: &Job,
     inputs: &BTreeMap<String, String>,
     project: &mut Project,
 ) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::new();
     for (name, service) in &mut project.spec.services {
-        let Some(inputs) = inputs.get(name.as_str()) else { continue };
         let service = Arc::make_mut(service);
-        if let Some(built) = job.builds.get(name.as_str()).filter(|built| built.inputs == *inputs) {
-            kept.insert(name.to_string(), built.image.clone());
+        let image = match inputs.get(name.as_str()) {
+            Some(inputs) => job
+                .builds
+                .get(name.as_str())
+                .filter(|built| built.inputs == *inputs)
+                .map(|built| &built.image),
+            None if service.pull != PullPolicy::Missing || service.has_build => None,
+            // A name in the cluster's own store is the same on all nodes, and changes only when a user pushes to it.
+            None => job
+                .pins
+                .get(&service.container.image)
+                .filter(|pinned| !ClusterImage::has_id_prefix(&ImageId(pinned.as_str().into()))),
+        };
+        if let Some(image) = image {
+            kept.insert(name.to_string(), image.clone());
             service.has_build = false;
             service.pull = PullPolicy::Never;
-        } else if matches!(service.pull, PullPolicy::Missing | PullPolicy::Never) {
+        } else if service.has_build
+            && matches!(service.pull, PullPolicy::Missing | PullPolicy::Never)
+        {
             service.pull = PullPolicy::Build;
         }
     }
@@ -268,14 +282,21 @@ fn with_trust_hint(job: &Job, project: &Project, error: Error) -> Error {
     Error::Failed(format!("{error}\n  hint: to allow this, add the source again with `--trusted`"))
 }
 
-/// An approval is for these changes of this version only.
+/// An approval is for these changes of this version only. A source that takes a project over may be the wrong one, so it
+/// also needs approval to remove services.
 fn missing_approval(job: &Job, plan: &Plan, fingerprint: &str) -> Option<Outcome> {
-    let changes: Vec<_> = plan.data.iter().filter(|change| change.needs_confirmation()).collect();
-    let effects: Vec<_> =
-        changes.iter().map(|change| (change.effect.as_str(), &change.subject)).collect();
+    let data = plan.data.iter().filter(|change| change.needs_confirmation());
+    let data = data
+        .map(|change| (change.effect.as_str(), change.subject.clone(), change.message.as_str()));
+    let removed =
+        plan.services.iter().filter(|it| job.takes_over && it.action == PlannedAction::Remove);
+    let removed =
+        removed.map(|it| ("removed", format!("service {}", it.service), "will be removed"));
+    let changes: Vec<_> = data.chain(removed).collect();
+    let effects: Vec<_> = changes.iter().map(|(effect, subject, _)| (effect, subject)).collect();
     let hash = hash(job, json!([fingerprint, effects]).to_string().as_bytes());
     let lines: Vec<String> =
-        changes.iter().map(|change| format!("{}: {}", change.subject, change.message)).collect();
+        changes.iter().map(|(_, subject, message)| format!("{subject}: {message}")).collect();
     (!changes.is_empty() && job.approved.as_ref() != Some(&hash))
         .then(|| Outcome::NeedsApproval { hash, changes: lines.join("\n") })
 }

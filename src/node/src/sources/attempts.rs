@@ -5,18 +5,11 @@ use fizz_cluster::state::{
     SourceStatusRecord, Stage,
 };
 use fizz_compose::diff::template_hash;
-use fizz_model::{ContentHash, Millis, ProjectName, WallTime};
+use fizz_model::{ContentHash, ProjectName, WallTime};
 use serde_json::json;
 
-use super::{Provenance, variables_of};
+use super::{Provenance, failures::BACKOFF_MAX, variables_of};
 use crate::NodeView;
-
-/// The pause after the first failure, which doubles up to the second value.
-const BACKOFF_MIN: Millis = Millis::from_secs(5);
-const BACKOFF_MAX: Millis = Millis::from_secs(300);
-
-/// The longest reason in a record. It may quote a server or a build.
-pub(super) const REASON_CHARS_MAX: usize = 2_000;
 
 /// The source of a project.
 #[derive(Clone, Copy, Debug)]
@@ -53,18 +46,6 @@ pub enum SourceState<'a> {
     Overridden,
     /// The project runs what the source has.
     Current,
-}
-
-/// A series of failures after one more.
-#[must_use]
-pub fn next_failure(before: Option<&Failures>, reason: &str, now: WallTime) -> Failures {
-    let count = before.map_or(0, |it| it.count);
-    Failures {
-        since: before.map_or(now, |it| it.since),
-        count: count.saturating_add(1),
-        retry_at: now + Millis(BACKOFF_MIN.0 << count.min(16)).min(BACKOFF_MAX),
-        reason: reason.chars().take(REASON_CHARS_MAX).collect(),
-    }
 }
 
 impl NodeView {
@@ -145,7 +126,7 @@ impl<'a> Source<'a> {
         }
         let is_working = |status: &&SourceStatusRecord| {
             matches!(status.stage, SourceStage::Preparing(_))
-                && view.state.members().any(|(id, _)| id == status.node)
+                && (status.node == view.me || view.state.members().any(|(id, _)| id == status.node))
                 && view.unreachable_state(status.node).is_none()
         };
         // The projects of a repository have one turn, so that they share a fetch.
@@ -201,7 +182,10 @@ impl<'a> Source<'a> {
             Some(SourceStage::Done) => {
                 if let Some(failure) = view.failed_rollout(self.project) {
                     SourceState::RolloutFailed(failure)
-                } else if view.is_rolling_out_automatically(self.project) || self.is_returning() {
+                } else if self.is_on_its_way()
+                    || view.is_rolling_out_automatically(self.project)
+                    || self.is_returning()
+                {
                     SourceState::RollingOut
                 } else if let Some(failures) = self.poll.and_then(|poll| poll.failure.as_ref()) {
                     SourceState::Retrying(failures)
@@ -214,15 +198,22 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Whether the status has reached this node before the deployment that it reports.
+    fn is_on_its_way(&self) -> bool {
+        let updated = self.view.state.deployments().get(self.project).map(|it| it.updated);
+        self.status.and_then(|status| status.deployed).is_some_and(|deployed| {
+            updated < Some(deployed.0) && self.running().map(|it| it.stamp()) != Some(deployed)
+        })
+    }
+
     /// Whether a rollback is still in progress. A commit that reverts a failed one changes no service.
     fn is_returning(&self) -> bool {
         let mut services = self.view.state.services_of(self.project);
-        !self.is_overridden()
-            && services.any(|(key, it)| {
-                [Stage::Progressing, Stage::RollingBack].contains(&it.rollout.stage)
-                    && it.wants_containers()
-                    && !self.view.stuck.contains_key(key)
-            })
+        services.any(|(key, it)| {
+            [Stage::Progressing, Stage::RollingBack].contains(&it.rollout.stage)
+                && it.wants_containers()
+                && !self.view.stuck.contains_key(key)
+        }) && !self.is_overridden()
     }
 
     fn is_overridden(&self) -> bool {

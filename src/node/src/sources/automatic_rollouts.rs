@@ -6,11 +6,11 @@ use std::sync::Arc;
 use fizz_cluster::state::{
     Change, ClusterState, FailedRolloutRecord, ServiceRecord, Stage, Template,
 };
-use fizz_model::{ProjectName, ServiceKey};
+use fizz_model::{ContainerState, ProjectName, ServiceKey, spec::FailureAction};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{attempts::REASON_CHARS_MAX, provenance::read_key};
+use super::{failures::REASON_CHARS_MAX, provenance::read_key};
 use crate::{
     NodeView, Now, ROLLOUT_ABORTED, Refusal, RollbackRequest,
     deployments::rollout::{RollbackData, roll_back},
@@ -18,6 +18,9 @@ use crate::{
 };
 
 const KEY: &str = "x-automatic-rollout";
+
+/// After this many restarts in a row a new replica has failed. Many programs exit a few times until their database is up.
+const RESTARTS_MAX: u32 = 8;
 
 /// A key of the model, which marks a version as automatic. Later versions may inherit the key, but not its number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,34 +75,34 @@ impl AutomaticRollout {
 }
 
 impl NodeView {
-    /// The failure of a project's automatic rollout, until the project has another version.
+    /// The failure of a project's automatic rollout, until the project has another version or the rollout completes after all.
     #[doc(hidden)]
     #[must_use]
     pub fn failed_rollout(&self, project: &ProjectName) -> Option<&FailedRolloutRecord> {
         let failure = self.state.failed_rollouts().get(project)?;
         let version = self.state.deployments().get(project)?.version;
-        (version == failure.version + u64::from(failure.returned_to.is_some())).then_some(failure)
+        let has_recovered = AutomaticRollout::current(&self.state, project)
+            .is_some_and(|it| it.subject == failure.subject)
+            && !self.is_rolling_out_automatically(project);
+        (version == failure.version + u64::from(failure.returned_to.is_some()) && !has_recovered)
+            .then_some(failure)
     }
 
     /// Whether the current version of a project is automatic, and some of its services are still being updated.
     #[doc(hidden)]
     #[must_use]
     pub fn is_rolling_out_automatically(&self, project: &ProjectName) -> bool {
-        AutomaticRollout::current(&self.state, project).is_some_and(|rollout| {
-            let mut changed = rollout.changed_services(&self.state, project);
-            changed.any(|(_, record, _)| {
-                record.rollout.stage != Stage::Done || record.rollout.last_failure.is_some()
+        self.state.services_of(project).any(|(_, service)| is_open(service))
+            && AutomaticRollout::current(&self.state, project).is_some_and(|rollout| {
+                let mut changed = rollout.changed_services(&self.state, project);
+                changed.any(|(_, record, _)| is_open(record))
             })
-        })
     }
 
     /// The version of an automatic rollout that fails, and why, unless that is recorded already.
     #[doc(hidden)]
     #[must_use]
     pub fn failing_rollout(&self, project: &ProjectName) -> Option<(u64, String)> {
-        let is_open = |service: &ServiceRecord| {
-            service.rollout.stage != Stage::Done || service.rollout.last_failure.is_some()
-        };
         self.state.services_of(project).find(|(_, service)| is_open(service))?;
         let rollout = AutomaticRollout::current(&self.state, project)
             .filter(|_| self.failed_rollout(project).is_none())?;
@@ -107,12 +110,43 @@ impl NodeView {
             rollout.changed_services(&self.state, project).filter_map(|(key, record, template)| {
                 let failure =
                     record.rollout.last_failure.as_ref().filter(|(hash, _)| *hash == template.hash);
-                let stuck = self.stuck.get(key).filter(|_| record.rollout.stage != Stage::Done);
-                let reason = failure.map(|(_, reason)| reason).or(stuck)?;
-                (&**reason != ROLLOUT_ABORTED).then(|| format!("{}: {reason}", key.service))
+                let is_rolling = record.rollout.stage != Stage::Done;
+                let reason = failure
+                    .map(|(_, reason)| reason)
+                    .or(self.stuck.get(key).filter(|_| is_rolling))
+                    .map(ToString::to_string);
+                let reason =
+                    reason.or_else(|| is_rolling.then(|| self.failing_replica(key, record))?)?;
+                (reason != ROLLOUT_ABORTED).then(|| format!("{}: {reason}", key.service))
             });
         Some((rollout.version, reasons.next()?))
     }
+
+    /// Why a new replica does not work. Without a previous version, or with `failure_action: continue`, the rollout itself
+    /// never fails.
+    fn failing_replica(&self, key: &ServiceKey, record: &ServiceRecord) -> Option<String> {
+        let spec = self.projects.get(&key.project)?.services.get(&key.service)?;
+        if record.previous.is_some() && spec.deploy.update.failure_action != FailureAction::Continue
+        {
+            return None;
+        }
+        let mut own = self.state.containers().filter(|it| {
+            it.service == *key && it.one_off.is_none() && it.matches_template(&record.template)
+        });
+        let failing = own.find(|it| {
+            it.state == ContainerState::Unhealthy || RESTARTS_MAX <= it.consecutive_restarts
+        })?;
+        Some(format!(
+            "{}: {}",
+            failing.name,
+            failing.reason.as_deref().unwrap_or("it exited repeatedly")
+        ))
+    }
+}
+
+/// Whether a service's rollout is in progress, or has failed.
+fn is_open(service: &ServiceRecord) -> bool {
+    service.rollout.stage != Stage::Done || service.rollout.last_failure.is_some()
 }
 
 /// Rolls a failed version back. Returns the record of its failure.

@@ -3,14 +3,16 @@
 
 mod attempts;
 mod automatic_rollouts;
+mod failures;
 mod image_updates;
 mod provenance;
 mod requests;
 mod turns;
 mod webhooks;
 
-pub use attempts::{Source, SourceState, next_failure};
+pub use attempts::{Source, SourceState};
 pub use automatic_rollouts::AutomaticRollout;
+pub use failures::next_failure;
 pub use image_updates::{FollowedImage, Hold, ImageUpdate, keep_updated_images, record_image};
 pub use provenance::{BuiltImage, Provenance};
 pub(crate) use requests::{change_source, pause_for_removal};

@@ -23,8 +23,13 @@ impl NodeView {
     #[doc(hidden)]
     #[must_use]
     pub fn has_delivery_turn(&self, key: &str, failures: Option<&Failures>) -> bool {
-        let reachable =
-            self.state.members().filter(|(id, _)| self.unreachable_state(*id).is_none());
+        // A node without a cluster is no member.
+        let own = self.state.nodes().get(&self.me).map(|node| (self.me, &**node));
+        let others = self
+            .state
+            .members()
+            .filter(|(id, _)| *id != self.me && self.unreachable_state(*id).is_none());
+        let reachable = others.chain(own);
         let with_data: BTreeSet<NodeId> = self.state.all_data().map(|(key, _)| key.node).collect();
         let ranked = reachable.map(|(id, node)| {
             let is_unfit =

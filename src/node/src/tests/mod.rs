@@ -25,6 +25,7 @@ mod restarts;
 mod secrets;
 mod secrets_lock;
 mod sharing;
+mod automatic;
 mod undo;
 mod superseded;
 mod plans;

@@ -23,6 +23,7 @@ mod deployments;
 mod devices;
 mod dns_records;
 mod reboots;
+mod sources;
 mod volume_moves;
 
 use proptest::{prelude::*, test_runner::TestRunner};

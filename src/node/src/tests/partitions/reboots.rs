@@ -236,3 +236,17 @@ fn no_node_goes_down_while_another_is_away() {
     assert_eq!((machines.reboots.len(), machines.cluster.running()), (0, vec![0, 2]));
     assert!(machines.cluster.refusal(0, machines.start_request()).contains("does not answer"));
 }
+
+#[test]
+fn an_unreadable_boot_id_is_no_reboot() {
+    let mut machines = Machines::new(pinned_group());
+    machines.start();
+    while machines.stage(0) != Some(RebootStage::Rebooting) {
+        machines.tick();
+    }
+    let report =
+        MachineReport { boot: String::new(), awaited: None, failure: Some("no id".to_owned()) };
+    machines.cluster.request(0, request(RebootRequest::Step(report)));
+    assert!(matches!(machines.run(30), RebootState::Failed(_, why) if why == "no id"));
+    assert_eq!(machines.reboots, [0; 0]);
+}

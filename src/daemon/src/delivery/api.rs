@@ -1,0 +1,47 @@
+//! Passes the API's calls to the modules that carry them out.
+
+use fizz_cluster::state::{RepositoryRecord, SealedSecret};
+use fizz_model::{ProjectName, ProjectSelector, git::GitUrl};
+use fizz_runtime::Credentials;
+use fizz_wire as wire;
+use futures_util::future::BoxFuture;
+
+use super::{Delivery, failure::Failure, image_report, plan, repository};
+use crate::lock::lock;
+
+impl fizz_api::Delivery for Delivery {
+    fn prepare_repository<'a>(
+        &'a self,
+        url: &'a GitUrl,
+        token: Option<String>,
+        host_keys: Vec<String>,
+    ) -> BoxFuture<'a, Result<(RepositoryRecord, SealedSecret), String>> {
+        Box::pin(repository::prepare(self, url, token, host_keys))
+    }
+
+    fn webhook_secret(&self, url: &GitUrl) -> Result<String, String> {
+        Ok(self.keys(url)?.webhook_secret.clone())
+    }
+
+    fn plan<'a>(
+        &'a self,
+        project: &'a ProjectName,
+        changes: wire::PlanSource,
+    ) -> BoxFuture<'a, Result<wire::SourcePlan, String>> {
+        Box::pin(
+            async move { plan::plan(self, project, changes).await.map_err(Failure::into_text) },
+        )
+    }
+
+    fn log(&self, project: &ProjectName, since: u64) -> Option<wire::SourceLog> {
+        lock(&self.logs).get(project).map(|log| log.read(since))
+    }
+
+    fn check_images(&self, projects: ProjectSelector) -> BoxFuture<'_, Vec<wire::ImageStatus>> {
+        Box::pin(image_report::report(self, projects))
+    }
+
+    fn registry_login<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<Credentials>> {
+        Box::pin(self.logins.credentials(image))
+    }
+}

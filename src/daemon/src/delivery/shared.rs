@@ -1,0 +1,83 @@
+//! What the duties and the API share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, Weak},
+};
+
+use fizz_api::{DaemonHandle, Deployer};
+use fizz_cluster::state::{Change, ClusterState, SOURCES, SecretPath, SourceSecret};
+use fizz_model::{ProjectName, WallTime, git::GitUrl};
+use fizz_node::{RecordRequest, Refusal, Request};
+use tokio::sync::{Notify, Semaphore};
+use zeroize::Zeroizing;
+
+use super::{export::Exports, log::Log};
+use crate::{
+    clock::Clock, containers::executor::Logins, node_handle::NodeHandle, services::Services,
+    shared_vault::SharedVault,
+};
+
+/// How many plans this node computes at a time.
+const PLANS_MAX: usize = 2;
+
+/// This node's access to repositories and registries, and its work in progress.
+pub(crate) struct Delivery {
+    pub(super) this: Weak<Self>,
+    pub(super) node: NodeHandle,
+    pub(super) vault: Arc<SharedVault>,
+    clock: Clock,
+    pub(super) deployer: Deployer,
+    pub(super) logins: Logins,
+    pub(super) exports: Exports,
+    pub(super) logs: Mutex<BTreeMap<ProjectName, Arc<Log>>>,
+    pub(super) plans: Semaphore,
+    /// The repositories whose webhooks have arrived, and the signal for that.
+    pub(super) pushed: (Mutex<BTreeSet<GitUrl>>, Notify),
+}
+
+impl Delivery {
+    pub(crate) fn new(services: &Services, backend: DaemonHandle) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            node: services.node.clone(),
+            vault: Arc::clone(&services.vault),
+            clock: services.clock,
+            deployer: Deployer::new(backend),
+            logins: Logins::new(services),
+            exports: Exports::new(services.me),
+            logs: Mutex::default(),
+            plans: Semaphore::new(PLANS_MAX),
+            pushed: Default::default(),
+        })
+    }
+
+    pub(super) fn now(&self) -> WallTime {
+        self.clock.now().wall
+    }
+
+    /// Decrypts a secret of a source.
+    pub(super) fn open(&self, secret: SourceSecret) -> Result<Option<Zeroizing<String>>, String> {
+        let opened = self.vault.open_stored(&self.node.view(), &SecretPath::Source(secret));
+        let opened = opened.map_err(|error| error.to_string())?;
+        Ok(opened.map(|bytes| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())))
+    }
+
+    /// Writes or removes a record that only duties change. They try again if it is refused.
+    pub(super) async fn write(&self, change: Change) {
+        let request = RecordRequest { change, feature: SOURCES, check: require_repository };
+        if let Err(error) = self.node.request(Request::Record(Box::new(request))).await {
+            tracing::warn!(%error, "can't record the result of a check");
+        }
+    }
+}
+
+/// Keeps a poll that was in progress from outlasting its repository.
+fn require_repository(state: &ClusterState, change: &Change, _: WallTime) -> Result<(), Refusal> {
+    if let Change::Poll(url, Some(_)) = change
+        && state.repositories().get(url).is_none()
+    {
+        return Err(Refusal::NotFound { what: "repository", name: url.to_string() });
+    }
+    Ok(())
+}

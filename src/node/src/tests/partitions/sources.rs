@@ -1,0 +1,126 @@
+//! Which node deploys a source.
+
+use fizz_cluster::state::{EncodingVersion, SourceRecord, SourceStage, SourceStatusRecord};
+use fizz_model::{ProjectName, WallTime};
+use serde_json::json;
+
+use super::cluster::Cluster;
+use crate::{
+    DownRequest, Request,
+    sources::{SourceRequest, next_failure},
+    tests::harness::sealed,
+};
+
+fn shop() -> ProjectName {
+    "shop".parse().unwrap()
+}
+
+fn request(request: SourceRequest) -> Request {
+    Request::Source(shop(), Box::new(request))
+}
+
+fn set_source() -> Request {
+    let source = SourceRecord {
+        git: None,
+        files: vec![],
+        profiles: vec![],
+        folder: "/srv".to_owned(),
+        is_trusted: false,
+        is_paused: false,
+        revision: WallTime(0),
+        forced: WallTime(0),
+        approved: None,
+    };
+    request(SourceRequest::Set { source, repository: None, file: Some(sealed("services: {}")) })
+}
+
+fn cluster(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::new(nodes);
+    (0..nodes).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    cluster.advance(20_000);
+    cluster.request(0, set_source());
+    cluster.advance(1_000);
+    cluster
+}
+
+fn deployers(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) -> Vec<usize> {
+    nodes
+        .into_iter()
+        .filter(|node| cluster.view(*node).source(&shop()).unwrap().is_own_turn(cluster.wall()))
+        .collect()
+}
+
+fn record(cluster: &mut Cluster, node: usize, stage: SourceStage) {
+    let view = cluster.view(node);
+    let trigger = view.source(&shop()).unwrap().trigger();
+    let status = SourceStatusRecord {
+        node: view.me,
+        started: cluster.wall(),
+        trigger,
+        commit: None,
+        stage,
+        deployed: None,
+    };
+    cluster.request(node, request(SourceRequest::Progress(status)));
+    cluster.advance(1_000);
+}
+
+#[test]
+fn one_node_deploys_and_one_of_the_majority_takes_over() {
+    let mut cluster = cluster(3);
+    let [first] = deployers(&cluster, 0..3)[..] else { panic!("not one node") };
+    record(&mut cluster, first, SourceStage::Preparing(None));
+    cluster.partition(&[first]);
+    cluster.advance(20_000);
+    let [second] = deployers(&cluster, 0..3)[..] else { panic!("not one node") };
+    assert_ne!(second, first);
+    record(&mut cluster, second, SourceStage::Preparing(None));
+    cluster.heal();
+    cluster.advance(20_000);
+    assert_eq!(deployers(&cluster, 0..3), [second], "a build is not interrupted");
+    record(&mut cluster, second, SourceStage::Done);
+    assert_eq!(deployers(&cluster, 0..3), [0; 0]);
+    cluster.request(
+        0,
+        request(SourceRequest::Variables([("A".to_owned(), Some(sealed("1")))].into())),
+    );
+    cluster.advance(1_000);
+    assert_eq!(deployers(&cluster, 0..3), [first]);
+}
+
+#[test]
+fn after_a_failure_and_a_pause_it_is_another_nodes_turn() {
+    let mut cluster = cluster(3);
+    let first = deployers(&cluster, 0..3)[0];
+    let failures = next_failure(None, "no git", cluster.wall());
+    record(&mut cluster, first, SourceStage::Retrying(failures));
+    assert_eq!(deployers(&cluster, 0..3), [0; 0]);
+    cluster.advance(5_000);
+    assert!(matches!(deployers(&cluster, 0..3)[..], [next] if next != first));
+}
+
+#[test]
+fn no_commit_brings_back_a_project_that_was_removed() {
+    let mut cluster = cluster(2);
+    cluster.up(0, json!({"web": {"image": "web"}}));
+    let down = DownRequest {
+        project: shop(),
+        services: vec![],
+        volumes: false,
+        images: None,
+        grace: None,
+    };
+    cluster.request(0, Request::Down(down));
+    cluster.advance(30_000);
+    assert_eq!(deployers(&cluster, 0..2), [0; 0]);
+    assert!(cluster.refusal(1, request(SourceRequest::Sync { force: true })).contains("is paused"));
+}
+
+#[test]
+fn a_source_needs_all_nodes_to_read_it() {
+    let mut cluster = Cluster::new(2);
+    cluster.upgrade(0, EncodingVersion::NEWEST);
+    cluster.upgrade(1, EncodingVersion(13));
+    cluster.advance(20_000);
+    assert!(cluster.refusal(0, set_source()).contains("Git sources"));
+}
