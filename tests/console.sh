@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Checks the web console's types and lints, and drives it with Chromium: sudo tests/console.sh [--bench] [BINARY]
+# Checks the web console's types and lints, and drives it with Chromium: sudo tests/console.sh [OPTION] [BINARY]
 #
 # The binary (default: target/debug/fizz) runs a lab of three nodes. The browser and `fizz console` run in the network of
-# node c, so they reach nothing but the lab. With --bench, it measures the console instead.
+# node c, so they reach nothing but the lab. With --bench, it measures the console instead. With --delivery, it runs
+# the long scenario of a repository with PostgreSQL, and prints its clicks and seconds.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/machine.sh"
 
@@ -15,6 +16,7 @@ export FIZZ_LAB=e2e-console-$$-lab
 main() {
     local script=console.test.js
     [[ ${1:-} != --bench ]] || { script=bench.js && shift; }
+    [[ ${1:-} != --delivery ]] || { script=delivery.test.js && PACKAGES+=(git:git /usr/lib/postgresql:postgresql) && shift; }
     need_root
     need_packages "${PACKAGES[@]}"
     workplace fizz-console

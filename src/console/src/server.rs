@@ -36,7 +36,8 @@ use crate::{
 /// Further connections wait.
 const CONNECTIONS_MAX: usize = 512;
 
-const BODY_BYTES_MAX: usize = 64 << 10;
+/// Enough for a pasted Compose file of 256 KiB, with the escapes of JSON and its variables.
+const BODY_BYTES_MAX: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause after a connection could not be accepted, as when the process has no free file descriptor.

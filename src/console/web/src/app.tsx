@@ -13,13 +13,17 @@ import { Icon, type IconName, Logo } from "./ui/icon";
 import { Page } from "./ui/page";
 import { Empty, Failure, Warning } from "./ui/states";
 import { toggleTheme } from "./ui/theme";
+import { Audit } from "./views/audit";
 import { Containers } from "./views/containers";
+import { Copies } from "./views/copies";
 import { DataView } from "./views/data";
 import { Login, linkCode } from "./views/login";
 import { Logs } from "./views/logs";
+import { NewProject } from "./views/new-project";
 import { Nodes } from "./views/nodes";
 import { Overview } from "./views/overview";
-import { Project, Projects } from "./views/projects";
+import { Project } from "./views/project";
+import { Projects } from "./views/projects";
 import { Routes } from "./views/routes";
 import { ServiceView } from "./views/service";
 import { TerminalView } from "./views/terminal";
@@ -35,6 +39,7 @@ const VIEWS: [string, string, IconName, () => JSX.Element][] = [
   ["nodes", "Nodes", "nodes", Nodes],
   ["routes", "Routes", "routes", Routes],
   ["data", "Data", "data", DataView],
+  ["audit", "Audit", "audit", Audit],
 ];
 
 /** The names in paths have no characters that need escapes. */
@@ -49,6 +54,8 @@ function View(): JSX.Element {
   if (first === "projects" && second)
     return third ? <ServiceView project={second} name={third} /> : <Project name={second} />;
   if (first === "containers" && second && third === "terminal") return <TerminalView id={second} />;
+  if (first === "new" && !second) return <NewProject />;
+  if (first === "data" && second === "copies") return <Copies />;
   const Component = VIEWS.find(([segment]) => segment === first && !second)?.[3];
   if (Component) return <Component />;
   return (
@@ -86,6 +93,7 @@ async function signOut(): Promise<void> {
 
 function Sidebar(): JSX.Element {
   const [first = ""] = segments();
+  const active = first === "new" ? "projects" : first;
   const problems = status.data.value?.problems.filter((it) => !it.silenced_until_ms).length;
   const rights = access.data.value;
   return (
@@ -95,7 +103,7 @@ function Sidebar(): JSX.Element {
       </a>
       <nav aria-label="Views">
         {VIEWS.map(([segment, title, icon]) => (
-          <a href={`/${segment}`} aria-current={segment === first ? "page" : undefined}>
+          <a href={`/${segment}`} aria-current={segment === active ? "page" : undefined}>
             <Icon name={icon} />
             {title}
             {!segment && problems ? <span class="count">{problems}</span> : null}

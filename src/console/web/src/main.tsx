@@ -5,6 +5,7 @@ import { App } from "./app";
 import "./styles/theme.css";
 import "./styles/layout.css";
 import "./styles/components.css";
+import "./styles/forms.css";
 import "./styles/views.css";
 
 render(<App />, document.body);

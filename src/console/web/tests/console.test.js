@@ -2,15 +2,19 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { after, before, describe, it } from "node:test";
 import { DESKTOP, PHONE, choose, confirm, launch, newPage, openConsole, violations, visit } from "./browser.js";
-import { HOST, MARKUP, createToken, file, fizz, json, lab, machines, prepare } from "./lab.js";
+import { HOST, IMAGE, MARKUP, createToken, file, fizz, json, lab, machines, prepare } from "./lab.js";
 import { run, service, shop, startConsole, up, waitUntil } from "./lab.js";
 
-const VIEWS = "/ /projects /projects/shop /projects/shop/web /containers /logs /timeline /nodes /routes /data".split(
-  " ",
-);
+const VIEWS = [
+  ..."/ /projects /new /projects/shop /projects/shop/web /containers /logs /timeline /nodes /routes /data /audit".split(
+    " ",
+  ),
+  "/data/copies?name=shop_data",
+];
 
 /** `tests/run.sh --all` sets it. */
 const isDeep = Boolean(process.env.FIZZ_TEST_ALL);
@@ -169,11 +173,109 @@ describe("the console", () => {
     await page.getByRole("link", { name: "Terminal in blog-site-2" }).waitFor();
   });
 
+  it("creates a project from a pasted file, and deploys a change of its variables", async () => {
+    const app = service(
+      { environment: { GREETING: "${GREETING:?}" }, ports: ["8080:80"] },
+      "echo $$GREETING; seq -s ' ' 200",
+    );
+    const report = { image: IMAGE, command: ["echo", "reported"], "x-fizz": { cron: { schedule: "0 0 1 1 *" } } };
+    await visit(page, "/new");
+    await page.getByRole("radio", { name: "Compose file" }).check();
+    await page.getByLabel("Contents of the file").fill(`name: notes\nservices: ${JSON.stringify({ app, report })}`);
+    await page.getByLabel("Allow it to build").check();
+    let dialog = await choose(page, "Show the plan");
+    assert.match(await dialog.getByRole("alert").textContent(), /GREETING/);
+    await page.keyboard.press("Escape");
+    await page.getByLabel("Variables").fill("GREETING=hello");
+    dialog = await choose(page, "Show the plan");
+    assert.match(await dialog.textContent(), /app is created/);
+    await confirm(dialog);
+    await shows(page, "Up to date");
+    await page.getByRole("row", { name: /^8080\/tcp notes\/app/ }).waitFor();
+
+    await page.getByRole("link", { name: "Variables" }).click();
+    await page.getByLabel("Value of GREETING").fill("welcome");
+    assert.deepEqual(await violations(page), []);
+    dialog = await choose(page, "Show the plan");
+    assert.match(await dialog.textContent(), /app is replaced.*environment\.GREETING/);
+    await confirm(dialog);
+    await waitUntil("the new value is used", async () => (await fizz("-p", "notes", "logs")).includes("welcome"));
+  });
+
+  it("wraps and downloads a log", async () => {
+    await visit(page, "/logs?project=notes&service=app");
+    const line = page.locator(".line", { hasText: "199 200" }).last();
+    assert.ok((await line.boundingBox()).height > 40);
+    const [download] = await Promise.all([page.waitForEvent("download"), page.getByText("Download").click()]);
+    assert.match(readFileSync(await download.path(), "utf8"), /Z notes-app-1 welcome\n/);
+  });
+
+  it("runs a job now, restarts one replica, and stops, starts and removes a project", async () => {
+    await visit(page, "/projects/notes/report");
+    await shows(page, "Next run");
+    await confirm(await choose(page, "Run report now"));
+    await page.locator(".exits pre", { hasText: "reported" }).waitFor({ state: "attached" });
+
+    await visit(page, "/projects/blog/site");
+    const dialog = await choose(page, "Restart blog-site-2");
+    assert.match(await dialog.textContent(), /restarts 1 container: blog-site-2/);
+    await confirm(dialog);
+
+    await visit(page, "/projects/notes");
+    await confirm(await choose(page, "Stop notes"));
+    await page.getByRole("row", { name: /^app Stopped/ }).waitFor();
+    await confirm(await choose(page, "Start notes"));
+    await page.getByRole("row", { name: /^app Ready/ }).waitFor();
+    await confirm(await choose(page, "Remove notes"));
+    await shows(page, "No service is deployed");
+    await page.getByRole("link", { name: "Source", exact: true }).click();
+    await confirm(await choose(page, "Disconnect the source of notes"));
+    await shows(page, "This project is not deployed");
+    await visit(page, "/audit?project=blog");
+    await page.locator(".audit", { hasText: /laptop.*action=restart.*index=2/ }).waitFor();
+  });
+
   if (isDeep) {
-    it("backs up and moves a volume, and drains a node", async () => {
+    it("silences a problem, and runs its job again", async () => {
+      await up(
+        "batch",
+        { services: { load: { image: IMAGE, command: ["false"], "x-fizz": { job: { retries: 0 } } } } },
+        "-d",
+      );
+      await visit(page, "/");
+      await confirm(await choose(page, "Silence batch/load"));
+      await shows(page, "silenced until");
+      await confirm(await choose(page, "Unsilence batch/load"));
+      await confirm(await choose(page, "Run load now"));
+      await fizz("-p", "batch", "down");
+    });
+
+    it("creates, rotates and removes a secret", async () => {
+      await visit(page, "/projects/blog?tab=variables");
+      for (const verb of ["Create", "Rotate"]) {
+        await page.getByPlaceholder("name").fill("api_key");
+        await page.getByLabel("Its new value").fill(`${verb}-1234`);
+        await confirm(await choose(page, verb));
+        await page.getByRole("row", { name: /^api_key blog/ }).waitFor();
+      }
+      await confirm(await choose(page, "Remove the secret api_key"));
+      await shows(page, "No secrets");
+    });
+
+    it("backs up and restores a volume, and reverts the restore", async () => {
+      const inDatabase = (script) => fizz("-p", "shop", "exec", "-T", "db", "sh", "-c", script).catch(() => "");
       await visit(page, "/data");
+      await page.getByRole("link", { name: "shop_data" }).click();
       await confirm(await choose(page, "Back up shop_data"));
-      assert.equal((await json("volume", "backups", "shop_data")).length, 1);
+      await inDatabase("touch /data/later");
+      await confirm(await choose(page, /^Restore the backup/));
+      await waitUntil("the backup is in place", async () => (await inDatabase("ls /data")) === "table");
+      await confirm(await choose(page, /^Revert to shop_data/));
+      await waitUntil("the later file is back", async () => (await inDatabase("ls /data")).includes("later"));
+    });
+
+    it("moves a volume, and drains a node", async () => {
+      await visit(page, "/data");
       const location = async () => (await json("-p", "shop", "ps", "db"))[0]?.node_name;
       const target = (await location()) === "b" ? "c" : "b";
       const dialog = await choose(page, "Move shop_data");

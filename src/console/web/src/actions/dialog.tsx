@@ -9,38 +9,73 @@ import { watched } from "../state/resource";
 import { Select } from "../ui/page";
 import { Failure, Notice, Skeleton, Warning } from "../ui/states";
 import { Command } from "../ui/text";
-import { type Action, type Prepared, commandLine } from "./action";
+import { type Action, type Field, type Prepared, commandLine, titleOf } from "./action";
 
 const RESULT_SHOWN_MS = 6000;
 
 const opened = signal<Action | null>(null);
 const result = signal<string | ApiError | null>(null);
 
+export function openAction(action: Action): void {
+  opened.value = action;
+}
+
 export function ActionButton({ action, primary }: { action: Action; primary?: boolean }): JSX.Element {
   return (
     <button
+      type="button"
       class={primary ? "primary" : undefined}
-      aria-label={`${action.verb} ${action.subject}`}
+      aria-label={titleOf(action)}
       disabled={staleSince.value !== null}
-      onClick={() => (opened.value = action)}
+      onClick={() => openAction(action)}
     >
       {action.verb}
     </button>
   );
 }
 
-function usePlan(action: Action, value: string): Prepared | ApiError | undefined {
-  const [planned, setPlanned] = useState<{ value: string; outcome: Prepared | ApiError }>();
+/** The plan for a value, and a function that asks for it again. */
+function usePlan(action: Action, value: string): [Prepared | undefined, () => void] {
+  const [attempt, setAttempt] = useState(0);
+  const [planned, setPlanned] = useState<{ key: string; prepared: Prepared }>();
+  const key = `${attempt} ${value}`;
   useEffect(() => {
     let isCurrent = true;
     void Promise.resolve(action.prepare(value))
-      .catch((error: unknown) => ApiError.from(error))
-      .then((outcome) => {
-        if (isCurrent) setPlanned({ value, outcome });
+      .catch((error: unknown) => ({ plan: null, failure: ApiError.from(error) }))
+      .then((prepared) => {
+        if (isCurrent) setPlanned({ key, prepared });
       });
     return () => (isCurrent = false);
-  }, [value]);
-  return planned?.value === value ? planned.outcome : undefined;
+  }, [key]);
+  return [planned?.key === key ? planned.prepared : undefined, () => setAttempt(attempt + 1)];
+}
+
+interface FieldProps {
+  field: Field;
+  value: string;
+  onChange: (value: string) => void;
+}
+
+function FieldInput({ field, value, onChange }: FieldProps): JSX.Element {
+  if (field.kind === "switch") {
+    return (
+      <label>
+        <input type="checkbox" checked={value !== ""} onChange={() => onChange(value ? "" : "on")} />
+        {field.label}
+      </label>
+    );
+  }
+  return (
+    <label class="field">
+      {field.label}
+      {field.kind === "choice" ? (
+        <Select label={field.label} value={value} options={field.options} onChange={onChange} />
+      ) : (
+        <input type="number" min={0} required value={value} onInput={(event) => onChange(event.currentTarget.value)} />
+      )}
+    </label>
+  );
 }
 
 function Dialog({ action }: { action: Action }): JSX.Element {
@@ -48,8 +83,8 @@ function Dialog({ action }: { action: Action }): JSX.Element {
   const { field } = action;
   const [value, setValue] = useState(field?.initial ?? "");
   const [progress, setProgress] = useState<"planned" | "running" | ApiError>("planned");
-  const prepared = usePlan(action, value);
-  const run = prepared instanceof ApiError ? undefined : prepared?.run;
+  const [prepared, planAgain] = usePlan(action, value);
+  const run = prepared?.run;
   useEffect(() => element.current?.showModal(), []);
   const submit = async (): Promise<void> => {
     setProgress("running");
@@ -69,33 +104,12 @@ function Dialog({ action }: { action: Action }): JSX.Element {
   return (
     <dialog ref={element} aria-labelledby="action-title" onClose={() => (opened.value = null)}>
       <form onSubmit={onSubmit}>
-        <h2 id="action-title">
-          {action.verb} {action.subject}
-        </h2>
-        {field && (
-          <label class="field">
-            {field.label}
-            {field.options ? (
-              <Select
-                label={field.label}
-                value={value}
-                options={field.options.map((it) => [it, it])}
-                onChange={setValue}
-              />
-            ) : (
-              <input
-                type="number"
-                min={0}
-                required
-                value={value}
-                onInput={(event) => setValue(event.currentTarget.value)}
-              />
-            )}
-          </label>
-        )}
+        <h2 id="action-title">{titleOf(action)}</h2>
+        {field && <FieldInput field={field} value={value} onChange={setValue} />}
         <h3>Plan</h3>
         <div class="plan" aria-live="polite">
-          {prepared instanceof ApiError ? <Failure error={prepared} /> : (prepared?.plan ?? <Skeleton />)}
+          {prepared?.failure && <Failure error={prepared.failure} onRetry={planAgain} />}
+          {prepared ? prepared.plan : <Skeleton />}
         </div>
         <h3>Equivalent command</h3>
         <Command text={commandLine(action.command(value))} />

@@ -1,12 +1,12 @@
-// The actions on nodes and on the data that they hold.
+// The actions on nodes.
 
 import { post, request, url } from "../api/http";
-import type { ApiNode, Data, VolumeBackedUp, VolumeProtection } from "../api/types";
+import type { ApiNode, Data, Move } from "../api/types";
 import { containers, isUp } from "../state/cluster";
 import { count } from "../ui/format";
 import { Warning } from "../ui/states";
 import type { Action } from "./action";
-import { listed } from "./services";
+import { listed } from "./plan";
 
 function setting(node: ApiNode, availability: string, result: string): () => Promise<string> {
   return () => post(url`/v1/nodes/${node.id}/availability`, { availability }).then(() => result);
@@ -57,50 +57,22 @@ export function uncordon(node: ApiNode): Action {
   };
 }
 
-export function move(data: Data, targets: string[]): Action {
+export function rebalance(): Action {
   return {
-    verb: "Move",
-    subject: data.name,
-    isDisruptive: true,
-    field: { label: "To node", initial: targets[0] ?? "", options: targets },
-    command: (to) => ["volume", "mv", data.name, to],
-    prepare: (to) => ({
-      plan: (
-        <>
+    verb: "Rebalance",
+    subject: "the replicas",
+    command: () => ["rebalance"],
+    async prepare() {
+      const moves = await post<Move[]>("/v1/rebalance", { dry_run: true });
+      if (!moves.length) return { plan: <p>No replica would move.</p> };
+      return {
+        plan: moves.map((it) => (
           <p>
-            Fizz copies {data.name} from {data.node_name} to {to} while its services run, together with their other
-            data. It then stops them, copies the last changes, verifies the copy, and starts them on {to}.
+            Replica {it.slot} of {it.project}/{it.service} moves from {it.from_name} to {it.to_name}.
           </p>
-          {data.services.length > 0 && <Warning text={`This briefly interrupts ${data.services.join(", ")}`} />}
-        </>
-      ),
-      run: () =>
-        post(url`/v1/nodes/${data.node}/volume-moves`, { volume: data.name, to }).then(
-          () => `Moving ${data.name} to ${to}.`,
-        ),
-    }),
-  };
-}
-
-export function backUp(data: Data, protection: VolumeProtection): Action {
-  return {
-    verb: "Back up",
-    subject: data.name,
-    command: () => ["volume", "backup", data.name, "--node", data.node_name],
-    prepare: () => ({
-      plan: (
-        <p>
-          Node {data.node_name} backs up {data.name} to <code>{protection.repository}</code>, with the settings in{" "}
-          <code>x-fizz.backup</code>. These may pause its services while it does.
-        </p>
-      ),
-      async run() {
-        const body = { volume: data.name, node: data.node_name };
-        const { mark, removed = [], warnings } = await post<VolumeBackedUp>("/v1/volume-backups", body);
-        const result = mark ? `${data.name} was not backed up:` : `Backed up ${data.name}.`;
-        const removals = removed.map(({ id }) => `Removed the expired snapshot ${id.slice(0, 8)}.`);
-        return [result, ...removals, ...warnings].join(" ");
-      },
-    }),
+        )),
+        run: () => post<Move[]>("/v1/rebalance", {}).then((moved) => `Moving ${count(moved.length, "replica")}.`),
+      };
+    },
   };
 }

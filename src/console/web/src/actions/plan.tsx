@@ -1,9 +1,12 @@
 // The plan that a node makes for a change of a project.
 
 import type { JSX } from "preact";
-import type { Plan } from "../api/types";
+import type { ActionPlan, DataChange, Plan } from "../api/types";
 import { count, sentence, visible } from "../ui/format";
 import { Notice, Warning } from "../ui/states";
+import { Prose } from "../ui/text";
+
+const NAMES_MAX = 8;
 
 const OUTCOMES: Record<string, string> = {
   create: "is created",
@@ -13,6 +16,14 @@ const OUTCOMES: Record<string, string> = {
   start: "is started",
   remove: "is removed",
 };
+
+function isHarmless({ effect }: DataChange): boolean {
+  return effect === "snapshot" || effect === "protection_changed";
+}
+
+function describe({ subject, message }: DataChange): string {
+  return `${subject}: ${message}`;
+}
 
 function Value({ sign, value }: { sign: "−" | "+"; value: unknown }): JSX.Element | null {
   if (value === undefined || value === null) return null;
@@ -30,7 +41,7 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
     ...changed.flatMap(({ service, rolled_back: it }) =>
       it ? `Version ${it.version} of ${service} was rolled back before${it.failure ? `: ${it.failure}` : ""}` : [],
     ),
-    ...(plan.data ?? []).map((it) => `${it.subject}: ${it.message}`),
+    ...(plan.data ?? []).filter((it) => !isHarmless(it)).map(describe),
     ...[...(plan.unplaced ?? []), ...(plan.warnings ?? [])].map((it) => it.message),
   ];
   return (
@@ -40,7 +51,11 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
           <p>
             <strong>{service}</strong> {OUTCOMES[action] ?? action}{" "}
             <span class="muted">
-              ({before === after ? count(after, "replica") : `${before} to ${count(after, "replica")}`})
+              (
+              {before === after || action === "create"
+                ? count(after, "replica")
+                : `${before} to ${count(after, "replica")}`}
+              )
             </span>
           </p>
           <dl class="changes">
@@ -68,17 +83,50 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
         </div>
       ))}
       {!changed.length && <p>No service changes.</p>}
+      {plan.volumes?.map((name) => (
+        <p>
+          The volume <strong>{name}</strong> is created
+        </p>
+      ))}
+      {plan.data?.filter(isHarmless).map((it) => (
+        <p>
+          <Prose text={sentence(describe(it))} />
+        </p>
+      ))}
       {plan.imports?.map(({ name, action, from }) => (
         <Warning text={`The import ${name} ${action === "remove" ? "is removed" : `comes from ${from.join(", ")}`}`} />
       ))}
       {plan.routes?.map((route) => (
-        <Warning text={`The route ${route.name} becomes reachable, or its access rules change`} />
+        <Warning
+          text={`The route ${route.name} becomes reachable${plan.version ? ", or its access rules change" : ""}`}
+        />
       ))}
       {warnings.map((message) => (
         <Warning text={message} />
       ))}
       {plan.errors?.map(({ message }) => (
         <Notice tone="bad">{visible(sentence(message))}</Notice>
+      ))}
+    </>
+  );
+}
+
+/** Names some containers with their nodes. */
+export function listed(containers: { name: string; node_name: string }[]): string {
+  const names = containers.slice(0, NAMES_MAX).map((it) => `${it.name} on ${it.node_name}`);
+  return names.join(", ") + (containers.length > NAMES_MAX ? ` and ${containers.length - NAMES_MAX} more` : "");
+}
+
+export function ActionPlanDetails({ verb, plan }: { verb: string; plan: ActionPlan }): JSX.Element {
+  const { containers, data } = plan;
+  return (
+    <>
+      <p>
+        Fizz {verb}{" "}
+        {containers.length ? `${count(containers.length, "container")}: ${listed(containers)}` : "no container now"}.
+      </p>
+      {data.map((it) => (
+        <Warning text={describe(it)} />
       ))}
     </>
   );

@@ -1,19 +1,29 @@
-// The actions on projects and services.
+// The actions on one service.
 
-import { post, url } from "../api/http";
-import type { Container, Plan, Revision, Service } from "../api/types";
-import { replicasOf } from "../state/cluster";
+import type { ComponentChildren } from "preact";
+import { post, request, url, withQuery } from "../api/http";
+import type { ActionPlan, Container, DataChange, Service } from "../api/types";
+import { isUp, replicasOf, sourceOf } from "../state/cluster";
 import { count } from "../ui/format";
 import { Warning } from "../ui/states";
-import type { Action } from "./action";
-import { PlanDetails } from "./plan";
+import type { Action, Prepared } from "./action";
+import { ActionPlanDetails, listed } from "./plan";
 
-const NAMES_MAX = 8;
-
-/** Names some containers with their nodes. */
-export function listed(containers: Container[]): string {
-  const names = containers.slice(0, NAMES_MAX).map((it) => `${it.name} on ${it.node_name}`);
-  return names.join(", ") + (containers.length > NAMES_MAX ? ` and ${containers.length - NAMES_MAX} more` : "");
+/** Asks for the plan of an action on containers. `verb` says what Fizz does with them. */
+export async function prepareAction(
+  project: string,
+  body: { action: string; services: string[]; index?: number },
+  verb: string,
+  result: string,
+  note?: ComponentChildren,
+): Promise<Prepared> {
+  const path = url`/v1/deployments/${project}`;
+  const query = { action: body.action, services: body.services.join(), index: body.index };
+  const { data } = await request<ActionPlan>(withQuery(`${path}/action-plan`, query));
+  return {
+    plan: [<ActionPlanDetails verb={verb} plan={data} />, note],
+    run: () => post(`${path}/actions`, body).then(() => result),
+  };
 }
 
 function sending(service: Service, route: "actions" | "rollout", body: unknown, result: string): () => Promise<string> {
@@ -25,9 +35,9 @@ export function scale(service: Service): Action {
   return {
     verb: "Scale",
     subject: name,
-    field: { label: "Replicas", initial: String(replicas) },
+    field: { kind: "count", label: "Replicas", initial: String(replicas) },
     command: (value) => ["-p", project, "scale", `${name}=${value}`],
-    prepare(value) {
+    async prepare(value) {
       const wanted = /^\d+$/.test(value) ? Number(value) : replicas;
       if (wanted === replicas)
         return {
@@ -37,6 +47,8 @@ export function scale(service: Service): Action {
             </p>
           ),
         };
+      const path = url`/v1/deployments/${project}/services/${name}/scale-plan?replicas=${wanted}`;
+      const { data } = await request<DataChange[]>(path);
       const change = `${wanted > replicas ? "starts" : "removes"} ${count(Math.abs(wanted - replicas), "replica")}`;
       return {
         plan: (
@@ -47,6 +59,10 @@ export function scale(service: Service): Action {
             {wanted > 0 && service.intent !== "run" && (
               <Warning text={`Service ${name} is stopped, and this starts all its replicas`} />
             )}
+            {data.map((it) => (
+              <Warning text={`${it.subject}: ${it.message}`} />
+            ))}
+            {sourceOf(project) && <Warning text="The next deployment returns to the number in the Compose file" />}
             {wanted === 0 && <Warning text={`Service ${name} is then unavailable`} />}
           </>
         ),
@@ -61,22 +77,15 @@ export function scale(service: Service): Action {
   };
 }
 
-export function restart(service: Service): Action {
-  const { project, name } = service;
+export function restart({ project, name }: Service): Action {
+  const body = { action: "restart", services: [name], no_deps: true };
+  const warning = <Warning text={`All replicas restart at the same time, so ${name} is briefly unavailable`} />;
   return {
     verb: "Restart",
     subject: name,
     isDisruptive: true,
     command: () => ["-p", project, "restart", "--no-deps", name],
-    prepare: () => ({
-      plan: (
-        <>
-          <p>Fizz restarts {listed(replicasOf(service).filter((it) => !it.node_state)) || "no container"}.</p>
-          <Warning text={`All replicas restart at the same time, so ${name} is briefly unavailable`} />
-        </>
-      ),
-      run: sending(service, "actions", { action: "restart", services: [name], no_deps: true }, `Restarting ${name}.`),
-    }),
+    prepare: () => prepareAction(project, body, "restarts", `Restarting ${name}.`, warning),
   };
 }
 
@@ -120,22 +129,43 @@ export function rollout(service: Service, action: "promote" | "resume" | "abort"
   };
 }
 
-export function rollBack(project: string, revision: Revision): Action {
-  const path = url`/v1/deployments/${project}/rollback`;
-  const target = { version: revision.version, content: revision.content };
+export function restartReplica({ project, service, slot, name }: Container): Action {
+  const body = { action: "restart", services: [service], index: slot };
   return {
-    verb: "Roll back",
-    subject: `${project} to version ${revision.name}`,
+    verb: "Restart",
+    subject: name,
     isDisruptive: true,
-    command: () => ["rollback", project, revision.name],
-    async prepare() {
-      const plan = await post<Plan>(path, { ...target, dry_run: true });
-      // The node refuses if someone has changed the project since the plan.
-      const run = (): Promise<string> =>
-        post(path, { ...target, if_version: plan.version }).then(
-          () => `Rolling back ${project} to version ${revision.name}.`,
-        );
-      return { plan: <PlanDetails plan={plan} />, run: plan.errors?.length ? undefined : run };
-    },
+    command: () => ["-p", project, "restart", "--index", String(slot), service],
+    prepare: () => prepareAction(project, body, "restarts", `Restarting ${name}.`),
+  };
+}
+
+/** A scheduled job runs in a one-off container, as its schedule has no run now. */
+export function runJob(service: Service): Action {
+  const { project, name, cron } = service;
+  const result = `Running ${name}.`;
+  const runOnce = (): Promise<string> =>
+    post(url`/v1/deployments/${project}/services/${name}/run`, { detach: true, remove: true, no_deps: true }).then(
+      () => result,
+    );
+  return {
+    verb: "Run now",
+    subject: name,
+    title: `Run ${name} now`,
+    command: () => ["-p", project, ...(cron ? ["run", "-d", "--rm"] : ["restart"]), "--no-deps", name],
+    prepare: () => ({
+      plan: (
+        <>
+          <p>
+            Fizz runs {name} once, with the image <code>{service.image}</code>.
+            {cron && " Its schedule does not change, and this run is not retried."}
+          </p>
+          {replicasOf(service).some(isUp) && (
+            <Warning text={`A run is in progress, and ${cron ? "continues beside this one" : "is interrupted"}`} />
+          )}
+        </>
+      ),
+      run: cron ? runOnce : sending(service, "actions", { action: "restart", services: [name], no_deps: true }, result),
+    }),
   };
 }

@@ -52,7 +52,7 @@ export interface Reply<T> {
 }
 
 interface Options {
-  method?: "GET" | "POST";
+  method?: "GET" | "POST" | "PUT" | "DELETE";
   body?: unknown;
   signal?: AbortSignal;
   /** A credential to try in place of the stored one. */
@@ -83,6 +83,14 @@ export async function request<T>(path: string, options: Options = {}): Promise<R
 /** A change. It is never repeated, as a lost response does not mean that nothing happened. */
 export async function post<T>(path: string, body?: unknown): Promise<T> {
   return (await request<T>(path, { method: "POST", body })).data;
+}
+
+export async function put<T>(path: string, body: unknown): Promise<T> {
+  return (await request<T>(path, { method: "PUT", body })).data;
+}
+
+export async function remove(path: string): Promise<void> {
+  await request(path, { method: "DELETE" });
 }
 
 /** A template tag that escapes its values as parts of a URL. */

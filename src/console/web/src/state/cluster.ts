@@ -10,6 +10,7 @@ import type {
   Cluster,
   Container,
   Service,
+  Source,
   Status,
   Subject,
 } from "../api/types";
@@ -31,6 +32,27 @@ export const status = new Resource<Status>("/v1/status", {
   everyMs: 4000,
   pauseMs: 1000,
 });
+
+export const sources = new Resource<Source[]>("/v1/sources", { on: kinds("deployment.", "service."), everyMs: 2000 });
+
+export function sourceOf(project: string): Source | undefined {
+  return sources.data.value?.find((it) => it.project === project);
+}
+
+/** Shows a source's new state without waiting for the list. */
+export function applySource(source: Source): void {
+  sources.data.value = [...(sources.data.value ?? []).filter((it) => it.project !== source.project), source];
+}
+
+export function servicesOf(project: string): Service[] {
+  return services.data.value?.filter((it) => it.project === project) ?? [];
+}
+
+/** Whether the updates of a project copy its data first. */
+export function hasSnapshots(project: string): boolean {
+  type Definition = { "x-fizz"?: { update?: { snapshot?: boolean } } } | undefined;
+  return servicesOf(project).some((it) => (it.definition as Definition)?.["x-fizz"]?.update?.snapshot);
+}
 
 const subjects = computed(() => new Map(status.data.value?.subjects?.map((it) => [it.name, it])));
 
@@ -55,6 +77,15 @@ const ROLES: AccessRole[] = ["read", "deploy", "admin"];
 /** Whether to offer what needs a role. The node decides whether it is allowed. */
 export function hasRole(role: AccessRole): boolean {
   return ROLES.indexOf(access.data.value?.role ?? "read") >= ROLES.indexOf(role);
+}
+
+export function isTrusted(): boolean {
+  return access.data.value?.trusted ?? false;
+}
+
+/** Whoever controls a trusted source is root on the nodes. */
+export function mayControl(source: Source): boolean {
+  return hasRole("deploy") && (isTrusted() || !source.settings.trusted);
 }
 
 export function hasAllProjects(): boolean {

@@ -5,7 +5,7 @@ import { signal } from "@preact/signals";
 import { request } from "../api/http";
 import { type Stream, openLines } from "../api/stream";
 import type { ApiEvent, Cluster } from "../api/types";
-import { access, applyEvent, cluster, containers, nodes, services, status } from "./cluster";
+import { access, applyEvent, cluster, containers, nodes, services, sources, status } from "./cluster";
 import { watched } from "./resource";
 
 const HEARTBEAT_INTERVAL_MS = 1500;
@@ -90,7 +90,7 @@ class Connection {
 
 /** Keeps the shared lists up to date until the returned function is called. */
 export function connect(): () => void {
-  const stops = [access, status, nodes, services, containers].map((resource) => resource.watch());
+  const stops = [access, status, nodes, services, containers, sources].map((resource) => resource.watch());
   const connection = new Connection();
   const timer = setInterval(() => connection.tick(), HEARTBEAT_INTERVAL_MS);
   connection.tick();

@@ -24,6 +24,21 @@ export function projectPath(project: string, service?: string): string {
   return service === undefined ? url`/projects/${project}` : url`/projects/${project}/${service}`;
 }
 
+export function tabPath(project: string, tab: "source" | "variables" | "images"): string {
+  return withQuery(projectPath(project), { tab });
+}
+
+export function dataPath(name: string, node?: string): string {
+  return withQuery("/data/copies", { name, node });
+}
+
+export function navigate(path: string): void {
+  history.pushState(null, "", path);
+  update();
+  scrollTo(0, 0);
+  document.querySelector("main")?.focus({ preventScroll: true });
+}
+
 addEventListener("popstate", update);
 
 addEventListener("click", (event) => {
@@ -31,8 +46,5 @@ addEventListener("click", (event) => {
   const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
   if (!isPlain || link?.origin !== location.origin || link.target || link.hash) return;
   event.preventDefault();
-  history.pushState(null, "", link.href);
-  update();
-  scrollTo(0, 0);
-  document.querySelector("main")?.focus({ preventScroll: true });
+  navigate(link.href);
 });

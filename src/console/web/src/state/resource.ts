@@ -53,6 +53,8 @@ export class Resource<T> {
   }
 
   refreshIfDue(): void {
+    // Each refusal is an entry in the audit trail.
+    if (this.error.value?.status === 403) return;
     if (!this.running && Date.now() - this.loadedAt >= (this.rules.everyMs ?? 10_000)) this.refresh();
   }
 

@@ -46,6 +46,15 @@ const KNOWN: Record<string, [Tone, string]> = {
   job_failed: ["bad", "Job failed"],
   current: ["good", "Up to date"],
   failing: ["bad", "Failing"],
+  preparing: ["busy", "Preparing"],
+  awaiting_approval: ["warning", "Needs approval"],
+  rolling_out: ["busy", "Rolling out"],
+  retrying: ["warning", "Retrying"],
+  rolled_back: ["warning", "Rolled back"],
+  overridden: ["idle", "Overridden"],
+  paused: ["idle", "Paused"],
+  outdated: ["warning", "Outdated"],
+  unknown: ["idle", "Unknown"],
   no_records: ["idle", "Certificates only"],
 };
 
@@ -92,10 +101,18 @@ const PROBLEMS: Record<string, string> = {
   runtime_down: "Runtime down",
   drain_blocked: "Drain blocked",
   reboot_failed: "Reboot failed",
+  source_failing: "Not deployed",
+  image_outdated: "Outdated",
 };
 
 export function ofProblem(alert: Alert): Condition {
   return { tone: alert.severity === "critical" ? "bad" : "warning", label: PROBLEMS[alert.kind] ?? "Problem" };
+}
+
+/** The condition of a subject: its problem if it has one, and otherwise its state. */
+export function ofSubject(subject: string, state: string): Condition {
+  const problem = problemOf(subject);
+  return problem ? ofProblem(problem) : ofState(state);
 }
 
 function changeLabel(service: Service): string {

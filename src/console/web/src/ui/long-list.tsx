@@ -11,11 +11,14 @@ interface LongListProps<T> {
   row: (row: T) => ComponentChildren;
   /** Stay at the end when rows are added, unless the user has scrolled away from it. */
   followsEnd?: boolean;
+  /** Rows may be higher than `rowHeight`, and are measured. */
+  wraps?: boolean;
 }
 
-export function LongList<T>({ label, rows, rowHeight, row, followsEnd }: LongListProps<T>): JSX.Element {
+export function LongList<T>({ label, rows, rowHeight, row, followsEnd, wraps }: LongListProps<T>): JSX.Element {
   const element = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
+  const lastTop = useRef(0);
   const [, redraw] = useReducer((count: number) => count + 1, 0);
   const options = {
     count: rows.length,
@@ -33,9 +36,12 @@ export function LongList<T>({ label, rows, rowHeight, row, followsEnd }: LongLis
   useLayoutEffect(() => list._willUpdate());
   useLayoutEffect(() => {
     if (followsEnd && isAtEnd.current) element.current?.scrollTo({ top: element.current.scrollHeight });
-  }, [rows]);
+  }, [rows, list.getTotalSize()]);
   const onScroll = ({ currentTarget: it }: TargetedEvent<HTMLDivElement>): void => {
-    isAtEnd.current = it.scrollHeight - it.scrollTop - it.clientHeight < 2 * rowHeight;
+    // Measured rows move the end, too, so only scrolling up leaves it.
+    const stays = isAtEnd.current && it.scrollTop >= lastTop.current;
+    isAtEnd.current = stays || it.scrollHeight - it.scrollTop - it.clientHeight < 2 * rowHeight;
+    lastTop.current = it.scrollTop;
   };
   return (
     <div ref={element} class="long-list" role="group" aria-label={label} tabIndex={0} onScroll={onScroll}>
@@ -43,7 +49,9 @@ export function LongList<T>({ label, rows, rowHeight, row, followsEnd }: LongLis
         {list.getVirtualItems().map(({ index, start }) => (
           <li
             key={index}
-            style={{ top: start, height: rowHeight }}
+            ref={wraps ? list.measureElement : undefined}
+            data-index={index}
+            style={{ top: start, height: wraps ? undefined : rowHeight }}
             aria-posinset={index + 1}
             aria-setsize={rows.length}
           >

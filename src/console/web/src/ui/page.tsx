@@ -2,7 +2,8 @@
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { services } from "../state/cluster";
+import { withQuery } from "../api/http";
+import { access, services } from "../state/cluster";
 import { parameter, setParameters } from "../state/location";
 
 const TYPING_PAUSE_MS = 250;
@@ -32,7 +33,14 @@ export function Page({ title, parents, badge, tools, fills, children }: PageProp
           <h1>{title}</h1>
           {badge}
         </div>
-        <div class="tools">{tools}</div>
+        <div class="tools">
+          {access.data.value?.role === "read" && (
+            <span class="tag" title="Changes need a login with the role deploy.">
+              Read-only login
+            </span>
+          )}
+          {tools}
+        </div>
       </header>
       {children}
     </div>
@@ -54,6 +62,19 @@ export function Section({ title, aside, children }: SectionProps): JSX.Element {
       </header>
       {children}
     </section>
+  );
+}
+
+/** Links to the parts of a view, by their parameter `tab`. */
+export function Tabs({ tabs }: { tabs: [tab: string, title: string][] }): JSX.Element {
+  return (
+    <nav class="tabs" aria-label="Parts">
+      {tabs.map(([tab, title]) => (
+        <a href={withQuery(location.pathname, { tab })} aria-current={tab === parameter("tab") ? "page" : undefined}>
+          {title}
+        </a>
+      ))}
+    </nav>
   );
 }
 
@@ -79,7 +100,7 @@ export function Select({ label, value, options, onChange }: SelectProps): JSX.El
 }
 
 /** Sets the parameters `project` and `service`. */
-export function ScopeFilter(): JSX.Element {
+export function ScopeFilter({ projectsOnly }: { projectsOnly?: boolean }): JSX.Element {
   const [all, project] = [services.data.value ?? [], parameter("project")];
   const options = (none: string, names: string[]): [string, string][] => [
     ["", none],
@@ -95,7 +116,7 @@ export function ScopeFilter(): JSX.Element {
         options={options("All projects", projects)}
         onChange={(project) => setParameters({ project, service: "" })}
       />
-      {project && (
+      {project && !projectsOnly && (
         <Select
           label="Service"
           value={parameter("service")}

@@ -4,7 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 import type { ApiError } from "../api/http";
 import type { Resource } from "../state/resource";
 import type { Tone } from "./condition";
-import { sentence } from "./format";
+import { sentence, visible } from "./format";
 import { Icon } from "./icon";
 import { Prose } from "./text";
 
@@ -28,9 +28,13 @@ export function Warning({ text }: { text: string }): JSX.Element {
 export function Failure({ error, onRetry }: { error: ApiError; onRetry?: () => void }): JSX.Element {
   return (
     <Notice tone="bad">
-      <Prose text={[error.message, error.hint].filter(Boolean).map(sentence).join(" ")} />{" "}
+      {error.message.includes("\n") ? (
+        <pre>{visible(error.message)}</pre>
+      ) : (
+        <Prose text={[error.message, error.hint].filter(Boolean).map(sentence).join(" ")} />
+      )}{" "}
       {onRetry && (
-        <button class="link" onClick={onRetry}>
+        <button type="button" class="link" onClick={onRetry}>
           Try again
         </button>
       )}
@@ -38,7 +42,22 @@ export function Failure({ error, onRetry }: { error: ApiError; onRetry?: () => v
   );
 }
 
-export function Empty({ title, hint }: { title: string; hint?: string }): JSX.Element {
+/** Says what the login's rights do not allow. */
+export function Denied({ text }: { text: string }): JSX.Element {
+  return (
+    <Notice tone="idle">
+      <Prose text={sentence(text)} />
+    </Notice>
+  );
+}
+
+interface EmptyProps {
+  title: string;
+  hint?: string;
+  children?: ComponentChildren;
+}
+
+export function Empty({ title, hint, children }: EmptyProps): JSX.Element {
   return (
     <div class="empty">
       <strong>{title}</strong>
@@ -47,6 +66,7 @@ export function Empty({ title, hint }: { title: string; hint?: string }): JSX.El
           <Prose text={hint} />
         </p>
       )}
+      {children}
     </div>
   );
 }
@@ -66,11 +86,14 @@ interface LoadedProps<T> {
   children: (data: T) => ComponentChildren;
   /** Leave the warning about missing nodes to another part of the view. */
   quiet?: boolean;
+  /** What to say if the login may not read it. */
+  denied?: string;
 }
 
 /** The content for a resource. After an error, the last data stays below the message. */
-export function Loaded<T>({ from, children, quiet }: LoadedProps<T>): JSX.Element {
+export function Loaded<T>({ from, children, quiet, denied }: LoadedProps<T>): JSX.Element {
   const [data, error, warning] = [from.data.value, from.error.value, from.warning.value];
+  if (denied && error?.status === 403) return <Denied text={denied} />;
   return (
     <>
       {error && <Failure error={error} onRetry={() => from.refresh()} />}

@@ -1,6 +1,6 @@
 // Small pieces of text: messages, commands and times.
 
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import { now } from "../state/connection";
 import { span, visible } from "./format";
@@ -12,16 +12,27 @@ export function Prose({ text }: { text: string }): JSX.Element {
   return <>{parts.map((part, index) => (index % 2 ? <code>{part}</code> : part))}</>;
 }
 
-export function Command({ text }: { text: string }): JSX.Element {
+/** A text to copy. */
+export function Command({ text, noun = "command" }: { text: string; noun?: string }): JSX.Element {
   const [copied, setCopied] = useState("");
   const copy = (): void => void navigator.clipboard.writeText(text).then(() => setCopied(text));
   return (
     <div class="command">
       <code>{text}</code>
-      <button type="button" class="plain" aria-label={copied === text ? "Copied" : "Copy the command"} onClick={copy}>
+      <button type="button" class="plain" aria-label={copied === text ? "Copied" : `Copy the ${noun}`} onClick={copy}>
         <Icon name={copied === text ? "good" : "copy"} />
       </button>
     </div>
+  );
+}
+
+/** A link to another site. */
+export function ExternalLink({ href, children }: { href: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <a class="external" href={href} target="_blank" rel="noreferrer">
+      {children}
+      <Icon name="external" />
+    </a>
   );
 }
 

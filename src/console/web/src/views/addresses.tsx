@@ -2,18 +2,12 @@
 
 import type { JSX } from "preact";
 import type { FloatingAddress } from "../api/types";
-import { problemOf } from "../state/cluster";
 import { kinds, useResource } from "../state/resource";
-import { Badge, type Condition, ofProblem, ofState } from "../ui/condition";
+import { Badge, ofSubject } from "../ui/condition";
 import { visible } from "../ui/format";
 import { Section } from "../ui/page";
 import { Empty } from "../ui/states";
 import { Table } from "../ui/table";
-
-function conditionOf({ address, state }: FloatingAddress): Condition {
-  const problem = problemOf(`address:${address}`);
-  return problem ? ofProblem(problem) : ofState(state);
-}
 
 /** The floating addresses, if the cluster has any. */
 export function Addresses(): JSX.Element | null {
@@ -32,7 +26,8 @@ export function Addresses(): JSX.Element | null {
             title: "State",
             cell: (it) => (
               <>
-                <Badge {...conditionOf(it)} /> <small>{it.state === "held" ? "" : visible(it.summary)}</small>
+                <Badge {...ofSubject(`address:${it.address}`, it.state)} />{" "}
+                <small>{it.state === "held" ? "" : visible(it.summary)}</small>
               </>
             ),
           },

@@ -1,12 +1,12 @@
 // The volumes and paths in which services keep data, with their backups and moves.
 
 import type { JSX } from "preact";
+import { backUp, isUsedBy, move } from "../actions/data";
 import { ActionButton } from "../actions/dialog";
-import { backUp, move } from "../actions/nodes";
 import { type Reply, request, withQuery } from "../api/http";
 import type { Data, VolumeLocation, VolumeProtection } from "../api/types";
 import { hasAllProjects, hasRole, isReachable, nodes } from "../state/cluster";
-import { projectPath } from "../state/location";
+import { dataPath, projectPath } from "../state/location";
 import { type Resource, kinds, useResource } from "../state/resource";
 import { Badge, ofState } from "../ui/condition";
 import { bytes, visible } from "../ui/format";
@@ -16,15 +16,19 @@ import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { Prose, When } from "../ui/text";
 
-interface Row {
+export interface Row {
   data: Data;
   location?: VolumeLocation;
   protection?: VolumeProtection;
 }
 
+export function mayRestore(): boolean {
+  return hasRole("deploy") && hasAllProjects();
+}
+
 /** The data of a project or of all, with those details that the caller may see. */
-function useData(project?: string): Resource<Row[]> {
-  const [path, seesMoves, seesSettings] = [withQuery("/v1/data", { project }), hasAllProjects(), hasRole("admin")];
+export function useData(project?: string): Resource<Row[]> {
+  const [path, seesMoves, seesSettings] = [withQuery("/v1/data", { project }), hasAllProjects(), mayRestore()];
   const load = async (signal: AbortSignal): Promise<Reply<Row[]>> => {
     const [{ data, warning }, locations, protections] = await Promise.all([
       request<Data[]>(path, { signal }),
@@ -87,13 +91,13 @@ function Buttons({ row }: { row: Row }): JSX.Element | null {
   const others = nodes.data.value?.filter((it) => it.id !== data.node && isReachable(it)).map((it) => it.name) ?? [];
   return (
     <>
-      {protection?.repository && <ActionButton action={backUp(data, protection)} />}
+      {hasRole("admin") && protection?.repository && <ActionButton action={backUp(data, protection)} />}
       {hasRole("deploy") && location && others.length > 0 && <ActionButton action={move(data, others)} />}
     </>
   );
 }
 
-function DataTable({ rows }: { rows: Row[] }): JSX.Element {
+export function DataTable({ rows }: { rows: Row[] }): JSX.Element {
   const users = ({ data }: Row): JSX.Element => (
     <a href={projectPath(data.project)}>{data.services.join(", ") || `none in ${data.project}`}</a>
   );
@@ -103,7 +107,7 @@ function DataTable({ rows }: { rows: Row[] }): JSX.Element {
       rowKey={({ data }) => [data.project, data.name, data.node].join()}
       empty={<Empty title="No data" hint="The volumes and bind mounts that services write to appear here." />}
       columns={[
-        { title: "Name", cell: ({ data }) => visible(data.name) },
+        { title: "Name", cell: ({ data }) => <a href={dataPath(data.name, data.node_name)}>{visible(data.name)}</a> },
         { title: "State", cell: (row) => <State row={row} /> },
         { title: "Node", kind: "minor", cell: ({ data }) => data.node_name },
         { title: "Used by", kind: "minor", cell: users },
@@ -116,8 +120,7 @@ function DataTable({ rows }: { rows: Row[] }): JSX.Element {
 
 /** The data of a project or a service, if it has any. */
 export function DataOf({ project, service }: { project: string; service?: string }): JSX.Element | null {
-  const isUser = (name: string): boolean => name.split("/").at(-1) === service;
-  const rows = useData(project).data.value?.filter(({ data }) => !service || data.services.some(isUser));
+  const rows = useData(project).data.value?.filter(({ data }) => !service || isUsedBy(data, service));
   if (!rows?.length) return null;
   return (
     <Section title="Data">

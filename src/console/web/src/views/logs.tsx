@@ -14,6 +14,10 @@ import { PeriodFilter } from "./timeline";
 const COLOURS = 6;
 const CHARACTERS_MAX = 4000;
 
+function timeOf(line: LogLine): number {
+  return Number(line.at_ns.slice(0, -6));
+}
+
 function Line({ line, search }: { line: LogLine; search: string }): JSX.Element {
   const text = visible(line.line.length > CHARACTERS_MAX ? `${line.line.slice(0, CHARACTERS_MAX)}…` : line.line);
   const start = search ? text.toLowerCase().indexOf(search.toLowerCase()) : -1;
@@ -21,11 +25,20 @@ function Line({ line, search }: { line: LogLine; search: string }): JSX.Element 
   const colour = parseInt(line.container.slice(-2), 16) % COLOURS;
   return (
     <div class="line">
-      <time class="minor">{clock(Number(line.at_ns.slice(0, -6)))}</time>
+      <time class="minor">{clock(timeOf(line))}</time>
       <b style={{ color: `var(--series-${colour})` }}>{line.name}</b>
       <span>{start < 0 ? text : [text.slice(0, start), <mark>{text.slice(start, end)}</mark>, text.slice(end)]}</span>
     </div>
   );
+}
+
+function download(lines: LogLine[]): void {
+  const rows = lines.map((it) => `${new Date(timeOf(it)).toISOString()} ${it.name} ${visible(it.line)}\n`);
+  const link = document.createElement("a");
+  link.download = `${[parameter("project"), parameter("service")].filter(Boolean).join("-") || "fizz"}.log`;
+  link.href = URL.createObjectURL(new Blob(rows, { type: "text/plain" }));
+  link.click();
+  URL.revokeObjectURL(link.href);
 }
 
 export function Logs(): JSX.Element {
@@ -42,6 +55,9 @@ export function Logs(): JSX.Element {
       <Search label="Search" />
       <ScopeFilter />
       <PeriodFilter value={periodMs ? period : ""} none="Current containers" />
+      <button disabled={!lines?.length} onClick={() => download(lines ?? [])}>
+        Download
+      </button>
     </>
   );
   const hint = periodMs
@@ -66,6 +82,7 @@ export function Logs(): JSX.Element {
             rowHeight={20}
             row={(line) => <Line line={line} search={search} />}
             followsEnd
+            wraps
           />
         </div>
       ) : null}

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { ActionButton } from "../actions/dialog";
 import { drain, uncordon } from "../actions/nodes";
 import { withQuery } from "../api/http";
-import type { ApiNode } from "../api/types";
+import type { ApiNode, UsageHistory } from "../api/types";
 import { containers, hasAllProjects, hasRole, isReachable, isUp, nodes } from "../state/cluster";
 import { useUsage } from "../state/history";
 import { Charts } from "../ui/charts";
@@ -33,7 +33,12 @@ function Name({ node }: { node: ApiNode }): JSX.Element {
   );
 }
 
-function NodeTable({ rows }: { rows: ApiNode[] }): JSX.Element {
+function freeDisk(node: ApiNode, usage?: UsageHistory): string {
+  const free = usage?.series.find((it) => it.node === node.id)?.points.at(-1)?.mean.disk_free_bytes;
+  return free === undefined ? "–" : `${bytes(free)} free`;
+}
+
+function NodeTable({ rows, usage }: { rows: ApiNode[]; usage?: UsageHistory }): JSX.Element {
   const running = (node: ApiNode): number =>
     containers.data.value?.filter((it) => it.node === node.id && isUp(it)).length ?? 0;
   const action = (node: ApiNode): JSX.Element | false =>
@@ -64,6 +69,7 @@ function NodeTable({ rows }: { rows: ApiNode[] }): JSX.Element {
         { title: "Address", kind: "minor", cell: (it) => <span class="mono">{it.address}</span> },
         { title: "Round trip", kind: "minor", cell: distance },
         { title: "Size", kind: "minor", cell: (it) => `${count(it.cpus, "CPU")}, ${bytes(it.memory_bytes)}` },
+        { title: "Disk", cell: (it) => freeDisk(it, usage) },
         {
           title: "Versions",
           kind: "minor",
@@ -75,25 +81,28 @@ function NodeTable({ rows }: { rows: ApiNode[] }): JSX.Element {
   );
 }
 
-function Usage(): JSX.Element {
+/** What a login for all projects sees. */
+function Details(): JSX.Element {
   const usage = useUsage({ period: "1h" }, true);
   return (
-    <Section title="Last hour" aside={<a href="/timeline">Timeline</a>}>
-      <Loaded from={usage} quiet>
-        {(usage) => <Charts usage={usage} events={[]} />}
-      </Loaded>
-    </Section>
+    <>
+      <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} usage={usage.data.value} />}</Loaded>
+      <Addresses />
+      <Zones />
+      <Neighbours />
+      <Section title="Last hour" aside={<a href="/timeline">Timeline</a>}>
+        <Loaded from={usage} quiet>
+          {(usage) => <Charts usage={usage} events={[]} />}
+        </Loaded>
+      </Section>
+    </>
   );
 }
 
 export function Nodes(): JSX.Element {
   return (
     <Page title="Nodes">
-      <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} />}</Loaded>
-      {hasAllProjects() && <Addresses />}
-      {hasAllProjects() && <Zones />}
-      {hasAllProjects() && <Neighbours />}
-      {hasAllProjects() && <Usage />}
+      {hasAllProjects() ? <Details /> : <Loaded from={nodes}>{(rows) => <NodeTable rows={rows} />}</Loaded>}
     </Page>
   );
 }

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import type { Status, Subject } from "../api/types";
-import { nodes, status } from "../state/cluster";
+import { nodes, services, status } from "../state/cluster";
 import { isNotable, useEvents } from "../state/history";
 import { EventRow } from "../ui/events";
 import { count } from "../ui/format";
@@ -12,6 +12,7 @@ import { Empty, Loaded, Warning } from "../ui/states";
 import { Links } from "./links";
 import { Placement } from "./placement";
 import { Problems, Subjects } from "./problems";
+import { NoProjects, projectNames } from "./projects";
 
 const EVENTS_MAX = 6;
 
@@ -44,6 +45,7 @@ export function Overview(): JSX.Element {
   return (
     <Page title="Overview">
       <Loaded from={status}>{(status) => <Summary status={status} />}</Loaded>
+      {services.data.value && !projectNames().length && <NoProjects />}
       <Section title="Cluster">
         <Loaded from={nodes}>{(nodes) => <Placement nodes={nodes} />}</Loaded>
       </Section>

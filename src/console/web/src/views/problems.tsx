@@ -1,12 +1,13 @@
-// The problems of `fizz status`, each with its cause and the command that helps, and what is changing or stopped.
+// The problems of `fizz status`, each with its cause and what helps, and what is changing or stopped.
 
 import type { JSX } from "preact";
 import type { Alert, Subject } from "../api/types";
 import { subjectOf } from "../state/cluster";
-import { projectPath } from "../state/location";
-import { sentence } from "../ui/format";
+import { projectPath, tabPath } from "../state/location";
+import { clock, sentence } from "../ui/format";
 import { Icon } from "../ui/icon";
 import { Command, Prose, When } from "../ui/text";
+import { RemedyButtons, remediesOf } from "./remedies";
 
 function pathOf(subject: string, project?: string | null): string | undefined {
   const views: Record<string, string> = {
@@ -17,6 +18,8 @@ function pathOf(subject: string, project?: string | null): string | undefined {
     certificate: "/routes",
   };
   if (subject.startsWith("redundancy:")) return pathOf(subject.slice("redundancy:".length), project);
+  if (project && subject.startsWith("source:")) return projectPath(project);
+  if (project && subject.startsWith("image:")) return tabPath(project, "images");
   if (subject.includes(":")) return views[subject.split(":")[0] ?? ""];
   if (subjectOf(subject)?.kind === "import") return views.node;
   return project ? projectPath(project, subject.split("/")[1]) : undefined;
@@ -51,32 +54,37 @@ export function Subjects({ subjects }: { subjects: Subject[] }): JSX.Element | n
   );
 }
 
+function Problem({ problem }: { problem: Alert }): JSX.Element {
+  const { hint, silenced_until_ms: silencedUntilMs } = problem;
+  const remedies = remediesOf(problem);
+  const isCommand = hint.startsWith("fizz ");
+  return (
+    <li>
+      <Icon name={silencedUntilMs ? "idle" : problem.severity === "critical" ? "bad" : "warning"} />
+      <div>
+        <a href={pathOf(problem.subject, problem.project)}>
+          <Prose text={problem.title} />
+        </a>{" "}
+        <small>
+          {silencedUntilMs ? `silenced until ${clock(silencedUntilMs)}` : problem.severity} · began{" "}
+          <When ms={problem.since_ms} />
+        </small>
+        <p>
+          <Prose text={[problem.cause, !isCommand && hint].flatMap((it) => (it ? sentence(it) : [])).join(" ")} />
+        </p>
+        {isCommand && !remedies.action && !remedies.links.length && <Command text={hint} />}
+      </div>
+      <RemedyButtons problem={problem} {...remedies} />
+    </li>
+  );
+}
+
 export function Problems({ problems }: { problems: Alert[] }): JSX.Element | null {
   if (!problems.length) return null;
   return (
     <ul class="card problems" aria-label="Problems">
       {problems.map((problem) => (
-        <li key={problem.id}>
-          <Icon name={problem.silenced_until_ms ? "idle" : problem.severity === "critical" ? "bad" : "warning"} />
-          <div>
-            <a href={pathOf(problem.subject, problem.project)}>
-              <Prose text={problem.title} />
-            </a>{" "}
-            <small>
-              {problem.silenced_until_ms ? "silenced" : problem.severity} · began <When ms={problem.since_ms} />
-            </small>
-            <p>
-              <Prose text={problem.cause} />
-            </p>
-          </div>
-          {problem.hint.startsWith("fizz ") ? (
-            <Command text={problem.hint} />
-          ) : (
-            <p>
-              <Prose text={sentence(problem.hint)} />
-            </p>
-          )}
-        </li>
+        <Problem key={problem.id} problem={problem} />
       ))}
     </ul>
   );

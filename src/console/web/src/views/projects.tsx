@@ -1,36 +1,43 @@
-// All projects, and one project with its services and versions.
+// All projects, with their sources and services.
 
 import type { JSX } from "preact";
-import { withQuery } from "../api/http";
 import type { Service } from "../api/types";
-import { services, status } from "../state/cluster";
+import { services, servicesOf, sourceOf, sources } from "../state/cluster";
 import { projectPath } from "../state/location";
-import { Badge, isJob, ofService } from "../ui/condition";
-import { Page, Section } from "../ui/page";
+import { Badge, isJob, ofService, ofState } from "../ui/condition";
+import { compareNames } from "../ui/format";
+import { Page } from "../ui/page";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
-import { DataOf } from "./data";
-import { Problems } from "./problems";
-import { RoutesOf } from "./routes";
-import { UsageOf } from "./timeline";
-import { Versions } from "./versions";
+import { When } from "../ui/text";
+import { NewProjectLink } from "./new-project";
+import { Origin } from "./source-card";
 
-const NONE = <Empty title="No projects yet" hint="Run `fizz up` in a folder with a Compose file." />;
+export const NOT_DEPLOYED = <Empty title="No service is deployed" />;
 
-function ServiceTable({ services }: { services: Service[] }): JSX.Element {
+function replicasCell(service: Service): JSX.Element | string {
+  const { cron, healthy, replicas } = service;
+  if (cron?.next_ms) {
+    return (
+      <>
+        next run <When ms={cron.next_ms} future />
+      </>
+    );
+  }
+  return isJob(service) ? "job" : `${healthy} of ${replicas}`;
+}
+
+export function ServiceTable({ services }: { services: Service[] }): JSX.Element {
   return (
     <div class="services">
       <Table
         rows={services}
         rowKey={(it) => it.name}
-        empty={NONE}
+        empty={NOT_DEPLOYED}
         columns={[
           { title: "Service", cell: (it) => <a href={projectPath(it.project, it.name)}>{it.name}</a> },
           { title: "State", cell: (it) => <Badge {...ofService(it)} /> },
-          {
-            title: "Healthy",
-            cell: (it) => (isJob(it) ? (it.cron?.schedule ?? "job") : `${it.healthy} of ${it.replicas}`),
-          },
+          { title: "Healthy", cell: replicasCell },
           { title: "Nodes", kind: "minor", cell: (it) => it.nodes?.map((node) => node.name).join(", ") },
           { title: "Image", kind: "minor", cell: (it) => <span class="mono muted">{it.image}</span> },
         ]}
@@ -39,51 +46,42 @@ function ServiceTable({ services }: { services: Service[] }): JSX.Element {
   );
 }
 
-export function Projects(): JSX.Element {
-  const list = (all: Service[]): JSX.Element[] =>
-    [...new Set(all.map((it) => it.project))].map((project) => (
-      <section key={project}>
-        <header>
-          <h2>
-            <a href={projectPath(project)}>{project}</a>
-          </h2>
-        </header>
-        <ServiceTable services={all.filter((it) => it.project === project)} />
-      </section>
-    ));
+export function projectNames(): string[] {
+  const all = [...(services.data.value ?? []), ...(sources.data.value ?? [])];
+  return [...new Set(all.map((it) => it.project))].sort(compareNames);
+}
+
+export function NoProjects(): JSX.Element {
   return (
-    <Page title="Projects">
-      <Loaded from={services}>{(all) => (all.length ? list(all) : NONE)}</Loaded>
-    </Page>
+    <Empty title="No projects yet" hint="Deploy a Git repository or a Compose file here, or run `fizz up`.">
+      <NewProjectLink />
+    </Empty>
   );
 }
 
-export function Project({ name }: { name: string }): JSX.Element {
-  const content = (all: Service[]): JSX.Element => {
-    const own = all.filter((it) => it.project === name);
-    if (!own.length)
-      return <Empty title="This project is not deployed" hint="It was removed, or you have no access to it." />;
-    return (
-      <>
-        <Problems problems={status.data.value?.problems.filter((it) => it.project === name) ?? []} />
-        <Section title="Services">
-          <ServiceTable services={own} />
-        </Section>
-        <UsageOf project={name} />
-        <RoutesOf project={name} />
-        <DataOf project={name} />
-        <Versions project={name} />
-      </>
-    );
-  };
-  const logs = (
-    <a class="button" href={withQuery("/logs", { project: name })}>
-      Logs
-    </a>
-  );
+function ProjectSection({ project }: { project: string }): JSX.Element {
+  const source = sourceOf(project);
   return (
-    <Page title={name} parents={[["Projects", "/projects"]]} tools={logs}>
-      <Loaded from={services}>{content}</Loaded>
+    <section>
+      <header>
+        <h2>
+          <a href={projectPath(project)}>{project}</a>
+        </h2>
+        {source && <Origin source={source} />}
+        {source && source.state !== "current" && <Badge {...ofState(source.state)} />}
+      </header>
+      <ServiceTable services={servicesOf(project)} />
+    </section>
+  );
+}
+
+export function Projects(): JSX.Element {
+  const names = projectNames();
+  return (
+    <Page title="Projects" tools={names.length > 0 && <NewProjectLink />}>
+      <Loaded from={services}>
+        {() => (names.length ? names.map((name) => <ProjectSection key={name} project={name} />) : <NoProjects />)}
+      </Loaded>
     </Page>
   );
 }

@@ -10,7 +10,8 @@ import { count, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
-import { Prose, When } from "../ui/text";
+import { ExternalLink, Prose, When } from "../ui/text";
+import { Ports } from "./ports";
 
 function useRoutes(): Resource<HttpRoute[]> {
   return useResource("/v1/http/routes", {
@@ -31,6 +32,13 @@ function accessOf(route: HttpRoute): string {
   return [route.login && "Login", route.allow?.join(", ")].filter(Boolean).join(", from ") || "Public";
 }
 
+/** A route that has one host is a link. */
+function nameOf({ name, host, path, tls }: HttpRoute): JSX.Element | string {
+  if (!host || host.includes("*")) return visible(name);
+  const href = `${tls === "off" ? "http" : "https"}://${host}${path.startsWith("/") ? path : ""}`;
+  return <ExternalLink href={href}>{visible(name)}</ExternalLink>;
+}
+
 function RouteTable({ rows }: { rows: HttpRoute[] }): JSX.Element {
   const service = ({ service }: HttpRoute): JSX.Element => {
     const [project = "", name] = service.split("/");
@@ -42,7 +50,7 @@ function RouteTable({ rows }: { rows: HttpRoute[] }): JSX.Element {
       rowKey={(it) => [it.name, it.path_match, it.tls, it.service].join()}
       empty={<Empty title="No routes" hint="Add `x-fizz.http` to a service to serve it at a host name." />}
       columns={[
-        { title: "Route", cell: (it) => visible(it.name) },
+        { title: "Route", cell: nameOf },
         { title: "Service", cell: service },
         { title: "Backends", cell: (it) => <Badge {...conditionOf(it)} /> },
         {
@@ -108,6 +116,7 @@ export function Routes(): JSX.Element {
   return (
     <Page title="Routes">
       <Loaded from={useRoutes()}>{(rows) => <RouteTable rows={rows} />}</Loaded>
+      <Ports />
       <Section title="Certificates">
         <Loaded from={certificates}>{(rows) => <CertificateTable rows={rows} />}</Loaded>
       </Section>

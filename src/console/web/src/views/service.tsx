@@ -2,20 +2,22 @@
 
 import type { JSX } from "preact";
 import { ActionButton } from "../actions/dialog";
-import { restart, rollout, scale } from "../actions/services";
+import { removeService, start, stop } from "../actions/projects";
+import { restart, restartReplica, rollout, runJob, scale } from "../actions/services";
 import { url, withQuery } from "../api/http";
 import type { Container, ContainerExit, Explanation, Service } from "../api/types";
-import { changesReplicas, containers, hasRole, replicasOf, services, status } from "../state/cluster";
+import { changesReplicas, containers, hasRole, isUp, replicasOf, services, status } from "../state/cluster";
 import { projectPath } from "../state/location";
 import { useResource } from "../state/resource";
 import { Badge, isJob, ofContainer, ofService } from "../ui/condition";
-import { compareNames, count, visible } from "../ui/format";
+import { clock, compareNames, count, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded, Notice, Warning } from "../ui/states";
 import { Table } from "../ui/table";
 import { Prose, When } from "../ui/text";
 import { TerminalLink, detailOf } from "./containers";
 import { DataOf } from "./data";
+import { Ports } from "./ports";
 import { Problems } from "./problems";
 import { RoutesOf } from "./routes";
 import { UsageOf } from "./timeline";
@@ -61,6 +63,14 @@ function Replicas({ service }: { service: Service }): JSX.Element {
   const all = replicasOf(service).sort((a, b) => a.slot - b.slot || compareNames(a.name, b.name));
   const unplaced = places.filter((place) => !place.node);
   const excluded = explanation?.nodes.filter((node) => node.objections.length) ?? [];
+  // The replicas of a global service have the same number.
+  const mayRestart = hasRole("deploy") && service.mode === "replicated" && !isJob(service) && all.length > 1;
+  const buttons = (it: Container): JSX.Element => (
+    <>
+      {mayRestart && isUp(it) && <ActionButton action={restartReplica(it)} />}
+      <TerminalLink container={it} />
+    </>
+  );
   const more = <a href={withQuery("/containers", { project, service: name })}>All {all.length}</a>;
   return (
     <Section title="Replicas" aside={all.length > REPLICAS_MAX && more}>
@@ -102,7 +112,7 @@ function Replicas({ service }: { service: Service }): JSX.Element {
               },
               { title: "Restarts", kind: "minor", cell: (it) => it.restarts },
               { title: "Changed", kind: "minor", cell: (it) => <When ms={it.since_ms} /> },
-              { title: "Actions", kind: "actions", cell: (it) => <TerminalLink container={it} /> },
+              { title: "Actions", kind: "actions", cell: buttons },
             ]}
           />
         )}
@@ -150,16 +160,57 @@ function Exits({ project, service }: { project: string; service: string }): JSX.
   );
 }
 
+function Schedule({ cron }: { cron: NonNullable<Service["cron"]> }): JSX.Element {
+  const time = (ms?: number | null): JSX.Element | undefined =>
+    ms ? (
+      <>
+        {clock(ms)}{" "}
+        <small>
+          · <When ms={ms} future />
+        </small>
+      </>
+    ) : undefined;
+  return (
+    <dl class="card facts">
+      <div>
+        <dt>Schedule</dt>
+        <dd>
+          <code>{cron.schedule}</code> <small>{cron.zone}</small>
+        </dd>
+      </div>
+      <div>
+        <dt>Next run</dt>
+        <dd>{time(cron.next_ms) ?? "None while it is stopped"}</dd>
+      </div>
+      <div>
+        <dt>Last scheduled run</dt>
+        <dd>{time(cron.last_ms) ?? "None yet"}</dd>
+      </div>
+    </dl>
+  );
+}
+
+function Buttons({ service }: { service: Service }): JSX.Element {
+  const { project, name, intent, mode } = service;
+  return (
+    <>
+      {!isJob(service) && intent === "run" && <ActionButton action={restart(service)} />}
+      {!isJob(service) && mode === "replicated" && <ActionButton action={scale(service)} />}
+      <ActionButton action={(intent === "run" ? stop : start)(project, name)} />
+      <ActionButton action={removeService(project, name)} />
+      {isJob(service) && <ActionButton action={runJob(service)} primary />}
+    </>
+  );
+}
+
 export function ServiceView({ project, name }: { project: string; name: string }): JSX.Element {
   const service = services.data.value?.find((it) => it.project === project && it.name === name);
-  const mayChange = service && hasRole("deploy") && !isJob(service);
   const tools = (
     <>
       <a class="button" href={withQuery("/logs", { project, service: name })}>
         Logs
       </a>
-      {mayChange && <ActionButton action={restart(service)} />}
-      {mayChange && service.mode === "replicated" && <ActionButton action={scale(service)} />}
+      {service && hasRole("deploy") && <Buttons service={service} />}
     </>
   );
   const parents: [string, string][] = [
@@ -176,9 +227,11 @@ export function ServiceView({ project, name }: { project: string; name: string }
               <Problems
                 problems={status.data.value?.problems.filter((it) => it.subject === `${project}/${name}`) ?? []}
               />
+              {service.cron && <Schedule cron={service.cron} />}
               <Replicas service={service} />
               <UsageOf project={project} service={name} />
               <RoutesOf project={project} service={name} />
+              <Ports project={project} service={name} />
               <DataOf project={project} service={name} />
               <Exits project={project} service={name} />
               <Versions project={project} />

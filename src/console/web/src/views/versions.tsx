@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { ActionButton } from "../actions/dialog";
-import { rollBack } from "../actions/services";
+import { rollBack } from "../actions/projects";
 import { url } from "../api/http";
 import type { Revision } from "../api/types";
 import { hasRole } from "../state/cluster";
@@ -38,9 +38,9 @@ export function Versions({ project }: { project: string }): JSX.Element {
         },
         { title: "Changes", cell: changesOf },
         {
-          title: "By",
+          title: "From",
           kind: "minor",
-          cell: (it) => visible(it.caller ? `${it.caller.name} on ${it.by_name}` : it.by_name),
+          cell: (it) => visible(it.automatic ?? (it.caller ? `${it.caller.name} on ${it.by_name}` : it.by_name)),
         },
         { title: "When", kind: "minor", cell: (it) => <When ms={it.at_ms} /> },
         {

@@ -2,18 +2,12 @@
 
 import type { JSX } from "preact";
 import type { DnsProvider } from "../api/types";
-import { problemOf } from "../state/cluster";
 import { kinds, useResource } from "../state/resource";
-import { Badge, type Condition, ofProblem, ofState } from "../ui/condition";
+import { Badge, ofSubject } from "../ui/condition";
 import { visible } from "../ui/format";
 import { Section } from "../ui/page";
 import { Empty } from "../ui/states";
 import { Table } from "../ui/table";
-
-function conditionOf({ zone, state }: DnsProvider): Condition {
-  const problem = problemOf(`dns:${zone}`);
-  return problem ? ofProblem(problem) : ofState(state);
-}
 
 /** The zones with a provider, if the cluster has any. */
 export function Zones(): JSX.Element | null {
@@ -32,7 +26,8 @@ export function Zones(): JSX.Element | null {
             title: "State",
             cell: (it) => (
               <>
-                <Badge {...conditionOf(it)} /> <small>{it.state === "failing" ? visible(it.summary) : ""}</small>
+                <Badge {...ofSubject(`dns:${it.zone}`, it.state)} />{" "}
+                <small>{it.state === "failing" ? visible(it.summary) : ""}</small>
               </>
             ),
           },

@@ -1,0 +1,60 @@
+// The actions on secrets that are stored in the cluster.
+
+import { post, remove, url } from "../api/http";
+import type { Secret, SecretRotated } from "../api/types";
+import type { Action } from "./action";
+import { PlanDetails } from "./plan";
+
+function scopeOptions(scope: string): string[] {
+  return scope === "*" ? [] : [scope.includes("/") ? "--service" : "--project", scope];
+}
+
+export function createSecret(project: string, name: string, value: string, onSaved: () => void): Action {
+  return {
+    verb: "Create",
+    subject: `the secret ${name}`,
+    command: () => ["secret", "create", name, ...scopeOptions(project)],
+    prepare: () => ({
+      plan: <p>Fizz stores the value encrypted. Only {project} can use it, and it is never shown again.</p>,
+      async run() {
+        await post("/v1/secrets", { name, scope: project, value });
+        onSaved();
+        return `Created the secret ${name}.`;
+      },
+    }),
+  };
+}
+
+export function rotateSecret({ name, scope }: Secret, value: string, onSaved: () => void): Action {
+  const path = url`/v1/secrets/${name}/rotate`;
+  return {
+    verb: "Rotate",
+    subject: `the secret ${name}`,
+    command: () => ["secret", "rotate", name, ...scopeOptions(scope)],
+    async prepare() {
+      const { plans } = await post<SecretRotated>(path, { scope, value, dry_run: true });
+      const details = plans.map((plan) => [plans.length > 1 && <h3>{plan.project}</h3>, <PlanDetails plan={plan} />]);
+      return {
+        plan: plans.length ? details : <p>No service uses this secret.</p>,
+        async run() {
+          await post(path, { scope, value });
+          onSaved();
+          return `Rotated the secret ${name}.`;
+        },
+      };
+    },
+  };
+}
+
+export function removeSecret({ name, scope }: Secret): Action {
+  return {
+    verb: "Remove",
+    subject: `the secret ${name}`,
+    isDisruptive: true,
+    command: () => ["secret", "rm", name, ...scopeOptions(scope)],
+    prepare: () => ({
+      plan: <p>Fizz deletes the secret with its earlier values. No service uses it.</p>,
+      run: () => remove(url`/v1/secrets/${name}?scope=${scope}`).then(() => `Removed the secret ${name}.`),
+    }),
+  };
+}

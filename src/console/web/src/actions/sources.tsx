@@ -1,0 +1,181 @@
+// The actions that deploy a project from a Git repository or a pasted Compose file.
+
+import { ApiError, post, put, remove, url } from "../api/http";
+import type { SetSource, Source, SourcePlan } from "../api/types";
+import { applySource } from "../state/cluster";
+import { navigate, projectPath } from "../state/location";
+import { CommitLine, DeployKey } from "../ui/source";
+import { Warning } from "../ui/states";
+import type { Action, Prepared } from "./action";
+import { PlanDetails } from "./plan";
+
+/** New values by name. Null removes a variable. */
+export type VariableChanges = Record<string, string | null>;
+
+interface Unsaved {
+  file?: string;
+  trusted?: boolean;
+  variables?: VariableChanges;
+}
+
+async function planOf(project: string, unsaved: Unsaved = {}): Promise<Prepared["plan"]> {
+  const { plan, commit, builds, warnings } = await post<SourcePlan>(url`/v1/sources/${project}/plan`, unsaved);
+  return (
+    <>
+      {commit && (
+        <p>
+          <CommitLine commit={commit} />
+        </p>
+      )}
+      {builds.length > 0 && <p>Fizz builds the images of {builds.join(", ")}.</p>}
+      {/* The source's own warnings include these, with their positions. */}
+      <PlanDetails plan={{ ...plan, warnings: [] }} />
+      {warnings.length > 0 && <Warning text={warnings.map((it) => it.trim()).join("\n")} />}
+    </>
+  );
+}
+
+async function send(project: string, body: object): Promise<void> {
+  applySource(await post<Source>(url`/v1/sources/${project}/actions`, body));
+}
+
+async function store(project: string, variables: VariableChanges): Promise<void> {
+  if (Object.keys(variables).length) await post(url`/v1/variables/${project}`, { variables });
+}
+
+/** Deploys what the plan has shown, even if the source has not changed since the last deployment. */
+async function deployNow({ project, settings, started_ms }: Source): Promise<string> {
+  if (settings.paused) await send(project, { action: "resume" });
+  if (!settings.paused || started_ms) await send(project, { action: "sync", force: true });
+  navigate(projectPath(project));
+  return `Deploying ${project}.`;
+}
+
+/** Only a stored repository has keys, and can be planned. It is therefore stored first, and paused until the user agrees. */
+export function followRepository(project: string, request: SetSource, variables: VariableChanges): Action {
+  const { url: address, branch, tags, files = [], trusted } = request.settings ?? {};
+  const options = [
+    ...(branch ? ["--branch", branch] : []),
+    ...(tags ? ["--tags", tags] : []),
+    ...files.flatMap((file) => ["-f", file]),
+    ...(request.token ? ["--token-file", "FILE"] : []),
+    ...(trusted ? ["--trusted"] : []),
+  ];
+  return {
+    verb: "Deploy",
+    subject: project,
+    command: () => ["git", "add", address ?? "", "-p", project, ...options],
+    async prepare() {
+      const paused = { ...request, settings: { ...request.settings, paused: true } };
+      const source = await put<Source>(url`/v1/sources/${project}`, paused);
+      applySource(source);
+      const note = <p class="muted">The source is stored, and stays paused until you deploy it.</p>;
+      try {
+        const plan = await planOf(project, { variables });
+        return { plan: [plan, note], run: () => store(project, variables).then(() => deployNow(source)) };
+      } catch (error) {
+        return { plan: [<DeployKey source={source} />, note], failure: ApiError.from(error) };
+      }
+    },
+  };
+}
+
+export function deployFile(project: string, request: SetSource, variables: VariableChanges = {}): Action {
+  const settings = { ...request.settings, paused: false };
+  return {
+    verb: "Deploy",
+    subject: project,
+    command: () => ["-p", project, "up", "-d", "--remove-orphans"],
+    prepare: async () => ({
+      plan: await planOf(project, { file: request.file ?? "", trusted: settings.trusted, variables }),
+      async run() {
+        await store(project, variables);
+        applySource(await put<Source>(url`/v1/sources/${project}`, { ...request, settings }));
+        navigate(projectPath(project));
+        return `Deploying ${project}.`;
+      },
+    }),
+  };
+}
+
+export function deploy(source: Source): Action {
+  const { project, settings } = source;
+  return {
+    verb: settings.paused && source.running ? "Resume" : "Deploy",
+    subject: project,
+    command: () => (settings.paused ? ["git", "resume", project] : ["git", "sync", "--force", project]),
+    prepare: async () => ({ plan: await planOf(project), run: () => deployNow(source) }),
+  };
+}
+
+export function approve({ project, approval, detail, commit }: Source): Action {
+  return {
+    verb: "Approve",
+    subject: `the changes to the data of ${project}`,
+    isDisruptive: true,
+    command: () => ["git", "approve", project],
+    prepare: async () => ({
+      // The approval is for the changes that wait, so they are shown even if the repository is unavailable.
+      plan: await planOf(project).catch(() => [commit && <CommitLine commit={commit} />, <Warning text={detail} />]),
+      run: () => send(project, { action: "approve", approval }).then(() => `Deploying ${project}.`),
+    }),
+  };
+}
+
+export function pause({ project }: Source): Action {
+  return {
+    verb: "Pause",
+    subject: `the source of ${project}`,
+    command: () => ["git", "pause", project],
+    prepare: () => ({
+      plan: <p>Fizz deploys no commit or variable until you resume the source. The services keep running.</p>,
+      run: () => send(project, { action: "pause" }).then(() => `The source of ${project} is paused.`),
+    }),
+  };
+}
+
+export function disconnect({ project, settings }: Source): Action {
+  const forgotten = settings.url ? "the repository, and its keys unless another project uses them" : "the Compose file";
+  return {
+    verb: "Disconnect",
+    subject: `the source of ${project}`,
+    isDisruptive: true,
+    command: () => ["git", "rm", project],
+    prepare: () => ({
+      plan: <p>Fizz forgets {forgotten}. Deployed services keep running.</p>,
+      run: () => remove(url`/v1/sources/${project}`).then(() => `${project} no longer has a source.`),
+    }),
+  };
+}
+
+export function saveVariables(source: Source, variables: VariableChanges, onSaved: () => void): Action {
+  const { project } = source;
+  const names = Object.keys(variables);
+  const set = names.filter((name) => variables[name] !== null);
+  const summary = names.map((name) => (
+    <p>
+      <code>{name}</code> is {set.includes(name) ? "set" : "removed"}
+    </p>
+  ));
+  const run = async (): Promise<string> => {
+    await store(project, variables);
+    onSaved();
+    return `Saved the variables of ${project}.`;
+  };
+  const wait = source.settings.paused && <Warning text="The source is paused, so nothing is deployed yet" />;
+  return {
+    verb: "Save",
+    subject: `the variables of ${project}`,
+    command: () => ["env", set.length ? "set" : "unset", "-p", project, ...(set.length ? set : names)],
+    prepare: () =>
+      planOf(project, { variables }).then(
+        (plan) => ({ plan: [summary, plan, wait], run }),
+        // A variable may have to change while the repository is unavailable, or its files are invalid.
+        (error: unknown) => ({
+          plan: [summary, <p>You can save them anyway. They apply as soon as the source can be deployed.</p>],
+          failure: ApiError.from(error),
+          run,
+        }),
+      ),
+  };
+}

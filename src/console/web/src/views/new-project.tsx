@@ -1,0 +1,206 @@
+// The form that creates a project from a Git repository or a pasted Compose file, or gives a project another source.
+
+import type { JSX } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { openAction } from "../actions/dialog";
+import { type VariableChanges, deployFile, followRepository } from "../actions/sources";
+import type { Source } from "../api/types";
+import { hasRole, isTrusted, mayControl, servicesOf, sourceOf, sources } from "../state/cluster";
+import { parameter, projectPath } from "../state/location";
+import { Form, TextField } from "../ui/form";
+import { Icon, type IconName } from "../ui/icon";
+import { Page } from "../ui/page";
+import { ControlDenied } from "../ui/source";
+import { Loaded, Warning } from "../ui/states";
+import { Prose } from "../ui/text";
+
+type Kind = "git" | "file";
+
+const KINDS: [Kind, IconName, string, string][] = [
+  ["git", "branch", "Git repository", "Fizz deploys each commit that you push."],
+  ["file", "file", "Compose file", "Paste a file, and edit it here later."],
+];
+
+const EXAMPLE = `services:
+  web:
+    image: nginx:alpine
+    x-fizz:
+      http: [{host: www.example.com, port: 80}]`;
+
+export function NewProjectLink(): JSX.Element | null {
+  if (!hasRole("deploy")) return null;
+  return (
+    <a class="button primary" href="/new">
+      New project
+    </a>
+  );
+}
+
+/** The variables of lines such as `NAME=value`, or the number of the first line that is something else. */
+function parseVariables(text: string): VariableChanges | number {
+  const variables = new Map<string, string>();
+  for (const [index, line] of text.split("\n").entries()) {
+    if (/^\s*(#|$)/.test(line)) continue;
+    const [, name, value = ""] = /^\s*(?:export\s+)?([\w.-]+)\s*=(.*)$/.exec(line) ?? [];
+    if (!name) return index + 1;
+    variables.set(name, value.trim().replace(/^(["'])(.*)\1$/, "$2"));
+  }
+  return Object.fromEntries(variables);
+}
+
+function suggestedName(kind: Kind, url: string, file: string): string {
+  const pattern = kind === "git" ? /[/:]([\w.-]+?)(?:\.git)?\/*$/ : /^name:\s*["']?([\w-]+)/m;
+  const name = pattern.exec(kind === "git" ? url.trim() : file)?.[1] ?? "";
+  return name.toLowerCase().replaceAll(".", "-");
+}
+
+function KindChoice({ value, onChange }: { value: Kind; onChange: (kind: Kind) => void }): JSX.Element {
+  return (
+    <div class="choices" role="radiogroup" aria-label="Source">
+      {KINDS.map(([kind, icon, title, text]) => (
+        <label class="card">
+          <Icon name={icon} />
+          <strong>{title}</strong>
+          <input type="radio" name="kind" checked={kind === value} onChange={() => onChange(kind)} />
+          <small>{text}</small>
+        </label>
+      ))}
+    </div>
+  );
+}
+
+function Trust({ value, onChange }: { value: boolean; onChange: (value: boolean) => void }): JSX.Element {
+  const help = isTrusted()
+    ? "Whoever can change a trusted source is root on your nodes."
+    : "Your login is not trusted. For this, run `fizz console` with a trusted access token.";
+  return (
+    <div class="text-field">
+      <label>
+        <input type="checkbox" disabled={!isTrusted()} checked={value} onChange={() => onChange(!value)} />
+        Allow it to build images and to mount directories of the nodes
+      </label>
+      <small>
+        <Prose text={help} />
+      </small>
+    </div>
+  );
+}
+
+function SourceForm({ project, existing }: { project: string; existing?: Source }): JSX.Element {
+  const old = existing?.settings ?? {};
+  const [kind, setKind] = useState<Kind>("git");
+  const [trusted, setTrusted] = useState(old.trusted ?? false);
+  const [problem, setProblem] = useState("");
+  const [texts, setTexts] = useState({
+    url: old.url ?? "",
+    reference: old.tags ?? old.branch ?? "",
+    files: old.files?.join(", ") ?? "",
+    token: "",
+    file: "",
+    variables: "",
+  });
+  const [typedName, setName] = useState<string>();
+  // A plan stores the source of a repository, so these names are taken by this form itself.
+  const planned = useRef(new Set([project]));
+  const name = project || (typedName ?? suggestedName(kind, texts.url, texts.file));
+  const bind = (key: keyof typeof texts): { value: string; onChange: (value: string) => void } => ({
+    value: texts[key],
+    onChange: (value) => setTexts((texts) => ({ ...texts, [key]: value })),
+  });
+  const isHttp = /^https?:/.test(texts.url.trim());
+  const submit = (): void => {
+    const variables = parseVariables(texts.variables);
+    if (typeof variables === "number") return setProblem(`Line ${variables} of the variables is not \`NAME=value\``);
+    if (!planned.current.has(name) && (sourceOf(name) ?? servicesOf(name)[0])) {
+      return setProblem(`The project ${name} already exists. Choose another name`);
+    }
+    setProblem("");
+    planned.current.add(name);
+    if (kind === "file") return openAction(deployFile(name, { settings: { trusted }, file: texts.file }, variables));
+    const reference = texts.reference.trim() || undefined;
+    const isTags = reference?.includes("*") || (reference !== undefined && reference === old.tags);
+    const settings = {
+      ...old,
+      url: texts.url.trim(),
+      branch: isTags ? undefined : reference,
+      tags: isTags ? reference : undefined,
+      files: texts.files.split(/\s*,\s*/).filter(Boolean),
+      trusted,
+    };
+    openAction(followRepository(name, { settings, token: (isHttp && texts.token) || undefined }, variables));
+  };
+  return (
+    <Form class="form" onSubmit={submit}>
+      {!existing && <KindChoice value={kind} onChange={setKind} />}
+      <div class="card fields">
+        {kind === "git" ? (
+          <>
+            <TextField
+              label="Repository URL"
+              {...bind("url")}
+              required
+              placeholder="https://git.example.com/team/shop.git"
+              help="For an SSH URL, the next step shows a deploy key."
+            />
+            <div class="pair">
+              <TextField
+                label="Branch or tags"
+                {...bind("reference")}
+                placeholder="The default branch, or tags such as v*"
+              />
+              <TextField label="Path of the Compose file" {...bind("files")} placeholder="compose.yaml" />
+            </div>
+            {isHttp && (
+              <TextField
+                label="Access token"
+                {...bind("token")}
+                isSecret
+                help="Only for a private repository: `TOKEN` or `USER:TOKEN`."
+              />
+            )}
+          </>
+        ) : (
+          <TextField label="Contents of the file" {...bind("file")} required rows={14} placeholder={EXAMPLE} />
+        )}
+        {!project && (
+          <TextField
+            label="Project name"
+            value={name}
+            onChange={setName}
+            required
+            pattern="[a-z0-9][a-z0-9_\-]*"
+            help="Lowercase letters, digits, `-` and `_`."
+          />
+        )}
+        <TextField
+          label="Variables"
+          {...bind("variables")}
+          rows={3}
+          placeholder="DOMAIN=shop.example.com"
+          help="One `NAME=value` on each line. They are stored encrypted."
+        />
+        <Trust value={trusted} onChange={setTrusted} />
+      </div>
+      {problem && <Warning text={problem} />}
+      <footer>
+        <small>Nothing is deployed until you have seen the plan.</small>
+        <button class="primary">Show the plan</button>
+      </footer>
+    </Form>
+  );
+}
+
+export function NewProject(): JSX.Element {
+  const project = parameter("project");
+  const existing = sourceOf(project);
+  const parents: [string, string][] = [["Projects", "/projects"]];
+  if (project) parents.push([project, projectPath(project)]);
+  const isAllowed = existing ? mayControl(existing) : hasRole("deploy");
+  return (
+    <Page title={project ? "Source" : "New project"} parents={parents}>
+      <Loaded from={sources}>
+        {() => (isAllowed ? <SourceForm key={project} project={project} existing={existing} /> : <ControlDenied />)}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,108 @@
+// The state of a project's source, with the output of its last deployment.
+
+import type { JSX } from "preact";
+import { ActionButton } from "../actions/dialog";
+import { approve, deploy, pause } from "../actions/sources";
+import type { Source } from "../api/types";
+import { hasRole, mayControl } from "../state/cluster";
+import { useSourceLog } from "../state/source-log";
+import { Badge, ofState } from "../ui/condition";
+import { sentence, visible } from "../ui/format";
+import { Icon } from "../ui/icon";
+import { LongList } from "../ui/long-list";
+import { CommitLine, Repository, referenceOf } from "../ui/source";
+import { Loaded } from "../ui/states";
+import { Prose, When } from "../ui/text";
+
+const LINE_HEIGHT = 20;
+const LINES_SHOWN = 14;
+
+function Output({ project }: { project: string }): JSX.Element {
+  const list = (lines: string[]): JSX.Element => (
+    <div class="logs" style={{ height: Math.min(lines.length + 1, LINES_SHOWN) * LINE_HEIGHT + 16 }}>
+      <LongList
+        label="Output of the deployment"
+        rows={lines}
+        rowHeight={LINE_HEIGHT}
+        row={(line) => (
+          <div class="line">
+            <span>{visible(line)}</span>
+          </div>
+        )}
+        followsEnd
+        wraps
+      />
+    </div>
+  );
+  return (
+    <div class="output">
+      <Loaded from={useSourceLog(project)}>{list}</Loaded>
+    </div>
+  );
+}
+
+export function Origin({ source }: { source: Source }): JSX.Element {
+  const { url } = source.settings;
+  return (
+    <span class="origin">
+      <Icon name={url ? "branch" : "file"} />
+      {url ? <Repository url={url} /> : "Pasted Compose file"}
+      {url && <span class="tag">{referenceOf(source)}</span>}
+    </span>
+  );
+}
+
+/** Without `isDetailed`, the output is shown only while it may explain a wait or a failure. */
+export function SourceCard({ source, isDetailed }: { source: Source; isDetailed?: boolean }): JSX.Element {
+  const { state, running, commit, started_ms: startedMs } = source;
+  const isEventful = ["preparing", "rolling_out", "retrying", "failed"].includes(state);
+  const showsOutput = hasRole("deploy") && Boolean(startedMs) && (isDetailed || isEventful);
+  // The others are problems, which the view lists.
+  const showsDetail = source.detail && (isDetailed || state === "retrying" || state === "overridden");
+  return (
+    <article class="card source" aria-label="Source">
+      <header>
+        <Origin source={source} />
+        <Badge {...ofState(state)} />
+        {mayControl(source) && (
+          <div class="actions">
+            {state !== "paused" && source.settings.url && <ActionButton action={pause(source)} />}
+            {source.approval ? (
+              isDetailed && <ActionButton action={approve(source)} primary />
+            ) : (
+              <ActionButton action={deploy(source)} primary={state === "paused"} />
+            )}
+          </div>
+        )}
+      </header>
+      <dl class="facts">
+        {running && (
+          <div>
+            <dt>Running</dt>
+            <dd>
+              <CommitLine commit={running} />
+            </dd>
+          </div>
+        )}
+        {commit && commit.id !== running?.id && (
+          <div>
+            <dt>Newest commit</dt>
+            <dd>
+              <CommitLine commit={commit} />
+            </dd>
+          </div>
+        )}
+        <div>
+          <dt>Last attempt</dt>
+          <dd>{startedMs ? [<When ms={startedMs} />, ` on ${source.node ?? ""}`] : "None yet"}</dd>
+        </div>
+      </dl>
+      {showsDetail && (
+        <p class="muted">
+          <Prose text={sentence(source.detail)} />
+        </p>
+      )}
+      {showsOutput && <Output project={source.project} />}
+    </article>
+  );
+}
