@@ -213,8 +213,8 @@ describe("the console", () => {
   it("runs a job now, restarts one replica, and stops, starts and removes a project", async () => {
     await visit(page, "/projects/notes/report");
     await shows(page, "Next run");
-    await confirm(await choose(page, "Run report now"));
-    await page.locator(".exits pre", { hasText: "reported" }).waitFor({ state: "attached" });
+    await confirm(await choose(page, "Run now: report"));
+    await page.getByRole("row", { name: /^notes-report-run.*Completed/ }).waitFor();
 
     await visit(page, "/projects/blog/site");
     const dialog = await choose(page, "Restart blog-site-2");
@@ -232,7 +232,7 @@ describe("the console", () => {
     await confirm(await choose(page, "Disconnect the source of notes"));
     await shows(page, "This project is not deployed");
     await visit(page, "/audit?project=blog");
-    await page.locator(".audit", { hasText: /laptop.*action=restart.*index=2/ }).waitFor();
+    await page.locator(".audit", { hasText: /laptop.*Restart blog.*index=2/ }).waitFor();
   });
 
   if (isDeep) {
@@ -246,7 +246,7 @@ describe("the console", () => {
       await confirm(await choose(page, "Silence batch/load"));
       await shows(page, "silenced until");
       await confirm(await choose(page, "Unsilence batch/load"));
-      await confirm(await choose(page, "Run load now"));
+      await confirm(await choose(page, "Run now: load"));
       await fizz("-p", "batch", "down");
     });
 

@@ -159,11 +159,12 @@ describe("a team without a terminal", () => {
       "web/orders": orders("Products"),
     });
     await source().getByText("Rolled back", { exact: true }).waitFor();
+    await page.getByRole("row", { name: /^migrate Completed/ }).waitFor();
     await waitUntil("the data is damaged", async () => /^Your orders: .*"item" does not exist/.test(await shopShows()));
   });
 
   step("returns to the previous version with its data", async () => {
-    const dialog = await choose(page, "Roll back shop with its data");
+    const dialog = await choose(page, "Roll back with data: shop");
     assert.match(await dialog.textContent(), /shop_data.*returns to its snapshot/);
     await confirm(dialog);
     await waitUntil("the orders are back", async () => (await shopShows()) === "Your orders: tea, cake");

@@ -30,10 +30,6 @@ export interface Action {
   prepare: (value: string) => Prepared | Promise<Prepared>;
 }
 
-export function titleOf({ verb, subject, title }: Action): string {
-  return title ?? `${verb} ${subject}`;
-}
-
 /** A command line for a POSIX shell. */
 export function commandLine(words: string[]): string {
   const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);

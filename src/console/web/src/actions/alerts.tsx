@@ -34,7 +34,7 @@ export function silence({ subject }: Alert): Action {
             </p>
             {covered.map((it) => (
               <p class="muted">
-                <Prose text={it.title} />
+                <Prose text={sentence(it.title)} />
               </p>
             ))}
           </>

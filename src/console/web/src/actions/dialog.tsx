@@ -9,7 +9,7 @@ import { watched } from "../state/resource";
 import { Select } from "../ui/page";
 import { Failure, Notice, Skeleton, Warning } from "../ui/states";
 import { Command } from "../ui/text";
-import { type Action, type Field, type Prepared, commandLine, titleOf } from "./action";
+import { type Action, type Field, type Prepared, commandLine } from "./action";
 
 const RESULT_SHOWN_MS = 6000;
 
@@ -25,7 +25,7 @@ export function ActionButton({ action, primary }: { action: Action; primary?: bo
     <button
       type="button"
       class={primary ? "primary" : undefined}
-      aria-label={titleOf(action)}
+      aria-label={`${action.verb}${action.title ? ":" : ""} ${action.subject}`}
       disabled={staleSince.value !== null}
       onClick={() => openAction(action)}
     >
@@ -104,7 +104,7 @@ function Dialog({ action }: { action: Action }): JSX.Element {
   return (
     <dialog ref={element} aria-labelledby="action-title" onClose={() => (opened.value = null)}>
       <form onSubmit={onSubmit}>
-        <h2 id="action-title">{titleOf(action)}</h2>
+        <h2 id="action-title">{action.title ?? `${action.verb} ${action.subject}`}</h2>
         {field && <FieldInput field={field} value={value} onChange={setValue} />}
         <h3>Plan</h3>
         <div class="plan" aria-live="polite">

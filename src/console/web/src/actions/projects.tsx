@@ -49,7 +49,7 @@ async function prepareRemoval(
 }
 
 export function removeProject(project: string): Action {
-  const note = sourceOf(project) ? "Its source is paused. You can deploy it again, with the same variables." : "";
+  const note = sourceOf(project) ? "Fizz pauses its source. You can deploy it again, with the same variables." : "";
   return {
     verb: "Remove",
     subject: project,

@@ -2,8 +2,13 @@
 
 import { post, remove, url } from "../api/http";
 import type { Secret, SecretRotated } from "../api/types";
+import { Warning } from "../ui/states";
 import type { Action } from "./action";
 import { PlanDetails } from "./plan";
+
+const UNMOUNTED = (
+  <Warning text="No service mounts this secret. If it is the password of a backup repository, its backups can't be read without the present value" />
+);
 
 function scopeOptions(scope: string): string[] {
   return scope === "*" ? [] : [scope.includes("/") ? "--service" : "--project", scope];
@@ -35,7 +40,7 @@ export function rotateSecret({ name, scope }: Secret, value: string, onSaved: ()
       const { plans } = await post<SecretRotated>(path, { scope, value, dry_run: true });
       const details = plans.map((plan) => [plans.length > 1 && <h3>{plan.project}</h3>, <PlanDetails plan={plan} />]);
       return {
-        plan: plans.length ? details : <p>No service uses this secret.</p>,
+        plan: plans.length ? details : UNMOUNTED,
         async run() {
           await post(path, { scope, value });
           onSaved();
@@ -53,7 +58,7 @@ export function removeSecret({ name, scope }: Secret): Action {
     isDisruptive: true,
     command: () => ["secret", "rm", name, ...scopeOptions(scope)],
     prepare: () => ({
-      plan: <p>Fizz deletes the secret with its earlier values. No service uses it.</p>,
+      plan: [<p>Fizz deletes the secret with its earlier values.</p>, UNMOUNTED],
       run: () => remove(url`/v1/secrets/${name}?scope=${scope}`).then(() => `Removed the secret ${name}.`),
     }),
   };

@@ -1,7 +1,7 @@
 // The actions on one service.
 
 import type { ComponentChildren } from "preact";
-import { post, request, url, withQuery } from "../api/http";
+import { post, remove, request, url, withQuery } from "../api/http";
 import type { ActionPlan, Container, DataChange, Service } from "../api/types";
 import { isUp, replicasOf, sourceOf } from "../state/cluster";
 import { count } from "../ui/format";
@@ -145,14 +145,12 @@ export function runJob(service: Service): Action {
   const { project, name, cron } = service;
   const result = `Running ${name}.`;
   const runOnce = (): Promise<string> =>
-    post(url`/v1/deployments/${project}/services/${name}/run`, { detach: true, remove: true, no_deps: true }).then(
-      () => result,
-    );
+    post(url`/v1/deployments/${project}/services/${name}/run`, { detach: true, no_deps: true }).then(() => result);
   return {
     verb: "Run now",
     subject: name,
     title: `Run ${name} now`,
-    command: () => ["-p", project, ...(cron ? ["run", "-d", "--rm"] : ["restart"]), "--no-deps", name],
+    command: () => ["-p", project, ...(cron ? ["run", "-d"] : ["restart"]), "--no-deps", name],
     prepare: () => ({
       plan: (
         <>
@@ -166,6 +164,18 @@ export function runJob(service: Service): Action {
         </>
       ),
       run: cron ? runOnce : sending(service, "actions", { action: "restart", services: [name], no_deps: true }, result),
+    }),
+  };
+}
+
+export function removeRun({ id, name, project, service }: Container): Action {
+  return {
+    verb: "Remove",
+    subject: name,
+    command: () => ["-p", project, "rm", service],
+    prepare: () => ({
+      plan: <p>Fizz removes the container of this run, which has ended.</p>,
+      run: () => remove(url`/v1/containers/${id}`).then(() => `Removing ${name}.`),
     }),
   };
 }

@@ -23,11 +23,15 @@ async function planOf(project: string, unsaved: Unsaved = {}): Promise<Prepared[
   return (
     <>
       {commit && (
-        <p>
+        <p class="planned-commit">
           <CommitLine commit={commit} />
         </p>
       )}
-      {builds.length > 0 && <p>Fizz builds the images of {builds.join(", ")}.</p>}
+      {builds.length > 0 && (
+        <p>
+          Fizz builds <strong>{builds.join(", ")}</strong>
+        </p>
+      )}
       {/* The source's own warnings include these, with their positions. */}
       <PlanDetails plan={{ ...plan, warnings: [] }} />
       {warnings.length > 0 && <Warning text={warnings.map((it) => it.trim()).join("\n")} />}
@@ -154,7 +158,7 @@ export function saveVariables(source: Source, variables: VariableChanges, onSave
   const set = names.filter((name) => variables[name] !== null);
   const summary = names.map((name) => (
     <p>
-      <code>{name}</code> is {set.includes(name) ? "set" : "removed"}
+      The variable <code>{name}</code> is {set.includes(name) ? "set" : "removed"}
     </p>
   ));
   const run = async (): Promise<string> => {
@@ -169,7 +173,7 @@ export function saveVariables(source: Source, variables: VariableChanges, onSave
     command: () => ["env", set.length ? "set" : "unset", "-p", project, ...(set.length ? set : names)],
     prepare: () =>
       planOf(project, { variables }).then(
-        (plan) => ({ plan: [summary, plan, wait], run }),
+        (plan) => ({ plan: [plan, summary, wait], run }),
         // A variable may have to change while the repository is unavailable, or its files are invalid.
         (error: unknown) => ({
           plan: [summary, <p>You can save them anyway. They apply as soon as the source can be deployed.</p>],

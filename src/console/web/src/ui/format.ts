@@ -29,9 +29,9 @@ export function clock(ms: number): string {
   return day === DAY.format() ? CLOCK.format(ms) : `${day}, ${CLOCK.format(ms)}`;
 }
 
-/** A message of the API as a sentence. */
+/** A message of the API as a sentence. A name at its beginning, such as `compose.yaml`, keeps its case. */
 export function sentence(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1) + (/[.!?…]$/.test(text) ? "" : ".");
+  return text.replace(/^[a-z](?=[a-z']*([ ,]|$))/, (first) => first.toUpperCase()) + (/[.!?…]$/.test(text) ? "" : ".");
 }
 
 /** A container's text without colour codes, and with symbols for the characters that would hide or reorder text. */

@@ -31,7 +31,7 @@ export function DeployKey({ source }: { source: Source }): JSX.Element | null {
   if (!source.deploy_key) return null;
   return (
     <>
-      <p>Add this deploy key to the repository, with read access:</p>
+      <p>The repository must give read access to this deploy key:</p>
       <Command text={source.deploy_key} noun="deploy key" />
       <small>The server's keys are pinned: {source.host_keys.join(", ")}</small>
     </>

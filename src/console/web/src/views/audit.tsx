@@ -10,6 +10,7 @@ import { Badge, type Condition } from "../ui/condition";
 import { clock, visible } from "../ui/format";
 import { LongList } from "../ui/long-list";
 import { Page, ScopeFilter, Search } from "../ui/page";
+import { describeRequest } from "../ui/requests";
 import { Empty, Loaded } from "../ui/states";
 import { PeriodFilter } from "./timeline";
 
@@ -39,21 +40,14 @@ function callerOf({ caller }: AuditEntry): string {
   return caller.kind === "anonymous" ? "No valid token" : visible(caller.name);
 }
 
-function detailsOf({ details, versions }: AuditEntry): string {
-  const created = Object.entries(versions ?? {}).map(([project, version]) => `${project} version ${version}`);
-  return visible([...Object.entries(details ?? {}).map((pair) => pair.join("=")), ...created].join(" · "));
-}
-
 function row(entry: AuditEntry): JSX.Element {
+  const [text, details] = describeRequest(entry);
   return (
     <div class="container audit">
       <time class="muted">{clock(entry.at_ms)}</time>
       <strong>{callerOf(entry)}</strong>
-      <span title={detailsOf(entry)}>
-        <code>
-          {entry.method} {visible(entry.path)}
-        </code>{" "}
-        <small>{detailsOf(entry)}</small>
+      <span title={visible(`${entry.method} ${entry.path} ${details}`)}>
+        {text} <small>{details}</small>
       </span>
       <span class="minor muted">{entry.caller.address ?? `node ${entry.node}`}</span>
       <Badge {...resultOf(entry)} />
@@ -67,7 +61,7 @@ function matches(entry: AuditEntry): boolean {
     entry.caller.address,
     entry.method,
     entry.path,
-    detailsOf(entry),
+    ...describeRequest(entry),
     resultOf(entry).label,
   ];
   return text.join(" ").toLowerCase().includes(parameter("q").toLowerCase());

@@ -8,7 +8,7 @@ import type { Data, EarlierCopy, VolumeSnapshot } from "../api/types";
 import { hasAllProjects, hasRole } from "../state/cluster";
 import { parameter } from "../state/location";
 import { kinds, useResource } from "../state/resource";
-import { bytes, clock, visible } from "../ui/format";
+import { bytes, clock, sentence, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Denied, Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
@@ -51,6 +51,9 @@ function Backups({ data }: { data: Data }): JSX.Element {
       ]}
     />
   );
+  // The first backup creates the repository.
+  const error = data.last_backup_ms ? undefined : backups.error.value;
+  if (error) return <Empty title="No backup is known" hint={sentence(error.message)} />;
   return <Loaded from={backups}>{table}</Loaded>;
 }
 

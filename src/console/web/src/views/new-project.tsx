@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { openAction } from "../actions/dialog";
 import { type VariableChanges, deployFile, followRepository } from "../actions/sources";
+import { remove, url } from "../api/http";
 import type { Source } from "../api/types";
 import { hasRole, isTrusted, mayControl, servicesOf, sourceOf, sources } from "../state/cluster";
 import { parameter, projectPath } from "../state/location";
@@ -48,9 +49,9 @@ function parseVariables(text: string): VariableChanges | number {
   return Object.fromEntries(variables);
 }
 
-function suggestedName(kind: Kind, url: string, file: string): string {
+function suggestedName(kind: Kind, address: string, file: string): string {
   const pattern = kind === "git" ? /[/:]([\w.-]+?)(?:\.git)?\/*$/ : /^name:\s*["']?([\w-]+)/m;
-  const name = pattern.exec(kind === "git" ? url.trim() : file)?.[1] ?? "";
+  const name = pattern.exec(kind === "git" ? address.trim() : file)?.[1] ?? "";
   return name.toLowerCase().replaceAll(".", "-");
 }
 
@@ -108,13 +109,20 @@ function SourceForm({ project, existing }: { project: string; existing?: Source 
     onChange: (value) => setTexts((texts) => ({ ...texts, [key]: value })),
   });
   const isHttp = /^https?:/.test(texts.url.trim());
-  const submit = (): void => {
+  /** Removes the sources that earlier plans of a new project have stored, unless the next one replaces them. */
+  const discardDrafts = async (): Promise<void> => {
+    const drafts = [...planned.current].filter((it) => !project && (it !== name || kind === "file"));
+    const unused = drafts.filter((it) => sourceOf(it)?.settings.paused && !sourceOf(it)?.started_ms);
+    await Promise.allSettled(unused.map((it) => remove(url`/v1/sources/${it}`)));
+  };
+  const submit = async (): Promise<void> => {
     const variables = parseVariables(texts.variables);
     if (typeof variables === "number") return setProblem(`Line ${variables} of the variables is not \`NAME=value\``);
     if (!planned.current.has(name) && (sourceOf(name) ?? servicesOf(name)[0])) {
       return setProblem(`The project ${name} already exists. Choose another name`);
     }
     setProblem("");
+    await discardDrafts();
     planned.current.add(name);
     if (kind === "file") return openAction(deployFile(name, { settings: { trusted }, file: texts.file }, variables));
     const reference = texts.reference.trim() || undefined;
@@ -130,7 +138,7 @@ function SourceForm({ project, existing }: { project: string; existing?: Source 
     openAction(followRepository(name, { settings, token: (isHttp && texts.token) || undefined }, variables));
   };
   return (
-    <Form class="form" onSubmit={submit}>
+    <Form class="form" onSubmit={() => void submit()}>
       {!existing && <KindChoice value={kind} onChange={setKind} />}
       <div class="card fields">
         {kind === "git" ? (

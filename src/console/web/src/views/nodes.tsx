@@ -69,11 +69,17 @@ function NodeTable({ rows, usage }: { rows: ApiNode[]; usage?: UsageHistory }): 
         { title: "Address", kind: "minor", cell: (it) => <span class="mono">{it.address}</span> },
         { title: "Round trip", kind: "minor", cell: distance },
         { title: "Size", kind: "minor", cell: (it) => `${count(it.cpus, "CPU")}, ${bytes(it.memory_bytes)}` },
-        { title: "Disk", cell: (it) => freeDisk(it, usage) },
+        { title: "Disk", kind: "minor", cell: (it) => freeDisk(it, usage) },
         {
           title: "Versions",
           kind: "minor",
-          cell: (it) => <span class="muted">{[`Fizz ${it.version}`, it.runtime].filter(Boolean).join(", ")}</span>,
+          cell: (it) => (
+            <small>
+              Fizz {it.version}
+              <br />
+              {it.runtime}
+            </small>
+          ),
         },
         { title: "Actions", kind: "actions", cell: action },
       ]}

@@ -57,6 +57,8 @@ export function Subjects({ subjects }: { subjects: Subject[] }): JSX.Element | n
 function Problem({ problem }: { problem: Alert }): JSX.Element {
   const { hint, silenced_until_ms: silencedUntilMs } = problem;
   const remedies = remediesOf(problem);
+  // The buttons do all that this kind's hints suggest.
+  const needsHint = hint && problem.kind !== "source_failing";
   const isCommand = hint.startsWith("fizz ");
   return (
     <li>
@@ -70,8 +72,13 @@ function Problem({ problem }: { problem: Alert }): JSX.Element {
           <When ms={problem.since_ms} />
         </small>
         <p>
-          <Prose text={[problem.cause, !isCommand && hint].flatMap((it) => (it ? sentence(it) : [])).join(" ")} />
+          <Prose text={problem.cause} />
         </p>
+        {!isCommand && needsHint && (
+          <p>
+            <Prose text={sentence(hint)} />
+          </p>
+        )}
         {isCommand && !remedies.action && !remedies.links.length && <Command text={hint} />}
       </div>
       <RemedyButtons problem={problem} {...remedies} />

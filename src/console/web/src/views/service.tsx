@@ -10,7 +10,7 @@ import { changesReplicas, containers, hasRole, isUp, replicasOf, services, statu
 import { projectPath } from "../state/location";
 import { useResource } from "../state/resource";
 import { Badge, isJob, ofContainer, ofService } from "../ui/condition";
-import { clock, compareNames, count, visible } from "../ui/format";
+import { compareNames, count, visible } from "../ui/format";
 import { Page, Section } from "../ui/page";
 import { Empty, Loaded, Notice, Warning } from "../ui/states";
 import { Table } from "../ui/table";
@@ -20,6 +20,7 @@ import { DataOf } from "./data";
 import { Ports } from "./ports";
 import { Problems } from "./problems";
 import { RoutesOf } from "./routes";
+import { Runs, Schedule } from "./schedule";
 import { UsageOf } from "./timeline";
 import { Versions } from "./versions";
 
@@ -160,36 +161,6 @@ function Exits({ project, service }: { project: string; service: string }): JSX.
   );
 }
 
-function Schedule({ cron }: { cron: NonNullable<Service["cron"]> }): JSX.Element {
-  const time = (ms?: number | null): JSX.Element | undefined =>
-    ms ? (
-      <>
-        {clock(ms)}{" "}
-        <small>
-          · <When ms={ms} future />
-        </small>
-      </>
-    ) : undefined;
-  return (
-    <dl class="card facts">
-      <div>
-        <dt>Schedule</dt>
-        <dd>
-          <code>{cron.schedule}</code> <small>{cron.zone}</small>
-        </dd>
-      </div>
-      <div>
-        <dt>Next run</dt>
-        <dd>{time(cron.next_ms) ?? "None while it is stopped"}</dd>
-      </div>
-      <div>
-        <dt>Last scheduled run</dt>
-        <dd>{time(cron.last_ms) ?? "None yet"}</dd>
-      </div>
-    </dl>
-  );
-}
-
 function Buttons({ service }: { service: Service }): JSX.Element {
   const { project, name, intent, mode } = service;
   return (
@@ -228,7 +199,7 @@ export function ServiceView({ project, name }: { project: string; name: string }
                 problems={status.data.value?.problems.filter((it) => it.subject === `${project}/${name}`) ?? []}
               />
               {service.cron && <Schedule cron={service.cron} />}
-              <Replicas service={service} />
+              {service.cron ? <Runs service={service} /> : <Replicas service={service} />}
               <UsageOf project={project} service={name} />
               <RoutesOf project={project} service={name} />
               <Ports project={project} service={name} />

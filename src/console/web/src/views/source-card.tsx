@@ -14,16 +14,13 @@ import { CommitLine, Repository, referenceOf } from "../ui/source";
 import { Loaded } from "../ui/states";
 import { Prose, When } from "../ui/text";
 
-const LINE_HEIGHT = 20;
-const LINES_SHOWN = 14;
-
 function Output({ project }: { project: string }): JSX.Element {
   const list = (lines: string[]): JSX.Element => (
-    <div class="logs" style={{ height: Math.min(lines.length + 1, LINES_SHOWN) * LINE_HEIGHT + 16 }}>
+    <div class="logs">
       <LongList
         label="Output of the deployment"
         rows={lines}
-        rowHeight={LINE_HEIGHT}
+        rowHeight={20}
         row={(line) => (
           <div class="line">
             <span>{visible(line)}</span>

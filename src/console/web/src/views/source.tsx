@@ -50,7 +50,9 @@ function WebhookSettings({ project }: { project: string }): JSX.Element {
   const content = ({ urls, secret }: Webhook): JSX.Element =>
     urls[0] ? (
       <>
+        <small>URL</small>
         <Command text={urls[0]} noun="URL of the webhook" />
+        <small>Secret</small>
         <Command text={secret} noun="secret of the webhook" />
       </>
     ) : (
