@@ -175,7 +175,11 @@ describe("the console", () => {
 
   it("creates a project from a pasted file, and deploys a change of its variables", async () => {
     const app = service(
-      { environment: { GREETING: "${GREETING:?}" }, ports: ["8080:80"] },
+      {
+        environment: { GREETING: "${GREETING:?}" },
+        ports: ["8080:80"],
+        deploy: { update_config: { monitor: "100ms" } },
+      },
       "echo $$GREETING; seq -s ' ' 200",
     );
     const report = { image: IMAGE, command: ["echo", "reported"], "x-fizz": { cron: { schedule: "0 0 1 1 *" } } };
@@ -210,32 +214,32 @@ describe("the console", () => {
     assert.match(readFileSync(await download.path(), "utf8"), /Z notes-app-1 welcome\n/);
   });
 
-  it("runs a job now, restarts one replica, and stops, starts and removes a project", async () => {
-    await visit(page, "/projects/notes/report");
-    await shows(page, "Next run");
-    await confirm(await choose(page, "Run now: report"));
-    await page.getByRole("row", { name: /^notes-report-run.*Completed/ }).waitFor();
-
-    await visit(page, "/projects/blog/site");
-    const dialog = await choose(page, "Restart blog-site-2");
-    assert.match(await dialog.textContent(), /restarts 1 container: blog-site-2/);
-    await confirm(dialog);
-
-    await visit(page, "/projects/notes");
-    await confirm(await choose(page, "Stop notes"));
-    await page.getByRole("row", { name: /^app Stopped/ }).waitFor();
-    await confirm(await choose(page, "Start notes"));
-    await page.getByRole("row", { name: /^app Ready/ }).waitFor();
-    await confirm(await choose(page, "Remove notes"));
-    await shows(page, "No service is deployed");
-    await page.getByRole("link", { name: "Source", exact: true }).click();
-    await confirm(await choose(page, "Disconnect the source of notes"));
-    await shows(page, "This project is not deployed");
-    await visit(page, "/audit?project=blog");
-    await page.locator(".audit", { hasText: /laptop.*Restart blog.*index=2/ }).waitFor();
-  });
-
   if (isDeep) {
+    it("runs a job now, restarts one replica, and stops, starts and removes a project", async () => {
+      await visit(page, "/projects/notes/report");
+      await shows(page, "Next run");
+      await confirm(await choose(page, "Run now: report"));
+      await page.getByRole("row", { name: /^notes-report-run.*Completed/ }).waitFor();
+
+      await visit(page, "/projects/blog/site");
+      const dialog = await choose(page, "Restart blog-site-2");
+      assert.match(await dialog.textContent(), /restarts 1 container: blog-site-2/);
+      await confirm(dialog);
+
+      await visit(page, "/projects/notes");
+      await confirm(await choose(page, "Stop notes"));
+      await page.getByRole("row", { name: /^app Stopped/ }).waitFor();
+      await confirm(await choose(page, "Start notes"));
+      await page.getByRole("row", { name: /^app Ready/ }).waitFor();
+      await confirm(await choose(page, "Remove notes"));
+      await shows(page, "No service is deployed");
+      await page.getByRole("link", { name: "Source", exact: true }).click();
+      await confirm(await choose(page, "Disconnect the source of notes"));
+      await shows(page, "This project is not deployed");
+      await visit(page, "/audit?project=blog");
+      await page.locator(".audit", { hasText: /laptop.*Restart blog.*index=2/ }).waitFor();
+    });
+
     it("silences a problem, and runs its job again", async () => {
       await up(
         "batch",

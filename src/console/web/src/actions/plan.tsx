@@ -83,7 +83,7 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
         </div>
       ))}
       {!changed.length && <p>No service changes.</p>}
-      {plan.volumes?.map((name) => (
+      {plan.volumes.map((name) => (
         <p>
           The volume <strong>{name}</strong> is created
         </p>

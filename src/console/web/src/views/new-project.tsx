@@ -117,14 +117,21 @@ function SourceForm({ project, existing }: { project: string; existing?: Source 
   };
   const submit = async (): Promise<void> => {
     const variables = parseVariables(texts.variables);
-    if (typeof variables === "number") return setProblem(`Line ${variables} of the variables is not \`NAME=value\``);
+    if (typeof variables === "number") {
+      setProblem(`Line ${variables} of the variables is not \`NAME=value\``);
+      return;
+    }
     if (!planned.current.has(name) && (sourceOf(name) ?? servicesOf(name)[0])) {
-      return setProblem(`The project ${name} already exists. Choose another name`);
+      setProblem(`The project ${name} already exists. Choose another name`);
+      return;
     }
     setProblem("");
     await discardDrafts();
     planned.current.add(name);
-    if (kind === "file") return openAction(deployFile(name, { settings: { trusted }, file: texts.file }, variables));
+    if (kind === "file") {
+      openAction(deployFile(name, { settings: { trusted }, file: texts.file }, variables));
+      return;
+    }
     const reference = texts.reference.trim() || undefined;
     const isTags = reference?.includes("*") || (reference !== undefined && reference === old.tags);
     const settings = {

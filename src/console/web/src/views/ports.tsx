@@ -64,7 +64,7 @@ export function Ports({ project, service }: { project?: string; service?: string
           { title: "Service", cell: link },
           { title: "Backends", cell: (it) => <Badge {...conditionOf(it)} /> },
           { title: "Nodes", kind: "minor", cell: (it) => it.nodes.join(", ") },
-          { title: "Access", kind: "minor", cell: (it) => it.ports[0]?.allowed?.join(", ") || "Public" },
+          { title: "Access", kind: "minor", cell: (it) => it.ports[0]?.allowed.join(", ") || "Public" },
         ]}
       />
     </Section>

@@ -9,8 +9,8 @@ import { rollBackWithData, start } from "../actions/projects";
 import { runJob } from "../actions/services";
 import { approve } from "../actions/sources";
 import { withQuery } from "../api/http";
-import type { Alert } from "../api/types";
-import { hasAllProjects, hasRole, hasSnapshots, mayControl, servicesOf, sourceOf } from "../state/cluster";
+import type { Alert, Service } from "../api/types";
+import { hasAllProjects, hasRole, hasSnapshots, mayControl, replicasOf, servicesOf, sourceOf } from "../state/cluster";
 import { dataPath, tabPath } from "../state/location";
 
 type Link = [title: string, path: string];
@@ -31,6 +31,11 @@ function linksOf({ kind, subject, project }: Alert): Link[] {
   return service || kind === "rollout_failed" ? [["Logs", logs]] : [];
 }
 
+function hasExited(service: Service): boolean {
+  const replicas = replicasOf(service);
+  return replicas.length > 0 && replicas.every((it) => it.state === "stopped");
+}
+
 function actionOf({ kind, subject, project }: Alert): Action | undefined {
   if (!project || !hasRole("deploy")) return undefined;
   const service = servicesOf(project).find((it) => subject === `${project}/${it.name}`);
@@ -38,7 +43,7 @@ function actionOf({ kind, subject, project }: Alert): Action | undefined {
   if (kind === "source_failing" && source?.approval && mayControl(source)) return approve(source);
   if (kind === "rollout_failed" && hasSnapshots(project)) return rollBackWithData(project);
   if (kind === "job_failed" && service) return runJob(service);
-  if (kind === "service_down" && service && !service.running && !service.stuck) return start(project, service.name);
+  if (kind === "service_down" && service && hasExited(service)) return start(project, service.name);
   if (kind === "replicas_on_one_node" && hasAllProjects()) return rebalance();
   return undefined;
 }
