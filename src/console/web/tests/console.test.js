@@ -174,15 +174,20 @@ describe("the console", () => {
   });
 
   it("creates a project from a pasted file, and deploys a change of its variables", async () => {
+    // A source sees those images of the cluster that are named for its project.
+    const image = "fizz.internal/project/notes/base:1";
+    await lab("exec", "c", "--", "docker", "tag", IMAGE, image);
+    await fizz("image", "push", image);
     const app = service(
       {
+        image,
         environment: { GREETING: "${GREETING:?}" },
         ports: ["8080:80"],
         deploy: { update_config: { monitor: "100ms" } },
       },
       "echo $$GREETING; seq -s ' ' 200",
     );
-    const report = { image: IMAGE, command: ["echo", "reported"], "x-fizz": { cron: { schedule: "0 0 1 1 *" } } };
+    const report = { image, command: ["echo", "reported"], "x-fizz": { cron: { schedule: "0 0 1 1 *" } } };
     await visit(page, "/new");
     await page.getByRole("radio", { name: "Compose file" }).check();
     await page.getByLabel("Contents of the file").fill(`name: notes\nservices: ${JSON.stringify({ app, report })}`);
