@@ -126,6 +126,9 @@ DEEP=(
     lab::floating::
     # The node's tests have the stages of a reboot and the choice of addresses, and fizz_dns changes a zone of BIND.
     cluster::reboot::all_nodes cluster::http::dns_records::
+    # cluster::delivery::basics:: follows a repository, too. Unit tests have the signatures and the references of secrets.
+    cluster::delivery::{builds,commits,confinement,failures,files,gitea,image_updates,node_faults,one_off}::
+    cluster::delivery::{registry_access,rights,sops,variables,webhooks}::
 )
 
 running='' beside='' all='' e2e='' not_deep=() skipped=()
@@ -155,7 +158,7 @@ main() {
 
     old_rsync
     find_corpus
-    [[ -z $all ]] || find_traefik
+    [[ -z $all ]] || find_programs
 
     check "format" as_user cargo fmt --check
     check "shell scripts" shell_scripts
@@ -196,15 +199,24 @@ find_corpus() {
     echo "the Compose corpus; set FIZZ_TEST_CORPUS to the folder with its check.py" | tee -a "$work/untested" | sed 's/^/not tested: /'
 }
 
-# Finds a Traefik to compare routes with. If micromamba is installed, it gets the one from conda-forge.
-find_traefik() {
-    export FIZZ_TEST_TRAEFIK=${FIZZ_TEST_TRAEFIK:-$(command -v traefik || true)}
-    [[ -z $FIZZ_TEST_TRAEFIK ]] || return 0
-    if micromamba create -y -q -r "$work/mamba" -p "$work/traefik" -c conda-forge 'traefik>=3,<4' >"$work/micromamba" 2>&1; then
-        FIZZ_TEST_TRAEFIK=$work/traefik/bin/traefik
+# Finds the programs that the distributions do not have.
+find_programs() {
+    find_program traefik 'traefik>=3,<4' traefik::labels_are_never "labels compared with Traefik 3"
+    find_program gitea gitea cluster::delivery::gitea:: "repositories and webhooks of Gitea"
+    find_program sops go-sops cluster::delivery::sops:: "files encrypted with SOPS, and the search for their values"
+}
+
+# find_program NAME PACKAGE TESTS SUBJECT: sets FIZZ_TEST_NAME to the path of a program, or skips the tests that need it.
+# If micromamba is installed, it gets the package from conda-forge.
+find_program() {
+    local variable=FIZZ_TEST_${1^^}
+    export "$variable=${!variable:-$(command -v "$1" || true)}"
+    [[ -z ${!variable} ]] || return 0
+    if micromamba create -y -q -r "$work/mamba" -p "$work/$1" -c conda-forge "$2" >"$work/micromamba" 2>&1; then
+        export "$variable=$work/$1/bin/$1"
     else
-        skipped+=(--skip traefik::labels_are_never)
-        echo "labels compared with Traefik 3; set FIZZ_TEST_TRAEFIK to the path of its binary" | tee -a "$work/untested" | sed 's/^/not tested: /'
+        skipped+=(--skip "$3")
+        echo "$4; set $variable to the path of its binary" | tee -a "$work/untested" | sed 's/^/not tested: /'
     fi
 }
 
@@ -392,7 +404,7 @@ other_engines() {
 deep_end_to_end() {
     local -x RUST_TEST_THREADS
     RUST_TEST_THREADS=$(nproc)
-    tests "deep e2e" "${TIMED[@]}" "$e2e" "${TIMES[@]}" "${DEEP[@]}"
+    tests "deep e2e" "${TIMED[@]}" "$e2e" "${TIMES[@]}" "${DEEP[@]}" "${skipped[@]}"
     other_engines
     newer_engines
     newest_engines

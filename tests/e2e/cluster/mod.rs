@@ -8,6 +8,7 @@ mod compose_keys;
 mod contexts;
 mod copied_files;
 mod dead_node;
+mod delivery;
 mod devices;
 mod engines;
 mod faults;

@@ -20,7 +20,7 @@ const BUSYBOX_PATH: &str = "/bin/busybox";
 const BUSYBOX_IMAGE: &str = "docker.io/library/busybox:latest";
 
 /// The registry's users. The password of `odd` has another base64 form in the standard alphabet than in that for URLs.
-const HTPASSWD: &str = "plain:$2b$04$4Fa8u9Q1SHxKmx1oHvre..T1OFqoMfb21CxSUUPB76rrhj5dXK6C6\nodd:$2b$04$j0h8TPkfD9dA49kHdvc9ieePecQYGzVzlKCefT88uii7iGQbvsy2m\n";
+pub(crate) const HTPASSWD: &str = "plain:$2b$04$4Fa8u9Q1SHxKmx1oHvre..T1OFqoMfb21CxSUUPB76rrhj5dXK6C6\nodd:$2b$04$j0h8TPkfD9dA49kHdvc9ieePecQYGzVzlKCefT88uii7iGQbvsy2m\n";
 
 /// Imports the image as `busybox:latest`, and writes Docker's login for the registry.
 pub(super) fn load_busybox(engine: &Engine) {

@@ -11,4 +11,4 @@ pub(crate) use engine::{Engine, EngineKind};
 pub(crate) use fixture::{
     Fixture, REGISTRY, REGISTRY_OPEN, allow_ping, command_line, join_networks, stderr_text, text,
 };
-pub(crate) use image::{busybox_archive, busybox_tar, import_dockerfile};
+pub(crate) use image::{HTPASSWD, busybox_archive, busybox_tar, import_dockerfile};

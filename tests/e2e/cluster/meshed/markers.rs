@@ -95,7 +95,7 @@ fn deploy_projects(nodes: &Nodes) {
 type Request = (String, String, Value);
 
 /// Every operation of the OpenAPI document. Changes are about objects that do not exist, and have no body.
-fn documented_requests(containers: &[String]) -> Vec<Request> {
+pub(in crate::cluster) fn documented_requests(containers: &[String]) -> Vec<Request> {
     let document = serde_json::to_value(fizz::api::document()).unwrap();
     let mut requests = vec![];
     for (path, item) in document["paths"].as_object().unwrap() {
@@ -155,7 +155,7 @@ fn probing_requests(container: &str, other_image: &str) -> Vec<Request> {
 }
 
 /// Sends requests to node `a` with one curl. Returns each response with its headers.
-fn send(nodes: &Nodes, token: &str, requests: &[Request]) -> Vec<String> {
+pub(in crate::cluster) fn send(nodes: &Nodes, token: &str, requests: &[Request]) -> Vec<String> {
     let address = api_address(nodes, "a");
     let authority = TempFile::new("authority");
     fs::write(&authority.0, nodes.run("a", &["access", "authority"])).unwrap();
@@ -174,6 +174,13 @@ fn send(nodes: &Nodes, token: &str, requests: &[Request]) -> Vec<String> {
     }
     in_netns(&nodes.open_netns("a"), || curl.output().unwrap());
     outputs.iter().map(|output| text(&fs::read(&output.0).unwrap_or_default())).collect()
+}
+
+/// The files of a node's daemon that contain a marker, one on each line.
+pub(in crate::cluster) fn files_with(nodes: &Nodes, node: &str, marker: &str) -> String {
+    let log = nodes.config_path(node).with_file_name("fizz.log");
+    let mut grep = Command::new("grep");
+    text(&grep.args(["-rlF", marker]).args([nodes.data_dir(node), log]).output().unwrap().stdout)
 }
 
 /// Walks the API with each kind of token.
@@ -256,22 +263,10 @@ fn no_response_and_no_file_reveals_a_marker() {
     });
 
     for node in ["a", "b"] {
-        let log = nodes.config_path(node).with_file_name("fizz.log");
-        let files_with = |marker: &str| {
-            let mut grep = Command::new("grep");
-            text(
-                &grep
-                    .args(["-rlF", marker])
-                    .args([&nodes.data_dir(node), &log])
-                    .output()
-                    .unwrap()
-                    .stdout,
-            )
-        };
         // The state has the output of the check only while a container is unhealthy, and not while it is being replaced.
         nodes.wait_until("the state and the log have the output of the check", || {
-            let redacted = files_with("check: [secret]");
-            assert_eq!(files_with(SECRET), "", "on {node}");
+            let redacted = files_with(&nodes, node, "check: [secret]");
+            assert_eq!(files_with(&nodes, node, SECRET), "", "on {node}");
             redacted.contains("state.redb") && redacted.contains("fizz.log")
         });
     }

@@ -13,7 +13,7 @@ mod forward;
 mod host_firewalls;
 mod http;
 mod ingress;
-mod markers;
+pub(super) mod markers;
 pub(super) mod nat;
 mod neighbours;
 mod netns_client;
