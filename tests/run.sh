@@ -248,6 +248,7 @@ full_run() {
     end_to_end
     deep_end_to_end
     check "console" tests/console.sh
+    check "console delivery" tests/console.sh --delivery
     end_beside
 }
 

@@ -11,7 +11,7 @@ class Journal:
         self.label = label
         # One list for the setup, and one for each step.
         self.actions: list[list[str]] = [[]]
-        self.step_began = time.time()
+        self.step_began = self.outage_began = time.time()
 
     def log(self, text: str, details: str = "") -> None:
         lines = f"{time.strftime('%T', time.gmtime())} {text}\n{textwrap.indent(details.strip(), ' ' * 13)}"
@@ -24,7 +24,7 @@ class Journal:
 
     def begin_step(self, text: str) -> None:
         self.actions.append([])
-        self.step_began = time.time()
+        self.step_began = self.outage_began = time.time()
         self.say(text)
 
     def action(self, text: str) -> None:

@@ -113,7 +113,7 @@ def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, repo
         finally:
             # Also after a violation, whose outage may be the longest.
             if is_measured:
-                outcome.outages.append(measure(step.action.kind.name, str(step), shop.customer, shop.journal.step_began))
+                outcome.outages.append(measure(step.action.kind.name, str(step), shop.customer, shop.journal.outage_began))
                 shop.journal.say(str(outcome.outages[-1]))
 
 

@@ -58,7 +58,8 @@ fn is_same_name(a: &str, b: &str) -> bool {
 
 /// Removes from a list of the cluster's images what belongs to other projects than the client's.
 pub(crate) fn retain_visible(app: &App, trust: Trust, images: &mut Vec<wire::ClusterImage>) {
-    if app.projects.is_all() {
+    // A trusted source that missed an image would pull its name from a public registry.
+    if app.projects.is_all() || (app.is_automatic && trust == Trust::Trusted) {
         return;
     }
     images.retain_mut(|image| {

@@ -27,7 +27,7 @@ use crate::{
 pub const NOBODY: u32 = 65_534;
 
 /// A file system in memory, so that no key reaches a disk.
-pub const MEMORY: &str = "/dev/shm";
+pub const MEMORY: &str = "/run";
 
 const MEMORY_BYTES_MAX: u64 = 2 << 30;
 const KEY_TIMEOUT: Duration = Duration::from_secs(20);

@@ -75,6 +75,9 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
     }
 }
 
+/// The daemon's temporary files are here, so that they go with a node that is killed.
+const TEMPORARY_DIR: &str = "/run/tmp";
+
 /// Gives the node its own host name, control groups and mounts, and lets it forward packets.
 fn set_up_namespaces(paths: &LabPaths, node: LabNode, record: LabRecord) -> Result<(), Error> {
     let failed = |message: &'static str| move |error: nix::Error| Error::io(message)(error.into());
@@ -114,9 +117,11 @@ fn mount_run(dir: &Path) -> io::Result<()> {
     let node_dir = File::open(dir)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), "/run", Some("tmpfs"), flags, Some("mode=755"))?;
-    for new_dir in [dir, Path::new("/run/lock"), Path::new("/run/netns")] {
+    for new_dir in [dir, Path::new("/run/lock"), Path::new("/run/netns"), Path::new(TEMPORARY_DIR)]
+    {
         fs::create_dir_all(new_dir)?;
     }
+    fs::set_permissions(TEMPORARY_DIR, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
     let node_dir = format!("/proc/self/fd/{}", node_dir.as_raw_fd());
     mount(Some(node_dir.as_str()), dir, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     Ok(())
@@ -188,6 +193,7 @@ impl Machine<'_> {
         let (stdout, stderr) = log.map_err(Error::io(format!("can't write {}", path.display())))?;
         // The environment of the command that booted the node would take precedence over the node's configuration.
         command.env_clear().env("PATH", search_path()).env("HOME", "/root");
+        command.envs((name == "fizz").then_some(("TMPDIR", TEMPORARY_DIR)));
         let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
         let child = child.map_err(Error::io(format!("can't start {name}")))?;
         let pid = i32::try_from(child.id()).map_err(|_| Error::Exit(1))?;

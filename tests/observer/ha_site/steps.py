@@ -1,6 +1,7 @@
 """The site's steps and faults. Those that are the same for the shop come from its files."""
 
 import shutil
+import time
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -163,10 +164,13 @@ def power_cut_primary_holder(site: Site) -> None:
 
 @fault(1.5, node=ROLES)
 def replace_node(site: Site, node: str) -> None:
+    """Its outage is that of the replacement alone, as the power cut is a step of its own."""
     name = site.nodes[node]
     site.lab.power_off(name)
     site.fizz.nodes = [other for other in site.fizz.nodes if other != name]
     site.outlast(name, "long")
+    site.take_orders()
+    site.journal.outage_began = time.time()
     site.insist(lambda: site.fizz.must("node", "rm", "--yes", name))
     site.lab.erase_disk(name)
     site.lab.boot(name)

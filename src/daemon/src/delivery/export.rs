@@ -18,8 +18,10 @@ use tokio::sync::OnceCell;
 use super::failure::Failure;
 use crate::lock::lock;
 
-/// On a disk, unlike `/tmp` of many systems.
-const PARENT: &str = "/var/tmp";
+/// `/var/tmp` is on a disk, unlike `/tmp` of many systems.
+fn parent() -> PathBuf {
+    std::env::var_os("TMPDIR").map_or("/var/tmp".into(), PathBuf::from)
+}
 
 /// Where a loader finds the files.
 pub(super) fn export_in_root() -> Export {
@@ -54,7 +56,8 @@ impl Exports {
 
     /// Removes the folders of a daemon that was killed.
     pub(super) async fn remove_leftovers(&self) {
-        let entries = [PARENT, MEMORY].into_iter().flat_map(fs::read_dir).flatten().flatten();
+        let entries =
+            [parent(), MEMORY.into()].into_iter().flat_map(fs::read_dir).flatten().flatten();
         let own =
             entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&self.prefix));
         let own =
@@ -107,13 +110,14 @@ impl Exports {
             })?;
             io::Result::Ok(root)
         };
-        let root = write()
-            .map_err(|error| Failure::Temporary(format!("can't write to {PARENT}: {error}")))?;
+        let root = write().map_err(|error| {
+            Failure::Temporary(format!("can't write to {}: {error}", parent().display()))
+        })?;
         Ok(Arc::new(OnceCell::new_with(Some(root))))
     }
 
     fn new_root(&self) -> io::Result<Root> {
-        let path = tempfile::Builder::new().prefix(&self.prefix).tempdir_in(PARENT)?.keep();
+        let path = tempfile::Builder::new().prefix(&self.prefix).tempdir_in(parent())?.keep();
         let root = Root { path, commit: None };
         let files = root.files();
         fs::create_dir_all(&files)?;

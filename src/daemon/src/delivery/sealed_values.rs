@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use fizz_compose::hide::names_credential;
+use fizz_compose::hide::{HIDDEN, names_credential};
 use serde_json::{Value, json};
 
 /// A shorter value is sealed only if its name says that it is a credential. Words such as `postgres` would be removed from
@@ -52,6 +52,7 @@ impl SealedValues {
         model: &mut Value,
         secrets: &mut BTreeMap<String, String>,
     ) {
+        self.hide_in_extensions(model);
         let mut all_used = BTreeSet::new();
         let services =
             model.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten();
@@ -78,6 +79,31 @@ impl SealedValues {
             let name = format!("{}_{key}", model["name"].as_str().unwrap_or_default());
             model["secrets"][key] = json!({"name": name, "environment": key.split('.').nth(1)});
             secrets.insert(key.clone(), STANDARD.encode(value));
+        }
+    }
+
+    /// The user's own `x-` keys have no effect, but they are stored, and often have the anchor of an `environment`.
+    fn hide_in_extensions(&self, model: &mut Value) {
+        let own = |key: &str| key.starts_with("x-") && !key.starts_with("x-fizz");
+        for (key, value) in model.as_object_mut().into_iter().flatten() {
+            if own(key) {
+                self.hide(value);
+            } else if key == "services" {
+                let services = value.as_object_mut().into_iter().flat_map(|it| it.values_mut());
+                let fields = services.filter_map(Value::as_object_mut).flatten();
+                fields.filter(|(key, _)| own(key)).for_each(|(_, value)| self.hide(value));
+            }
+        }
+    }
+
+    fn hide(&self, value: &mut Value) {
+        match value {
+            Value::Object(fields) => fields.values_mut().for_each(|it| self.hide(it)),
+            Value::Array(items) => items.iter_mut().for_each(|it| self.hide(it)),
+            Value::String(text) => {
+                self.values().for_each(|sealed| *text = text.replace(sealed, HIDDEN))
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
 
@@ -131,7 +157,7 @@ mod tests {
             SealedValues::new(&variables, vec![("DB_PASSWORD".into(), "hunter2-more".into())]);
         let before = json!({"URL": "postgres://postgres:hunter2@db", "B": "hunter2-more", "C": "long enough\nto be sealed\n",
             "D": "{{.Task.Slot}}é", "E": null});
-        let mut model = json!({"name": "shop", "services": {"web": {"environment": before}, "db": {"image": "db"}}});
+        let mut model = json!({"name": "shop", "x-env": before, "services": {"web": {"environment": before}, "db": {"image": "db"}}});
         let mut secrets = BTreeMap::new();
         sealed.move_to_secrets(&mut model, &mut secrets);
 

@@ -20,7 +20,7 @@ use crate::{
 const KEY: &str = "x-automatic-rollout";
 
 /// After this many restarts in a row a new replica has failed. Many programs exit a few times until their database is up.
-const RESTARTS_MAX: u32 = 8;
+const RESTARTS_MAX: u32 = 5;
 
 /// A key of the model, which marks a version as automatic. Later versions may inherit the key, but not its number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
