@@ -52,7 +52,7 @@ async fn the_audit_trail_names_tokens_and_refusals_but_no_values() {
         (&token, "post", "/v1/deployments", deploy("blog", true)),
         // A body that the route ignores does not make a dry run.
         (&token, "delete", "/v1/deployments/shop?volumes=true", json!({"dry_run": true})),
-        (&token, "get", "/v1/audit", Value::Null),
+        (&token, "get", "/v1/grants", Value::Null),
         ("wrong", "get", "/v1/nodes", Value::Null),
     ] {
         send_with_token(&harness, token, method, path, body).await;
@@ -94,6 +94,43 @@ async fn the_audit_trail_names_tokens_and_refusals_but_no_values() {
     let channels = harness.get("/v1/channels").await.json();
     assert_eq!(channels[0]["host"], "example.com");
     assert!(!json!([entries, channels]).to_string().contains("hidden"));
+}
+
+#[tokio::test]
+async fn a_deploy_token_reads_only_the_audit_entries_of_its_projects() {
+    let harness = deploy_two_projects().await;
+    let token = create_token(&harness, "deploy", &["shop"]).await;
+    send_with_token(&harness, &token, "delete", "/v1/deployments/shop", Value::Null).await;
+    assert!(audit(&harness).await.iter().any(|it| it["project"] == "blog"));
+    let page = send_with_token(&harness, &token, "get", "/v1/audit", Value::Null).await.json();
+    let entries = page["entries"].as_array().unwrap();
+    assert!(entries.iter().any(|it| it["method"] == "DELETE"), "{page}");
+    assert!(
+        entries.iter().all(|it| it["project"] == "shop" && it["caller"]["address"].is_null()),
+        "{page}"
+    );
+    let reader = create_token(&harness, "read", &["shop"]).await;
+    assert_eq!(
+        send_with_token(&harness, &reader, "get", "/v1/audit", Value::Null).await.status,
+        403
+    );
+}
+
+#[tokio::test]
+async fn a_deploy_token_names_no_path_and_no_repository_of_a_backup() {
+    let harness = deploy_two_projects().await;
+    let token = create_token(&harness, "deploy", &["*"]).await;
+    for path in ["/v1/volume-backups/list", "/v1/volume-backups/restore"] {
+        for body in
+            [json!({"volume": "/etc"}), json!({"volume": "shop_data", "repository": "/tmp/other"})]
+        {
+            assert_eq!(
+                send_with_token(&harness, &token, "post", path, body).await.status,
+                403,
+                "{path}"
+            );
+        }
+    }
 }
 
 #[tokio::test]

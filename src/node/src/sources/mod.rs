@@ -7,6 +7,7 @@ mod failures;
 mod image_updates;
 mod provenance;
 mod requests;
+mod revisions;
 mod turns;
 mod webhooks;
 
@@ -15,8 +16,9 @@ pub use automatic_rollouts::AutomaticRollout;
 pub use failures::next_failure;
 pub use image_updates::{FollowedImage, Hold, ImageUpdate, keep_updated_images, record_image};
 pub use provenance::{BuiltImage, Provenance};
-pub(crate) use requests::{change_source, pause_for_removal};
+pub(crate) use requests::change_source;
 pub use requests::{followers, variables_of};
+pub(crate) use revisions::pause_for_removal;
 pub use webhooks::webhook_path;
 
 pub use crate::request::source::SourceRequest;

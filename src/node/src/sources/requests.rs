@@ -6,9 +6,9 @@ use fizz_cluster::state::{
     Change, ClusterState, RepositoryRecord, SOURCES, SealedSecret, SecretPath, SourceRecord,
     SourceSecret, SourceStage,
 };
-use fizz_model::{Millis, ProjectName, WallTime, git::GitUrl};
+use fizz_model::{ProjectName, WallTime, git::GitUrl};
 
-use super::{SourceRequest, automatic_rollouts::fail_rollout};
+use super::{SourceRequest, automatic_rollouts::fail_rollout, revisions::next_revision};
 use crate::{
     Now, Refusal, Response,
     secrets::wrapping::{require_secrets_lock_key, wrap_secret},
@@ -78,23 +78,6 @@ pub(crate) fn change_source(
     };
     store.write_batch(changes, now);
     Ok(Response::Done)
-}
-
-/// The revision is a time, so that a source that was removed and added again repeats none.
-fn next_revision(project: &ProjectName, source: SourceRecord, now: WallTime) -> Change {
-    let revision = now.max(source.revision + Millis(1));
-    Change::Source(project.clone(), Some(Arc::new(SourceRecord { revision, ..source })))
-}
-
-/// `fizz down` pauses the source, or the next commit would bring the project back.
-pub(crate) fn pause_for_removal(
-    state: &ClusterState,
-    project: &ProjectName,
-    now: WallTime,
-) -> Option<Change> {
-    let source =
-        SourceRecord { is_paused: true, ..SourceRecord::clone(state.sources().get(project)?) };
-    Some(next_revision(project, source, now))
 }
 
 fn set(
