@@ -177,6 +177,11 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     }
     let project =
         globals.project_name.clone().unwrap_or_else(|| fizz_client::project::normalize(url.name()));
+    if project.is_empty() {
+        return Err(CliError::Usage(
+            "the URL has no name for the project; give one with `-p`".to_owned(),
+        ));
+    }
     let token = match &args.token_file {
         // The name of a file that does not exist may be the token itself, and must not be repeated.
         Some(file) if file.as_os_str() != "-" && !file.exists() => {
