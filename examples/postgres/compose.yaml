@@ -11,7 +11,7 @@ services:
     user: postgres
     hostname: db{{.Task.Slot}}
     command: [sh, /start-patroni.sh]
-    configs: [patroni.yml, start-patroni.sh, switch-over.sh]
+    configs: [check-health.sh, patroni.yml, start-patroni.sh, switch-over.sh]
     secrets: [password]
     volumes: [data:/var/lib/postgresql]
     networks: [default, etcd]
@@ -23,11 +23,12 @@ services:
     pre_stop:
       - command: [sh, /switch-over.sh]
     stop_grace_period: 1m
+    # The start period is the time that a new replica has to copy the data.
+    healthcheck: {test: [CMD, sh, /check-health.sh], interval: 5s, start_period: 1h, start_interval: 1s}
     deploy: {replicas: 3}
     x-fizz:
       group: db
-      # The start period is the time that a new replica has to copy the data.
-      health: {http: {port: 8008, path: /readiness}, interval: 5s, start_period: 1h, start_interval: 1s, failed_after: 120}
+      health: {failed_after: 120}
       primary: {http: {port: 8008, path: /primary}, interval: 500ms}
 
   etcd:
@@ -65,6 +66,7 @@ secrets:
   password: {environment: POSTGRES_PASSWORD}
 
 configs:
+  check-health.sh: {file: ./check-health.sh}
   hand-over-etcd.sh: {file: ./hand-over-etcd.sh}
   patroni.yml: {file: ./patroni.yml}
   start-etcd.sh: {file: ./start-etcd.sh}
