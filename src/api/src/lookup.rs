@@ -286,6 +286,15 @@ pub(super) fn parse_project(text: &str) -> ApiResult<ProjectName> {
     text.parse().map_err(|why| ApiError::Query(format!("{why}")))
 }
 
+/// Parses a project's name. Fails if the project is not deployed.
+pub(super) fn deployed_project(view: &NodeView, text: &str) -> ApiResult<ProjectName> {
+    let name = parse_project(text)?;
+    match view.state.deployments().get(&name) {
+        Some(_) => Ok(name),
+        None => Err(ApiError::NotFound { kind: "deployment", name: text.to_owned() }),
+    }
+}
+
 /// Parses a service's name.
 pub(super) fn parse_service(text: &str) -> ApiResult<ServiceName> {
     text.parse().map_err(|why| ApiError::Query(format!("{why}")))

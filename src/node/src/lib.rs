@@ -81,7 +81,7 @@ pub use host::{
 };
 pub use notifications::NOTIFICATIONS;
 pub use preflight::FieldError;
-pub use projects::{parsed_compose::ParsedCompose, placements::Placements};
+pub use projects::{parsed_compose::ParsedCompose, placements::Placements, transitive_dependents};
 pub use refusal::Refusal;
 pub use request::{
     AdmitNodeRequest, KeyRotation, LockRequest, RecordRequest, Request, RequestId,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use axum::{Json, extract::State};
 use fizz_cluster::state::ContainerRecord;
-use fizz_model::{ProjectName, ServiceKey, ServiceName, spec::ProjectSpec};
-use fizz_node::NodeView;
+use fizz_model::{ProjectName, ServiceKey, ServiceName};
+use fizz_node::{NodeView, transitive_dependents};
 use fizz_wire::{self as wire, DataEffect, DataKind};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -53,7 +53,7 @@ async fn plan_action(
     QueryParams(query): QueryParams<ActionQuery>,
 ) -> ApiResult<Json<wire::ActionPlan>> {
     let view = app.backend.view();
-    let project = lookup::parse_project(&project)?;
+    let project = lookup::deployed_project(&view, &project)?;
     let mut services = select(&view, &project, &query.services)?;
     let is_changed: fn(&ContainerRecord) -> bool = match query.action.as_str() {
         "start" | "remove" => |container| container.state.has_ended(),
@@ -68,7 +68,7 @@ async fn plan_action(
     if let Some(spec) =
         view.projects.get(&project).filter(|_| query.action == "restart" && query.index.is_none())
     {
-        add_restarting_dependents(spec, &mut services);
+        services.extend(transitive_dependents(spec.services.iter(), &services));
     }
     let is_selected = |it: &ContainerRecord| {
         is_changed(it) && it.one_off.is_none() && query.index.is_none_or(|index| it.slot.0 == index)
@@ -85,7 +85,7 @@ async fn plan_removal(
     QueryParams(query): QueryParams<wire::RemoveDeployment>,
 ) -> ApiResult<Json<wire::ActionPlan>> {
     let view = app.backend.view();
-    let project = lookup::parse_project(&project)?;
+    let project = lookup::deployed_project(&view, &project)?;
     let services = select(&view, &project, &query.services)?;
     let declared = view
         .projects
@@ -120,10 +120,6 @@ async fn plan_removal(
 
 /// The services in a list with commas, or all.
 fn select(view: &NodeView, project: &ProjectName, list: &str) -> ApiResult<BTreeSet<ServiceName>> {
-    view.state
-        .deployments()
-        .get(project)
-        .ok_or(ApiError::NotFound { kind: "deployment", name: project.to_string() })?;
     if list.is_empty() {
         return Ok(view.state.services_of(project).map(|(key, _)| key.service.clone()).collect());
     }
@@ -136,15 +132,6 @@ fn select(view: &NodeView, project: &ProjectName, list: &str) -> ApiResult<BTree
         Ok(key.service)
     };
     list.split(',').map(find).collect()
-}
-
-fn add_restarting_dependents(spec: &ProjectSpec, services: &mut BTreeSet<ServiceName>) {
-    while let Some((name, _)) = spec.services.iter().find(|(name, service)| {
-        !services.contains(*name)
-            && service.depends_on.iter().any(|(other, it)| it.restart && services.contains(other))
-    }) {
-        services.insert(name.clone());
-    }
 }
 
 fn containers(

@@ -12,7 +12,7 @@ use crate::{
     app::App,
     deploy::request::seal_credentials,
     extract::{self, PathParams, QueryParams},
-    lookup::parse_project,
+    lookup::deployed_project,
     problem::{ApiError, ApiResult},
     rights::{ADMIN, RouteScope::Filtered, deploy},
     table::Route,
@@ -48,12 +48,10 @@ async fn check(
     QueryParams(query): QueryParams<CheckQuery>,
 ) -> ApiResult<Json<Vec<wire::ImageStatus>>> {
     let projects = match query.project {
-        Some(name)
-            if app.backend.view().state.deployments().get(&parse_project(&name)?).is_none() =>
-        {
-            return Err(ApiError::NotFound { kind: "deployment", name });
+        Some(name) => {
+            deployed_project(&app.backend.view(), &name)?;
+            name.parse().into_iter().collect()
         }
-        Some(name) => name.parse().into_iter().collect(),
         None => app.projects.clone(),
     };
     Ok(Json(app.delivery()?.check_images(projects).await))

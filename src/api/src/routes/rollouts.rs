@@ -6,7 +6,6 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use fizz_model::ProjectName;
 use fizz_node::{
     MigrateToOverlayRequest, Refusal, Request, Response as NodeResponse, RollbackRequest,
     RolloutVerb, last_version_with_data, rollback_target, snapshots_of_version,
@@ -42,21 +41,12 @@ pub(super) async fn history(
     QueryParams(query): QueryParams<RevisionsQuery>,
 ) -> ApiResult<Json<Vec<wire::Revision>>> {
     let view = app.backend.view();
-    let name = require_deployment(&app, &project)?;
+    let name = lookup::deployed_project(&app.backend.view(), &project)?;
     let mut revisions = rollouts::history(&view, &name);
     if query.callers {
         add_callers(&app, scope, &name, &mut revisions).await;
     }
     Ok(Json(revisions))
-}
-
-/// Parses a project's name. Fails if the project is not deployed.
-fn require_deployment(app: &App, project: &str) -> ApiResult<ProjectName> {
-    let name = lookup::parse_project(project)?;
-    match app.backend.view().state.deployments().get(&name) {
-        Some(_) => Ok(name),
-        None => Err(ApiError::NotFound { kind: "deployment", name: project.to_owned() }),
-    }
 }
 
 pub(super) async fn roll_back(
@@ -87,7 +77,7 @@ pub(super) async fn roll_back(
 /// Pins the version of a rollback with data, and checks that its snapshots exist.
 async fn choose_version_with_data(app: &App, request: &mut RollbackRequest) -> ApiResult<()> {
     let state = &app.backend.view().state;
-    let project = require_deployment(app, request.project.as_str())?;
+    let project = lookup::deployed_project(&app.backend.view(), request.project.as_str())?;
     if request.service.is_some() {
         return Err(ApiError::Refused(Refusal::Conflict(format!(
             "the data belongs to a version of the whole project: run `fizz rollback {project} --with-data`"

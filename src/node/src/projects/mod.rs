@@ -394,7 +394,9 @@ impl Projects {
 }
 
 /// The services that must restart when these restart, directly or transitively.
-fn transitive_dependents<'a>(
+#[doc(hidden)]
+#[must_use]
+pub fn transitive_dependents<'a>(
     services: impl Iterator<Item = (&'a ServiceName, &'a Arc<ServiceSpec>)>,
     restarted: &BTreeSet<ServiceName>,
 ) -> BTreeSet<ServiceName> {
