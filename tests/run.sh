@@ -287,6 +287,9 @@ observer() {
         # The partition ends right after the failover, while the former primary may not know of it yet.
         tests "observer on a split site" "${observe[@]}" --application site \
             --step 'partition node=primary length=long direction=both'
+        # The first primary dies right after `up --wait`. The updates need members that find each other's new addresses.
+        tests "observer on a new site" "${observe[@]}" --application site --step 'replace-node node=primary' \
+            --step 'update-database what=db,etcd' --step 'update-database what=db,etcd'
     fi
 }
 

@@ -88,6 +88,9 @@ class Lab:
         for log in (RUN_DIR / self.name).glob("*/*.log"):
             shutil.copy(log, folder / f"{log.parent.name}-{log.name}")
 
+    def count_in_logs(self, text: str) -> int:
+        return sum(log.read_text(errors="replace").count(text) for log in (RUN_DIR / self.name).glob("*/fizz.log"))
+
     def refresh(self) -> None:
         self.machines = {it["name"]: it for it in json.loads(self.command("status", "-o", "json"))["nodes"]}
 

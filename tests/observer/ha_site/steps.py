@@ -23,6 +23,8 @@ ROLES = ("primary", "primary", "standby", "other", "holder")
 # Until the site answers without the node, over at once, or until the node is dead.
 LENGTHS = ("long", "long", "brief", "noticed")
 UPGRADE_SECONDS_MAX = 300
+# In the daemon's warnings about a hook that has failed or timed out.
+FAILED_HOOK = "pre_stop hook"
 
 step(2)(deployments.rotate_secret)
 step(0.3)(services.idle)
@@ -66,12 +68,15 @@ def with_new_revisions(site: Site, kinds: list[str]) -> Version:
 
 
 def replace_servers(site: Site, kinds: list[str], command: Callable[[], object]) -> None:
-    """Runs a command after which no earlier process of these services may be left."""
+    """Runs a command after which no earlier process of these services may be left. Each must have handed over."""
     before = {server for server in site.servers.all() if server.kind in kinds}
+    failed_hooks = site.lab.count_in_logs(FAILED_HOOK)
     with site.exposed():
         command()
     if not site.has_fault and (remaining := before & set(site.servers.all())):
         raise Violation(5, f"the command succeeded, but these servers still run: {remaining}")
+    if not site.has_fault and failed_hooks < site.lab.count_in_logs(FAILED_HOOK):
+        raise Violation(5, "the command succeeded, but a member's `pre_stop` hook has failed")
 
 
 @step(2, node=ROLES, members=("stop", "stop", "stay"))
