@@ -27,6 +27,8 @@ mod monitoring;
 mod no_cluster;
 #[path = "api/openapi.rs"]
 mod openapi;
+#[path = "api/plans.rs"]
+mod plans;
 #[path = "api/rollouts.rs"]
 mod rollouts;
 #[path = "api/scrapes.rs"]

@@ -17,7 +17,7 @@ async fn every_route_that_changes_something_or_reads_files_is_audited() {
     let harness = Harness::new();
     let mut expected = Vec::new();
     for (method, path, ..) in operations() {
-        if method != "get" || path.ends_with("/archive") {
+        if (method != "get" && !path.starts_with("/v1/plans/")) || path.ends_with("/archive") {
             let path = path.replace(['{', '}'], "");
             harness.send(request_with_token("", &method, &path, Value::Null)).await;
             expected.push(format!("{} {path}", method.to_uppercase()));

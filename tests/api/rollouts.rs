@@ -248,32 +248,3 @@ async fn a_finished_job_counts_as_updated_and_each_service_counts_its_own_contai
     assert_eq!(counts(0), [1, 0, 1], "{deployment}");
     assert_eq!(counts(1), [2, 2, 2], "{deployment}");
 }
-
-#[tokio::test]
-async fn the_plan_of_a_restart_includes_the_services_that_restart_with_it() {
-    let harness = Harness::new();
-    let after = |name: &str, restart: bool| {
-        let dependency =
-            json!({"condition": "service_started", "restart": restart, "required": true});
-        json!({"image": "web", "depends_on": {name: dependency}})
-    };
-    let services = json!({"db": {"image": "db"}, "api": after("db", true),
-        "web": after("api", true), "report": after("db", false)});
-    harness.deploy("shop", services).await;
-    let planned = async |action: &str| {
-        let path = format!("/v1/deployments/shop/action-plan?action={action}&services=db");
-        let plan = harness.get(&path).await.json();
-        let containers = plan["containers"].as_array().unwrap();
-        containers.iter().map(|it| it["service"].clone()).collect::<Vec<_>>()
-    };
-    assert_eq!(planned("restart").await, ["api", "db", "web"]);
-    assert_eq!(planned("stop").await, ["db"]);
-    for path in [
-        "/v1/deployments/none/action-plan?action=stop",
-        "/v1/deployments/none/removal-plan",
-        "/v1/deployments/shop/action-plan?action=stop&services=none",
-        "/v1/image-updates?project=none",
-    ] {
-        harness.get(path).await.expect_problem(404, "not-found");
-    }
-}

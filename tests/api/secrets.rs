@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::Harness;
+use crate::{
+    access::{create_token, send_with_token},
+    harness::Harness,
+};
 
 fn model(project: &str) -> Value {
     json!({"name": project,
@@ -109,4 +112,57 @@ async fn a_secret_in_use_cant_be_removed_and_a_scope_distinguishes_equal_names()
     assert!(refused.detail.contains("is used by db of `shop`"), "{refused:?}");
     assert_eq!(remove("?scope=blog").await.status, 204);
     remove("?scope=blog").await.expect_problem(404, "not-found");
+}
+
+#[tokio::test]
+async fn a_deploy_token_manages_only_the_secrets_of_its_confined_projects() {
+    let harness = Harness::new();
+    let secret = |name: &str, scope: &str| json!({"name": name, "scope": scope, "value": "one"});
+    for (name, scope) in [("for_all", "*"), ("of_blog", "blog")] {
+        assert_eq!(harness.post("/v1/secrets", secret(name, scope)).await.status, 201);
+    }
+    let token = create_token(&harness, "deploy", &["shop"]).await;
+    let send = async |method: &str, path: &str, body: Value| {
+        send_with_token(&harness, &token, method, &format!("/v1/secrets{path}"), body).await
+    };
+    let rotate =
+        async |name: &str| send("post", &format!("/{name}/rotate"), json!({"value": "two"})).await;
+    assert_eq!(send("post", "", secret("db_password", "shop")).await.status, 201);
+    deploy(&harness, "shop").await;
+    assert_eq!(rotate("db_password").await.status, 200);
+    let listed = send("get", "", Value::Null).await.json();
+    assert_eq!((listed.as_array().unwrap().len(), &listed[0]["name"]), (1, &json!("db_password")));
+
+    for scope in ["*", "blog", "blog/web"] {
+        send("post", "", secret("other", scope)).await.expect_problem(403, "denied");
+    }
+    for name in ["for_all", "of_blog", "of_blob"] {
+        let problem = rotate(name).await.expect_problem(404, "not-found");
+        assert!(name != "of_blob" || !format!("{problem:?}").contains("of_blog"), "{problem:?}");
+        send("delete", &format!("/{name}"), Value::Null).await.expect_problem(404, "not-found");
+    }
+    send("post", "/db_password/reveal", Value::Null).await.expect_problem(403, "denied");
+
+    let mut privileged = model("shop");
+    privileged["services"]["db"]["privileged"] = true.into();
+    assert_eq!(harness.post("/v1/deployments", json!({"model": privileged})).await.status, 202);
+    rotate("db_password").await.expect_problem(403, "denied");
+}
+
+#[tokio::test]
+async fn an_untrusted_token_changes_no_credential_of_a_backup() {
+    let harness = Harness::new();
+    harness
+        .post("/v1/secrets", json!({"name": "db_password", "scope": "shop", "value": "one"}))
+        .await;
+    let mut model = model("shop");
+    let backup = json!({"to": "/srv/backups", "secrets": {"password": "password"}});
+    model["volumes"] = json!({"data": {"name": "shop_data", "x-fizz": {"backup": backup}}});
+    model["services"]["db"]["volumes"] =
+        json!([{"type": "volume", "source": "data", "target": "/data"}]);
+    assert_eq!(harness.post("/v1/deployments", json!({"model": model})).await.status, 202);
+    let token = create_token(&harness, "deploy", &[]).await;
+    let rotation = json!({"value": "two"});
+    let path = "/v1/secrets/db_password/rotate";
+    send_with_token(&harness, &token, "post", path, rotation).await.expect_problem(403, "denied");
 }

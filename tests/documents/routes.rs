@@ -12,12 +12,15 @@ fn the_guide_has_every_route() {
     let mut text = String::from(
         "| Route | What it does | Query | Body | Answer | Token |\n|---|---|---|---|---|---|\n",
     );
-    for (path, item) in document["paths"].as_object().unwrap() {
+    let paths = document["paths"].as_object().unwrap();
+    for (path, item) in paths.iter().filter(|(path, _)| !path.starts_with("/v1/plans/")) {
+        let plans = &document["paths"][format!("/v1/plans{}", path.trim_start_matches("/v1"))];
         for method in METHODS {
             let Some(operation) = item.get(method) else { continue };
             text.push_str(&format!(
-                "| `{} {path}` | {} | {} | {} | {} | {} |\n",
+                "| `{} {path}`{} | {} | {} | {} | {} | {} |\n",
                 method.to_uppercase(),
+                if plans.get(method).is_some() { "†" } else { "" },
                 cell(operation["summary"].as_str().unwrap()),
                 query(operation),
                 body_types(&operation["requestBody"]),

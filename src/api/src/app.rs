@@ -22,7 +22,7 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rand_core::{OsRng, RngCore};
 use serde::Serialize;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    sync::{Mutex, OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -31,8 +31,10 @@ use tracing::debug;
 use super::{
     backend::{DaemonHandle, PendingRequest},
     delivery::Delivery,
+    disk_use::DiskUse,
     metrics::OpenStream,
     problem::{ApiError, ApiResult},
+    rehearsal::{Rehearsal, plan_path},
     responder::Responders,
     rights::Rights,
 };
@@ -112,6 +114,10 @@ pub(super) struct App {
     pub(super) delivery: Option<Arc<dyn Delivery>>,
     /// Whether the request is that of a duty, and not of a user.
     pub(super) is_automatic: bool,
+    /// The last measurements of this node's data.
+    pub(super) disk_use: Arc<Mutex<DiskUse>>,
+    /// Present if the client asks only for a plan.
+    rehearsal: Option<Rehearsal>,
     streams: Arc<Semaphore>,
 }
 
@@ -138,6 +144,8 @@ impl App {
             projects,
             delivery: None,
             is_automatic: false,
+            disk_use: Arc::default(),
+            rehearsal: None,
             streams,
         }
     }
@@ -179,6 +187,21 @@ impl App {
         Self { projects, ..self }
     }
 
+    /// The state for a request that is only planned.
+    pub(super) fn rehearsing(self, rehearsal: Rehearsal) -> Self {
+        Self { rehearsal: Some(rehearsal), ..self }
+    }
+
+    /// Whether the client asks only for a plan.
+    pub(super) fn is_plan(&self) -> bool {
+        self.rehearsal.is_some()
+    }
+
+    /// The path at which another member handles this request of a route.
+    pub(super) fn path_at_member(&self, path: &str) -> String {
+        if self.is_plan() { plan_path(path) } else { path.to_owned() }
+    }
+
     /// Whether the request's client may see a project.
     pub(super) fn is_visible(&self, project: &str) -> bool {
         self.projects.is_all()
@@ -195,8 +218,15 @@ impl App {
         self.is_visible(service.split_once('/').map_or("", |(project, _)| project))
     }
 
-    /// Sends a request to the node, and waits for its response.
+    /// Sends a request to the node, and waits for its response. For a plan, the node only rehearses it.
     pub(super) async fn send_request(&self, request: Request) -> ApiResult<NodeResponse> {
+        let Some(rehearsal) = &self.rehearsal else { return self.exchange(request).await };
+        let response = self.exchange(Request::Rehearse(Box::new(request))).await;
+        rehearsal.record(&response);
+        response
+    }
+
+    async fn exchange(&self, request: Request) -> ApiResult<NodeResponse> {
         let (reply, response) = oneshot::channel();
         let exchange = async {
             let sent = self.backend.requests.send(PendingRequest { request, reply }).await;

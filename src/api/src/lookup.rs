@@ -61,8 +61,9 @@ pub(super) fn secret(
     view: &NodeView,
     text: &str,
     scope: Option<&str>,
+    is_visible: impl Fn(&SecretScope) -> bool,
 ) -> ApiResult<(SecretScope, SecretName)> {
-    let all = || external_secrets(&view.state);
+    let all = || external_secrets(&view.state).filter(|(scope, _)| is_visible(scope));
     let scope = scope.map(str::parse::<SecretScope>).transpose();
     let scope = scope.map_err(|why| ApiError::Invalid(vec![format!("scope: {why}")]))?;
     let matching = all().filter(|(secret_scope, name)| {

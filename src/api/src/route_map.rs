@@ -4,7 +4,7 @@ use axum::http::Method;
 
 /// Values by the path and the method of their routes.
 #[derive(Debug)]
-pub(super) struct RouteMap<T>(Vec<(&'static str, Method, T)>);
+pub(super) struct RouteMap<T>(Vec<(String, Method, T)>);
 
 impl<T> Default for RouteMap<T> {
     fn default() -> Self {
@@ -14,8 +14,8 @@ impl<T> Default for RouteMap<T> {
 
 impl<T: Copy> RouteMap<T> {
     /// Adds the value of a route.
-    pub(super) fn add(&mut self, path: &'static str, method: Method, value: T) {
-        self.0.push((path, method, value));
+    pub(super) fn add(&mut self, path: &str, method: Method, value: T) {
+        self.0.push((path.to_owned(), method, value));
     }
 
     /// The value of a route. A route for GET also answers HEAD.

@@ -30,18 +30,20 @@ use utoipa::{
 use super::{
     app::App,
     audit::{AuditRule, AuditRules},
-    extract,
+    extract, plans,
+    rehearsal::{PLANS_PREFIX, plan_path},
     responder::{Responder, Responders},
     rights::{Right, Rights},
 };
 
 /// A route: its handler, and its operation in the OpenAPI document.
 pub(super) struct Route {
-    path: &'static str,
+    path: String,
     method: HttpMethod,
     right: Right,
     responder: Responder,
     audit: AuditRule,
+    has_plan: bool,
     handler: MethodRouter<App>,
     operation: OperationBuilder,
     /// Functions that add the schemas which the operation refers to. Together these take megabytes.
@@ -68,6 +70,9 @@ impl Handler<(), App> for AnyHandler {
             Some(projects) => app.limited_to(projects.clone()),
             None => app,
         };
+        if request.uri().path().starts_with(PLANS_PREFIX) {
+            return Box::pin(plans::respond(app, move |app| (self.0)(request, app)));
+        }
         (self.0)(request, app)
     }
 }
@@ -133,8 +138,17 @@ impl Route {
         let responder = Responder::Any;
         let audit =
             if method == HttpMethod::Get { AuditRule::Refusals } else { AuditRule::Requests };
-        let route =
-            Self { path, method, right, responder, audit, handler, operation, schemas: Vec::new() };
+        let route = Self {
+            path: path.to_owned(),
+            method,
+            right,
+            responder,
+            audit,
+            has_plan: false,
+            handler,
+            operation,
+            schemas: Vec::new(),
+        };
         let problem = ResponseBuilder::new()
             .description("The error, its cause, and how to fix it")
             .content("application/problem+json", content_of::<wire::Problem>());
@@ -154,6 +168,37 @@ impl Route {
     /// Records each request in the audit trail, although it changes nothing.
     pub(super) fn audited(self) -> Self {
         Self { audit: AuditRule::Requests, ..self }
+    }
+
+    /// Gives the route a [plan](plans). Its handler must make all changes through [`App::send_request`], or ask
+    /// [`App::is_plan`] first.
+    pub(super) fn planned(self) -> Self {
+        Self { has_plan: true, ..self }
+    }
+
+    /// The route, and the route of its plan if it has one. That has the same handler, right and node.
+    pub(super) fn with_its_plan(self) -> Vec<Self> {
+        if !self.has_plan {
+            return vec![self];
+        }
+        let operation = self.operation.build();
+        let mut of_plan = operation.clone();
+        of_plan.responses.responses.retain(|status, _| status == "default");
+        let plan = Self {
+            path: plan_path(&self.path),
+            method: self.method.clone(),
+            audit: AuditRule::Refusals,
+            handler: self.handler.clone(),
+            operation: of_plan.into(),
+            schemas: self.schemas.clone(),
+            ..self
+        };
+        let plan =
+            plan.summary(&format!("Plans a request to `{}`, and changes nothing", self.path));
+        vec![
+            plan.response::<wire::ActionPlan>("200", "The plan"),
+            Self { operation: operation.into(), ..self },
+        ]
     }
 
     /// Sets the summary.
@@ -293,10 +338,10 @@ pub(super) fn build(routes: Vec<Route>) -> RouteTable {
     let (mut router, mut rights) = (Router::new(), Rights::default());
     let (mut responders, mut audit_rules) = (Responders::default(), AuditRules::default());
     for route in routes {
-        router = router.route(route.path, route.handler);
-        rights.add(route.path, method_of(&route.method), route.right);
-        responders.add(route.path, method_of(&route.method), route.responder);
-        audit_rules.add(route.path, method_of(&route.method), route.audit);
+        router = router.route(&route.path, route.handler);
+        rights.add(&route.path, method_of(&route.method), route.right);
+        responders.add(&route.path, method_of(&route.method), route.responder);
+        audit_rules.add(&route.path, method_of(&route.method), route.audit);
     }
     RouteTable { router, rights, responders, audit_rules }
 }

@@ -19,7 +19,7 @@ pub struct BackupJob {
     pub source: BackupSource,
     /// The restic repository. `None`: the one under `x-fizz.backup` in the Compose file.
     pub repository: Option<(BackupRepository, Credentials)>,
-    /// How a backup is created.
+    /// How a backup is created or restored.
     pub options: BackupOptions,
     /// The name of a backup that is created.
     pub name: Option<String>,
@@ -27,13 +27,15 @@ pub struct BackupJob {
     pub action: BackupAction,
 }
 
-/// How a backup is created.
+/// How a backup is created or restored.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BackupOptions {
     /// Whether it is restored aside afterwards, and read.
     pub verify: bool,
     /// Whether the repository may be missing, or another one than before.
     pub new_repository: bool,
+    /// Whether a restore stops the services of the data, and starts them again.
+    pub stop_services: bool,
 }
 
 /// What to do with a volume's backups.
@@ -52,6 +54,17 @@ pub enum BackupAction {
         snapshot: Option<String>,
         /// Receives the result.
         reply: BackupReply<wire::VolumeRestored>,
+    },
+    /// Plan a backup.
+    PlanCreate(BackupReply<wire::ActionPlan>),
+    /// Plan a restore.
+    PlanRestore {
+        /// The volume or path that the snapshot was made of.
+        from: BackupSource,
+        /// Its name, or the first digits of its id. `None`: the newest that has data.
+        snapshot: Option<String>,
+        /// Receives the plan.
+        reply: BackupReply<wire::ActionPlan>,
     },
     /// Remove a backup.
     Remove {

@@ -63,6 +63,7 @@ impl Node {
                 self.volumes.handle_volume_request(store, agent, *request, now)
             }
             Request::Leave => self.leave(),
+            Request::Rehearse(request) => self.rehearse(*request, now),
             Request::Upgrade(request) => {
                 let view = self.view();
                 upgrade(&mut self.store, *request, &view, now)

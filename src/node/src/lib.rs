@@ -33,6 +33,7 @@ mod projects;
 #[doc(hidden)]
 pub mod reboot;
 mod refusal;
+mod rehearsal;
 mod request;
 mod response;
 mod secrets;

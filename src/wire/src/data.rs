@@ -157,3 +157,17 @@ text_enum! {
         Sharing = "sharing",
     }
 }
+
+/// The disk space that a volume or path takes on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct DataSize {
+    /// The volume's name, or the absolute path.
+    pub name: String,
+    /// The id of the node.
+    pub node: String,
+    /// The space that its files took when they were last counted.
+    pub bytes: u64,
+    /// Whether all files were counted. Otherwise the data takes at least `bytes`.
+    pub is_complete: bool,
+}

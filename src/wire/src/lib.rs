@@ -6,6 +6,7 @@
 //! Fields with a fixed set of values are enums, which also accept values that a newer version adds. Times are
 //! milliseconds since the Unix epoch (`..._ms`), durations are milliseconds, and sizes are bytes.
 
+mod action_plans;
 mod addresses;
 mod dns_providers;
 mod reboot;
@@ -54,6 +55,7 @@ mod volume_moves;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use action_plans::{ActionPlan, ContainerAction, PlannedContainer};
 pub use addresses::{AddAddress, AddressState, FloatingAddress, MoveAddress, SavedAddress};
 pub use alerts::{
     Acknowledge, AddChannel, Alert, AlertKind, AlertSeverity, Channel, ChannelKind, CreateSilence,
@@ -81,7 +83,9 @@ pub use containers::{
     RunOneOff, Stats, Top,
 };
 pub use credentials::{Expiry, RegistryCredentials};
-pub use data::{AdoptVolume, Data, DataChange, DataEffect, DataKind, DataState, ResetVolume};
+pub use data::{
+    AdoptVolume, Data, DataChange, DataEffect, DataKind, DataSize, DataState, ResetVolume,
+};
 pub use deployments::{
     Accepted, Deploy, Deployed, Deployment, FieldChange, ImportPlan, Plan, PlanError,
     PlannedAction, RemoveDeployment, RemovedImages, ReplaceCause, ReplaceReason, RolledBack,
@@ -131,8 +135,8 @@ pub use secrets::{
     SecretRotated, SecretsLock,
 };
 pub use services::{
-    ActionPlan, Cron, FailedChange, PlannedContainer, RolloutStage, Service, ServiceAction,
-    ServiceIntent, ServiceMode, ServiceNode, ServiceVerb,
+    Cron, FailedChange, RolloutStage, Service, ServiceAction, ServiceIntent, ServiceMode,
+    ServiceNode, ServiceVerb,
 };
 pub use sources::{
     Commit, PlanSource, SavedRepositoryKeys, SavedSources, SetSource, SetVariables, Source,

@@ -204,25 +204,3 @@ pub struct ServiceAction {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolling: bool,
 }
-
-/// What an action on services, or their removal, would do.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
-pub struct ActionPlan {
-    /// The containers that it would change.
-    pub containers: Vec<PlannedContainer>,
-    /// What would happen to data.
-    pub data: Vec<super::DataChange>,
-}
-
-/// A container that an action would change.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
-pub struct PlannedContainer {
-    /// Its name.
-    pub name: String,
-    /// Its service.
-    pub service: String,
-    /// The name of its node.
-    pub node_name: String,
-}

@@ -41,6 +41,9 @@ pub struct VolumeBackupRequest {
     /// For a backup: a name for the snapshot, which is then kept until it is removed by request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// For a restore: stop the services of the data once the backup is downloaded, and start them again afterwards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop: bool,
 }
 
 /// A volume or path that has `x-fizz.backup`, or that is lost.

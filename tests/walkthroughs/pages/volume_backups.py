@@ -23,7 +23,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     reader.run("a", "fizz volume backup ")
     reader.run("a", "fizz volume backups")
     database.add("chair")
-    reader.run("a", "fizz stop")
+    reader.run("a", "fizz volume restore --stop")
     database.wait()
     database.expect("lamp")
 

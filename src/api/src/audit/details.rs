@@ -44,6 +44,7 @@ const KEPT: &[&str] = &[
     "service",
     "services",
     "snapshot",
+    "stop",
     "subject",
     "to",
     "trusted",

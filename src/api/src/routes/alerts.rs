@@ -42,14 +42,17 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Lists the silences that have not expired")
             .list_response::<wire::Silence>("Silences"),
         Route::post(SILENCES_PATH, deploy(Filtered), silence)
+            .planned()
             .summary("Holds back the notifications about a subject for a while")
             .json_body::<wire::CreateSilence>()
             .response::<wire::Silence>("201", "The silence"),
         Route::delete(SILENCES_PATH, deploy(Filtered), unsilence)
+            .planned()
             .summary("Ends a silence")
             .query::<SilenceQuery>()
             .empty_response("204", "The silence has ended"),
         Route::post("/v1/acknowledgements", deploy(Filtered), acknowledge)
+            .planned()
             .summary("Acknowledges notices, so that the status no longer lists them")
             .json_body::<wire::Acknowledge>()
             .list_response::<wire::Alert>("The notices"),

@@ -17,11 +17,11 @@ pub(crate) mod compose_projects;
 mod console;
 mod containers;
 mod data;
+mod data_sizes;
 mod deployments;
 mod doctor;
 mod dns_providers;
 mod reboot;
-mod action_plans;
 mod registries;
 mod source_access;
 pub(crate) mod sources;
@@ -41,6 +41,7 @@ mod nodes;
 mod one_off;
 mod port_forward;
 mod rollouts;
+mod secret_access;
 mod secrets;
 mod secrets_lock;
 mod services;
@@ -84,6 +85,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(volume_moves::routes());
     table.extend(volume_reverts::routes());
     table.extend(data::routes());
+    table.push(data_sizes::route());
     table.extend(volume_backups::routes());
     table.extend(cluster_images::routes());
     table.extend(history::routes());
@@ -92,16 +94,16 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(http());
     table.extend(addresses::routes());
     table.extend(dns_providers::routes());
-    table.extend(action_plans::routes());
     table.extend(sources::routes());
     table.extend(variables::routes());
     table.extend(registries::routes());
     table.extend(federation::routes());
-    table.extend(secrets());
+    table.extend(secrets::routes());
+    table.extend(secrets_lock());
     table.extend(upgrade::routes());
     table.extend(reboot::routes());
     table.extend(meta());
-    table
+    table.into_iter().flat_map(Route::with_its_plan).collect()
 }
 
 /// Access tokens. A grant is the cluster's record of one.
@@ -157,6 +159,7 @@ fn nodes() -> Vec<Route> {
             .json_body::<wire::Labels>()
             .response::<wire::Node>("200", "The node"),
         Route::post("/v1/nodes/{id}/availability", ADMIN, nodes::set_availability)
+            .planned()
             .on_named_node()
             .summary("Sets which containers a node accepts: any, no new ones, or none")
             .json_body::<wire::Availability>()
@@ -197,10 +200,12 @@ fn deployments() -> Vec<Route> {
             .summary("Shows a deployment")
             .response::<wire::Deployment>("200", "The deployment"),
         Route::delete(project, deploy(Project), deployments::remove)
+            .planned()
             .summary("Removes a deployment, or some of its services")
             .query::<wire::RemoveDeployment>()
             .response::<wire::Accepted>("202", "The change is saved and is being applied"),
         Route::post("/v1/deployments/{project}/actions", deploy(Project), services::apply_action)
+            .planned()
             .summary("Starts, stops, restarts, kills, removes or scales services")
             .json_body::<wire::ServiceAction>()
             .response::<wire::Accepted>("202", "The change is saved and is being applied"),
@@ -220,6 +225,7 @@ fn deployments() -> Vec<Route> {
             deploy(Project),
             one_off::run,
         )
+        .planned()
         .summary("Creates a one-off container of a service")
         .json_body::<wire::RunOneOff>()
         .response::<wire::Created>("201", "The container"),
@@ -243,6 +249,7 @@ fn rollouts() -> Vec<Route> {
             .response::<wire::Plan>("200", "The plan, with `dry_run`")
             .response::<wire::Deployed>("202", "The change is saved and is being applied"),
         Route::post("/v1/deployments/{project}/rollout", deploy(Project), rollouts::control)
+            .planned()
             .summary("Pauses, resumes, promotes or aborts rollouts")
             .json_body::<wire::RolloutAction>()
             .response::<wire::Accepted>("202", "The change is saved and is being applied"),
@@ -445,31 +452,8 @@ fn http() -> Vec<Route> {
     ]
 }
 
-fn secrets() -> Vec<Route> {
+fn secrets_lock() -> Vec<Route> {
     vec![
-        Route::get("/v1/secrets", ADMIN, secrets::list)
-            .summary("Lists the secrets stored in the cluster, without their values")
-            .list_response::<wire::Secret>("Secrets"),
-        Route::post("/v1/secrets", ADMIN, secrets::create)
-            .summary("Stores a secret in the cluster")
-            .json_body::<wire::CreateSecret>()
-            .response::<wire::Secret>("201", "The secret, without its value"),
-        Route::get("/v1/secrets/{name}", ADMIN, secrets::get_one)
-            .summary("Shows a secret and what uses it")
-            .query::<secrets::SecretQuery>()
-            .response::<wire::Secret>("200", "The secret, without its value"),
-        Route::delete("/v1/secrets/{name}", ADMIN, secrets::remove)
-            .summary("Removes an unused secret")
-            .query::<secrets::SecretQuery>()
-            .empty_response("204", "The secret is removed"),
-        Route::post("/v1/secrets/{name}/rotate", ADMIN, secrets::rotate)
-            .summary("Changes a secret's value, and replaces the containers that use it")
-            .json_body::<wire::RotateSecret>()
-            .response::<wire::SecretRotated>("200", "The resulting changes"),
-        Route::post("/v1/secrets/{name}/reveal", ADMIN, secrets::reveal)
-            .summary("Returns the value of a generated secret")
-            .query::<secrets::SecretQuery>()
-            .response::<wire::RevealedSecret>("200", "The value"),
         // While secrets are locked, decrypting them needs a key that is on no disk. Users keep Shamir shares of it.
         Route::get("/v1/cluster/lock", ADMIN, secrets_lock::show)
             .summary("Shows whether the cluster's secrets are locked")

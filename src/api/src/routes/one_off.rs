@@ -51,10 +51,17 @@ pub(super) async fn run(
         // Another node has the project's networks and volumes.
         Err(ApiError::Refused(Refusal::Elsewhere(node))) if scope == Scope::Cluster => {
             let path = format!("/v1/deployments/{project}/services/{service}/run");
+            if app.is_plan() {
+                let path = app.path_at_member(&path);
+                let plan: wire::ActionPlan =
+                    fan_out::post_to_member(&app, node, &path, &run).await?;
+                return Ok(Json(plan).into_response());
+            }
             let created: wire::Created = fan_out::post_to_member(&app, node, &path, &run).await?;
             wait_for_record(&app, &created).await;
             return Ok((StatusCode::CREATED, Json(created)).into_response());
         }
+        Ok(_) if app.is_plan() => return Ok(StatusCode::OK.into_response()),
         response => response?,
     };
     let NodeResponse::Recorded(id) = response else {

@@ -14,6 +14,7 @@ use fizz_wire as wire;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::secret_access::SecretAccess;
 use crate::{
     app::App,
     deploy::generated_secrets::generated_in,
@@ -21,36 +22,72 @@ use crate::{
     lookup,
     problem::{ApiError, ApiResult},
     render,
+    rights::{ADMIN, RouteScope::Filtered, deploy},
+    table::Route,
 };
+
+/// The rows of these routes in the table.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/secrets", deploy(Filtered), list)
+            .summary("Lists the secrets stored in the cluster, without their values")
+            .list_response::<wire::Secret>("Secrets"),
+        Route::post("/v1/secrets", deploy(Filtered), create)
+            .planned()
+            .summary("Stores a secret in the cluster")
+            .json_body::<wire::CreateSecret>()
+            .response::<wire::Secret>("201", "The secret, without its value"),
+        Route::get("/v1/secrets/{name}", deploy(Filtered), get_one)
+            .summary("Shows a secret and what uses it")
+            .query::<SecretQuery>()
+            .response::<wire::Secret>("200", "The secret, without its value"),
+        Route::delete("/v1/secrets/{name}", deploy(Filtered), remove)
+            .planned()
+            .summary("Removes an unused secret")
+            .query::<SecretQuery>()
+            .empty_response("204", "The secret is removed"),
+        Route::post("/v1/secrets/{name}/rotate", deploy(Filtered), rotate)
+            .summary("Changes a secret's value, and replaces the containers that use it")
+            .json_body::<wire::RotateSecret>()
+            .response::<wire::SecretRotated>("200", "The resulting changes"),
+        Route::post("/v1/secrets/{name}/reveal", ADMIN, reveal)
+            .summary("Returns the value of a generated secret")
+            .query::<SecretQuery>()
+            .response::<wire::RevealedSecret>("200", "The value"),
+    ]
+}
 
 /// Which secret.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SecretQuery {
+struct SecretQuery {
     /// Its scope, if several secrets have this name.
     scope: Option<String>,
 }
 
-pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Secret>> {
+async fn list(State(app): State<App>, access: SecretAccess) -> Json<Vec<wire::Secret>> {
     let view = app.backend.view();
-    let all = external_secrets(&view.state);
+    let all = external_secrets(&view.state).filter(|(scope, _)| access.sees(scope));
     let mut all: Vec<wire::Secret> = all.map(|(scope, name)| to_wire(&view, scope, name)).collect();
     all.sort_by(|one, other| (&one.name, &one.scope).cmp(&(&other.name, &other.scope)));
     Json(all)
 }
 
-pub(super) async fn get_one(
+async fn get_one(
     State(app): State<App>,
+    access: SecretAccess,
     PathParams(name): PathParams<String>,
     QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<Json<wire::Secret>> {
     let view = app.backend.view();
-    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    let (scope, name) =
+        lookup::secret(&view, &name, payload.scope.as_deref(), |it| access.sees(it))?;
     Ok(Json(to_wire(&view, &scope, &name)))
 }
 
-pub(super) async fn create(
+async fn create(
     State(app): State<App>,
+    access: SecretAccess,
     extract::Json(payload): extract::Json<wire::CreateSecret>,
 ) -> ApiResult<(StatusCode, Json<wire::Secret>)> {
     let view = app.backend.view();
@@ -59,6 +96,8 @@ pub(super) async fn create(
     let scope = payload.scope.as_deref().map(str::parse).transpose();
     let scope: SecretScope =
         scope.map_err(|why| invalid("scope", why))?.unwrap_or(SecretScope::Cluster);
+    access.require_change(&view, &scope, &name)?;
+    access.require_room(&view, &scope)?;
     let existing = external_secrets(&view.state)
         .find(|(other_scope, other_name)| **other_name == name && other_scope.overlaps(&scope));
     if let Some((taken, _)) = existing {
@@ -77,13 +116,16 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(to_wire(&app.backend.view(), &scope, &name))))
 }
 
-pub(super) async fn rotate(
+async fn rotate(
     State(app): State<App>,
+    access: SecretAccess,
     PathParams(name): PathParams<String>,
     extract::Json(payload): extract::Json<wire::RotateSecret>,
 ) -> ApiResult<Json<wire::SecretRotated>> {
     let view = app.backend.view();
-    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    let (scope, name) =
+        lookup::secret(&view, &name, payload.scope.as_deref(), |it| access.sees(it))?;
+    access.require_change(&view, &scope, &name)?;
     let secret = SecretPath::External(scope.clone(), name.clone());
     let sealed = seal(&app, &secret, &payload.value)?;
     let deployments = deployments_for_rotation(&view.state, &scope, &name, sealed.version())?;
@@ -105,13 +147,15 @@ pub(super) async fn rotate(
 }
 
 /// A `POST`, so that the audit trail records who has read the value.
-pub(super) async fn reveal(
+async fn reveal(
     State(app): State<App>,
+    access: SecretAccess,
     PathParams(name): PathParams<String>,
     QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<Json<wire::RevealedSecret>> {
     let view = app.backend.view();
-    let (scope, name) = lookup::secret(&view, &name, payload.scope.as_deref())?;
+    let (scope, name) =
+        lookup::secret(&view, &name, payload.scope.as_deref(), |it| access.sees(it))?;
     let deployment = scope.project().and_then(|project| view.state.deployments().get(project));
     let model = deployment.and_then(|it| it.model.parse().ok()).unwrap_or_default();
     if generated_in(&model).iter().all(|secret| secret.name != name) {
@@ -129,12 +173,16 @@ pub(super) async fn reveal(
     Ok(Json(wire::RevealedSecret { value: wire::SecretValue(value) }))
 }
 
-pub(super) async fn remove(
+async fn remove(
     State(app): State<App>,
+    access: SecretAccess,
     PathParams(name): PathParams<String>,
     QueryParams(payload): QueryParams<SecretQuery>,
 ) -> ApiResult<StatusCode> {
-    let (scope, name) = lookup::secret(&app.backend.view(), &name, payload.scope.as_deref())?;
+    let view = app.backend.view();
+    let (scope, name) =
+        lookup::secret(&view, &name, payload.scope.as_deref(), |it| access.sees(it))?;
+    access.require_change(&view, &scope, &name)?;
     app.send_change(Request::PutSecret(SecretPath::External(scope, name), None)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

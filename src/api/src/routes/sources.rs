@@ -56,9 +56,11 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<wire::SetSource>()
             .response::<wire::Source>("200", "The source, which a node will deploy"),
         Route::delete("/v1/sources/{project}", deploy(Project), remove)
+            .planned()
             .summary("Removes the source of a project, which keeps running")
             .empty_response("204", "The source is removed"),
         Route::post("/v1/sources/{project}/actions", deploy(Project), act)
+            .planned()
             .summary("Syncs, pauses or resumes a source, or approves its changes to data")
             .json_body::<wire::SourceAction>()
             .response::<wire::Source>("200", "The source"),

@@ -54,6 +54,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackupChecked>("200", "The repository"),
         Route::post(CREATE, ADMIN, create)
+.planned()
             .summary("Backs up a volume or path with restic, and responds when the backup is complete")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackedUp>("200", "The backup"),
@@ -62,7 +63,8 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<VolumeBackupRequest>()
             .list_response::<wire::VolumeSnapshot>("Backups"),
         Route::post(RESTORE, deploy(Cluster), restore)
-            .summary("Restores a volume or path that no running container uses, and sets its current data aside")
+.planned()
+            .summary("Restores a volume or path, and sets its current data aside. Running services need `stop`")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeRestored>("200", "The backup, and the location of the previous data"),
         Route::post(REMOVE, ADMIN, remove)
@@ -92,6 +94,9 @@ async fn create(
     refuse_restore_fields(&request)?;
     request.name.as_deref().map_or(Ok(()), check_name)?;
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
+    if app.is_plan() {
+        return run(&app, node, CREATE, request, BackupAction::PlanCreate).await;
+    }
     run(&app, node, CREATE, request, BackupAction::Create).await
 }
 
@@ -115,6 +120,10 @@ async fn restore(
     let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
     let snapshot = request.snapshot.clone().filter(|id| id != LATEST);
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
+    if app.is_plan() {
+        let plan = |reply| BackupAction::PlanRestore { from, snapshot, reply };
+        return run(&app, node, RESTORE, request, plan).await;
+    }
     run(&app, node, RESTORE, request, |reply| BackupAction::Restore { from, snapshot, reply }).await
 }
 
@@ -250,14 +259,21 @@ async fn run<T: Serialize>(
 ) -> ApiResult<Response> {
     let source = parse_source(&request.volume)?;
     let repository = parse_repository(&request)?;
-    let options = BackupOptions { verify: request.verify, new_repository: request.new_repository };
+    let options = BackupOptions {
+        verify: request.verify,
+        new_repository: request.new_repository,
+        stop_services: request.stop,
+    };
     if (options.verify || options.new_repository || request.name.is_some()) && path != CREATE {
         return Err(invalid(
             "`name`, `verify` and `new_repository` apply only to a backup".to_owned(),
         ));
     }
+    if request.stop && path != RESTORE {
+        return Err(invalid("`stop` applies only to a restore".to_owned()));
+    }
     if node != app.backend.view().me {
-        return forward(app, node, path, request).await;
+        return forward(app, node, &app.path_at_member(path), request).await;
     }
     let _permit = app.stream_permit()?;
     let (reply, result) = oneshot::channel();

@@ -27,6 +27,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<LocationsQuery>()
             .list_response::<wire::VolumeLocation>("The locations"),
         Route::post("/v1/nodes/{id}/volume-moves", deploy(Cluster), start)
+            .planned()
             .on_named_node()
             .summary("Starts or cancels moving a node's data and its services to another node")
             .json_body::<wire::MoveVolume>()

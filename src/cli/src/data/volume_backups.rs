@@ -109,8 +109,11 @@ pub(crate) struct RestoreArgs {
     /// Restore from the backup of a different volume or path
     #[arg(long, value_name = "VOLUME")]
     from: Option<String>,
+    /// Stop the services that use the data, and start them again afterwards
+    #[arg(long)]
+    stop: bool,
     /// Restore all lost volumes and paths from their x-fizz.backup repositories
-    #[arg(long, conflicts_with_all = ["volume", "from", "repo"])]
+    #[arg(long, conflicts_with_all = ["volume", "from", "repo", "stop"])]
     all: bool,
 }
 
@@ -270,11 +273,11 @@ pub(crate) async fn remove(
 /// `fizz volume restore`.
 pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let RestoreArgs { volume, common, snapshot, from, all } = args;
+    let RestoreArgs { volume, common, snapshot, from, stop, all } = args;
     let Some(volume) = volume.filter(|_| !all) else {
         return restore_all(invocation, common.node.as_deref(), &common.listing).await;
     };
-    let request = VolumeBackupRequest { snapshot, from, ..common.request(&volume)? };
+    let request = VolumeBackupRequest { snapshot, from, stop, ..common.request(&volume)? };
     let restored: VolumeRestored =
         client.post(&Route::new(&["volume-backups", "restore"]), &request).await?;
     if common.listing.format == ListFormat::Json {

@@ -21,6 +21,8 @@ const isDeep = Boolean(process.env.FIZZ_TEST_ALL);
 
 const shows = (page, text) => page.getByText(text).first().waitFor();
 const replicas = () => json("-p", "shop", "ps", "web");
+const volumes = async (project) =>
+  (await fizz("volume", "ls", "-q")).split("\n").filter((it) => it.startsWith(`${project}_`));
 
 async function statusOf(url, method, headers) {
   const [response] = await once(request(url, { method, headers, agent: false }).end(), "response");
@@ -137,7 +139,7 @@ describe("the console", () => {
     const dialog = await choose(page, "Promote the update of web");
     assert.match(
       await dialog.textContent(),
-      /replaces 2 replicas with the new version.*fizz -p shop rollout promote web/,
+      /web gets the new version.*replaces 2 containers.*fizz -p shop rollout promote web/,
     );
     assert.deepEqual(await violations(page), []);
     await confirm(dialog);
@@ -168,7 +170,7 @@ describe("the console", () => {
     await page.getByRole("button", { name: "Scale site" }).press("Enter");
     await page.locator("dialog input:focus").press("ArrowUp");
     await shows(page, "fizz -p blog scale site=2");
-    await shows(page, "starts 1 replica");
+    await shows(page, "changes from 1 to 2");
     await page.keyboard.press("Enter");
     await page.getByRole("link", { name: "Terminal in blog-site-2" }).waitFor();
   });
@@ -275,12 +277,48 @@ describe("the console", () => {
       const inDatabase = (script) => fizz("-p", "shop", "exec", "-T", "db", "sh", "-c", script).catch(() => "");
       await visit(page, "/data");
       await page.getByRole("link", { name: "shop_data" }).click();
-      await confirm(await choose(page, "Back up shop_data"));
+      await page.getByRole("row", { name: /^shop_data .* KiB/ }).waitFor();
+      let dialog = await choose(page, "Back up shop_data");
+      assert.match(await dialog.textContent(), /pauses 1 container: shop-db-1/);
+      await confirm(dialog);
       await inDatabase("touch /data/later");
-      await confirm(await choose(page, /^Restore the backup/));
-      await waitUntil("the backup is in place", async () => (await inDatabase("ls /data")) === "table");
+      await assert.rejects(fizz("volume", "restore", "shop_data"), /in use by shop-db-1/);
+
+      // The tab is closed as soon as the download has its volume.
+      const tab = await openConsole(browser, server);
+      await visit(tab, "/data/copies?name=shop_data");
+      dialog = await choose(tab, /^Restore the backup/);
+      assert.match(await dialog.textContent(), /restarts 1 container: shop-db-1/);
+      await dialog.locator("button.primary").click();
+      await waitUntil("the restore has begun", async () => (await fizz("volume", "ls")).includes("shop_data.before-"));
+      await tab.close();
+      await waitUntil("the database runs with the backup", async () => (await inDatabase("ls /data")) === "table");
+      await waitUntil("only the previous data is left beside it", async () => (await volumes("shop")).length === 2);
+      await visit(page, "/data/copies?name=shop_data");
       await confirm(await choose(page, /^Revert to shop_data/));
       await waitUntil("the later file is back", async () => (await inDatabase("ls /data")).includes("later"));
+    });
+
+    it("deletes exactly the volumes that the plan of a removal names", async () => {
+      const mounting = (...names) => ({ app: service({ volumes: names.map((it) => `${it}:/${it}`) }, "touch /*/row") });
+      await up(
+        "wiki",
+        { services: mounting("pages", "dropped", "lent"), volumes: { pages: {}, dropped: {}, lent: {} } },
+        "--wait",
+      );
+      await up("wiki", { services: mounting("pages", "lent"), volumes: { pages: {}, lent: {} } }, "--wait");
+      const lent = { external: true, name: "wiki_lent" };
+      await up("reader", { services: { app: service({ volumes: ["lent:/lent:ro"] }) }, volumes: { lent } }, "--wait");
+      await visit(page, "/projects/wiki");
+      const dialog = await choose(page, "Remove wiki");
+      await dialog.getByLabel("Also delete its volumes").check();
+      await shows(page, "will be deleted");
+      const planned = (await dialog.textContent()).match(/wiki_\w+(?= will be deleted)/g);
+      assert.deepEqual(planned, ["wiki_dropped", "wiki_pages"]);
+      await confirm(dialog);
+      await shows(page, "This project is not deployed");
+      await waitUntil("only the shared volume is left", async () => (await volumes("wiki")).join() === "wiki_lent");
+      await fizz("-p", "reader", "down");
     });
 
     it("moves a volume, and drains a node", async () => {
@@ -378,6 +416,11 @@ describe("the console", () => {
     await waitUntil("the audit trail has the restart", async () =>
       new RegExp(`${login.name}.*action=restart`).test(await fizz("audit")),
     );
+    await visit(guest, "/projects/shop?tab=variables");
+    await guest.getByPlaceholder("name").fill("mail_key");
+    await guest.getByLabel("Its new value").fill("from-the-team");
+    await confirm(await choose(guest, "Create"));
+    await guest.getByRole("row", { name: /^mail_key shop/ }).waitFor();
     await fizz("access", "revoke", "team");
     await shows(guest, "The login is not approved, or has ended");
     assert.deepEqual(guest.errors, []);

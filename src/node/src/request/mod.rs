@@ -207,6 +207,8 @@ requests! {
     },
     /// Leave the cluster.
     Leave => WRITE,
+    /// Check a request as if it were carried out, and return its writes. Nothing changes.
+    Rehearse(request: Box<Request>) => request.rules(),
 }
 
 impl Request {

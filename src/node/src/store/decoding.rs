@@ -53,8 +53,10 @@ impl Store {
 
     /// Decodes a project from its current records.
     pub(crate) fn reparse_project(&mut self, name: &ProjectName) {
-        let mut unlimited = usize::MAX;
-        self.decode_within_budget(name, &mut unlimited);
+        if self.rehearsed.is_none() {
+            let mut unlimited = usize::MAX;
+            self.decode_within_budget(name, &mut unlimited);
+        }
     }
 
     /// Decodes at most `budget` definitions of a deployment, and subtracts their number from it.

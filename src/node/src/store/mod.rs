@@ -26,7 +26,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::{
     gossip::Input,
-    state::{ClusterState, NodeRecord},
+    state::{Change, ClusterState, NodeRecord},
 };
 use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, Random};
 
@@ -66,6 +66,8 @@ pub(super) struct Store {
     pub(super) work_queue: WorkQueue,
     pub(super) last_published_status: ReportedState,
     pub(super) pending_output: PendingOutput,
+    /// The writes of a [rehearsal](crate::rehearsal) in progress. They change `state`, but no index.
+    pub(super) rehearsed: Option<Vec<Change>>,
 }
 
 impl Store {
@@ -85,6 +87,7 @@ impl Store {
             node_cache: NodeCache::default(),
             work_queue: WorkQueue::default(),
             pending_output: PendingOutput::default(),
+            rehearsed: None,
         };
         let names: Vec<ProjectName> =
             store.state.deployments().iter().map(|(name, _)| name.clone()).collect();

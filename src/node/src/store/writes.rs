@@ -34,6 +34,10 @@ impl Store {
         if changes.is_empty() {
             return;
         }
+        if let Some(rehearsed) = &mut self.rehearsed {
+            rehearsed.extend_from_slice(&changes);
+            return drop(self.state_mut().write_batch(changes, now.wall));
+        }
         let api_events = self.prepare_write(&changes);
         let update = self.state_mut().write_batch(changes, now.wall);
         self.finish_write(update, api_events, now);
@@ -42,6 +46,9 @@ impl Store {
     /// Writes a change that a node has computed by itself, such as a status. A concurrent write for a user's request
     /// wins over it.
     pub(crate) fn write_low_priority(&mut self, change: Change, now: Now) {
+        if self.rehearsed.is_some() {
+            return self.write(change, now);
+        }
         let api_events = self.prepare_write(std::slice::from_ref(&change));
         let update = self.state_mut().write_low_priority(change, now.wall);
         self.finish_write(update, api_events, now);

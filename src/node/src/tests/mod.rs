@@ -19,6 +19,7 @@ mod overlay;
 mod partitions;
 mod preflight;
 mod random_events;
+mod rehearsals;
 mod remounts;
 mod renames;
 mod restarts;

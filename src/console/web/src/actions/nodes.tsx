@@ -2,15 +2,10 @@
 
 import { post, request, url } from "../api/http";
 import type { ApiNode, Data, Move } from "../api/types";
-import { containers, isUp } from "../state/cluster";
 import { count } from "../ui/format";
 import { Warning } from "../ui/states";
 import type { Action } from "./action";
-import { listed } from "./plan";
-
-function setting(node: ApiNode, availability: string, result: string): () => Promise<string> {
-  return () => post(url`/v1/nodes/${node.id}/availability`, { availability }).then(() => result);
-}
+import { prepareRequest } from "./request";
 
 export function drain(node: ApiNode): Action {
   return {
@@ -25,22 +20,12 @@ export function drain(node: ApiNode): Action {
         all.some((it) => it.name === data.name && it.node !== data.node && it.state === "available")
           ? `. Replicas of ${data.services.join(", ")} that move will use the data on another node`
           : `, and with it ${data.services.join(", ")}. Move the data first`;
-      const running = (containers.data.value ?? []).filter((it) => it.node === node.id && isUp(it));
-      return {
-        plan: (
-          <>
-            <p>
-              {node.name} accepts no new containers, and Fizz moves its replicas to other nodes where it can. It runs{" "}
-              {count(running.length, "container")}
-              {running.length ? `: ${listed(running)}` : ""}.
-            </p>
-            {held.map((it) => (
-              <Warning text={`\`${it.name}\` stays on ${node.name}${consequence(it)}`} />
-            ))}
-          </>
-        ),
-        run: setting(node, "draining", `Draining ${node.name}.`),
-      };
+      return prepareRequest({
+        path: url`/v1/nodes/${node.id}/availability`,
+        body: { availability: "draining" },
+        result: `Draining ${node.name}.`,
+        note: held.map((it) => <Warning text={`\`${it.name}\` stays on ${node.name}${consequence(it)}`} />),
+      });
     },
   };
 }
@@ -50,10 +35,12 @@ export function uncordon(node: ApiNode): Action {
     verb: "Uncordon",
     subject: `node ${node.name}`,
     command: () => ["uncordon", node.name],
-    prepare: () => ({
-      plan: <p>{node.name} accepts new containers again. Running replicas stay where they are.</p>,
-      run: setting(node, "open", `${node.name} accepts containers again.`),
-    }),
+    prepare: () =>
+      prepareRequest({
+        path: url`/v1/nodes/${node.id}/availability`,
+        body: { availability: "open" },
+        result: `${node.name} accepts containers again.`,
+      }),
   };
 }
 

@@ -1,12 +1,10 @@
 // The plan that a node makes for a change of a project.
 
 import type { JSX } from "preact";
-import type { ActionPlan, DataChange, Plan } from "../api/types";
+import type { DataChange, Plan } from "../api/types";
 import { count, sentence, visible } from "../ui/format";
 import { Notice, Warning } from "../ui/states";
 import { Prose } from "../ui/text";
-
-const NAMES_MAX = 8;
 
 const OUTCOMES: Record<string, string> = {
   create: "is created",
@@ -21,7 +19,7 @@ function isHarmless({ effect }: DataChange): boolean {
   return effect === "snapshot" || effect === "protection_changed";
 }
 
-function describe({ subject, message }: DataChange): string {
+export function describe({ subject, message }: DataChange): string {
   return `${subject}: ${message}`;
 }
 
@@ -106,27 +104,6 @@ export function PlanDetails({ plan }: { plan: Plan }): JSX.Element {
       ))}
       {plan.errors?.map(({ message }) => (
         <Notice tone="bad">{visible(sentence(message))}</Notice>
-      ))}
-    </>
-  );
-}
-
-/** Names some containers with their nodes. */
-export function listed(containers: { name: string; node_name: string }[]): string {
-  const names = containers.slice(0, NAMES_MAX).map((it) => `${it.name} on ${it.node_name}`);
-  return names.join(", ") + (containers.length > NAMES_MAX ? ` and ${containers.length - NAMES_MAX} more` : "");
-}
-
-export function ActionPlanDetails({ verb, plan }: { verb: string; plan: ActionPlan }): JSX.Element {
-  const { containers, data } = plan;
-  return (
-    <>
-      <p>
-        Fizz {verb}{" "}
-        {containers.length ? `${count(containers.length, "container")}: ${listed(containers)}` : "no container now"}.
-      </p>
-      {data.map((it) => (
-        <Warning text={describe(it)} />
       ))}
     </>
   );

@@ -1,24 +1,23 @@
 // The actions on a whole project. Some can be limited to one of its services.
 
-import { post, remove, request, url, withQuery } from "../api/http";
-import type { ActionPlan, Plan, Revision } from "../api/types";
+import { post, url, withQuery } from "../api/http";
+import type { Plan, Revision } from "../api/types";
 import { hasSnapshots, servicesOf, sourceOf } from "../state/cluster";
 import { EditingRefused } from "../ui/source";
-import { Warning } from "../ui/states";
 import type { Action, Prepared } from "./action";
-import { ActionPlanDetails, PlanDetails } from "./plan";
+import { PlanDetails } from "./plan";
+import { prepareRequest } from "./request";
 import { prepareAction } from "./services";
 
 export function stop(project: string, service?: string): Action {
   const subject = service ?? project;
   const body = { action: "stop", services: service ? [service] : [] };
-  const warning = `Until you start or deploy it, ${subject} is unavailable`;
   return {
     verb: "Stop",
     subject,
     isDisruptive: true,
     command: () => ["-p", project, "stop", ...body.services],
-    prepare: () => prepareAction(project, body, "stops", `Stopping ${subject}.`, <Warning text={warning} />),
+    prepare: () => prepareAction(project, body, `Stopping ${subject}.`),
   };
 }
 
@@ -31,32 +30,23 @@ export function start(project: string, service?: string): Action {
     verb: "Start",
     subject,
     command: () => ["-p", project, "start", ...body.services],
-    prepare: () => prepareAction(project, body, "starts", `Starting ${subject}.`),
+    prepare: () => prepareAction(project, body, `Starting ${subject}.`),
   };
 }
 
-async function prepareRemoval(
-  project: string,
-  query: { volumes?: boolean; services?: string },
-  note: string,
-): Promise<Prepared> {
-  const path = url`/v1/deployments/${project}`;
-  const { data } = await request<ActionPlan>(withQuery(`${path}/removal-plan`, query));
-  return {
-    plan: [<ActionPlanDetails verb="removes" plan={data} />, note && <p>{note}</p>],
-    run: () => remove(withQuery(path, query)).then(() => `Removing ${query.services ?? project}.`),
-  };
+function prepareRemoval(project: string, query: { volumes?: boolean; services?: string }): Promise<Prepared> {
+  const path = withQuery(url`/v1/deployments/${project}`, query);
+  return prepareRequest({ path, result: `Removing ${query.services ?? project}.` });
 }
 
 export function removeProject(project: string): Action {
-  const note = sourceOf(project) ? "Fizz pauses its source. You can deploy it again, with the same variables." : "";
   return {
     verb: "Remove",
     subject: project,
     isDisruptive: true,
     field: { kind: "switch", label: "Also delete its volumes", initial: "" },
     command: (volumes) => ["-p", project, "down", ...(volumes ? ["--volumes"] : [])],
-    prepare: (volumes) => prepareRemoval(project, { volumes: volumes !== "" }, note),
+    prepare: (volumes) => prepareRemoval(project, { volumes: volumes !== "" }),
   };
 }
 
@@ -69,7 +59,7 @@ export function removeService(project: string, service: string): Action {
     prepare() {
       const source = sourceOf(project);
       if (source) return { plan: <EditingRefused source={source} /> };
-      return prepareRemoval(project, { services: service }, "");
+      return prepareRemoval(project, { services: service });
     },
   };
 }

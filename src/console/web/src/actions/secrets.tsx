@@ -1,10 +1,11 @@
 // The actions on secrets that are stored in the cluster.
 
-import { post, remove, url } from "../api/http";
+import { post, url } from "../api/http";
 import type { Secret, SecretRotated } from "../api/types";
 import { Warning } from "../ui/states";
 import type { Action } from "./action";
 import { PlanDetails } from "./plan";
+import { prepareRequest } from "./request";
 
 const UNMOUNTED = (
   <Warning text="No service mounts this secret. If it is the password of a backup repository, its backups can't be read without the present value" />
@@ -19,14 +20,15 @@ export function createSecret(project: string, name: string, value: string, onSav
     verb: "Create",
     subject: `the secret ${name}`,
     command: () => ["secret", "create", name, ...scopeOptions(project)],
-    prepare: () => ({
-      plan: <p>Fizz stores the value encrypted. Only {project} can use it, and it is never shown again.</p>,
-      async run() {
-        await post("/v1/secrets", { name, scope: project, value });
-        onSaved();
-        return `Created the secret ${name}.`;
-      },
-    }),
+    prepare: () =>
+      prepareRequest({
+        path: "/v1/secrets",
+        body: { name, scope: project, value },
+        result() {
+          onSaved();
+          return `Created the secret ${name}.`;
+        },
+      }),
   };
 }
 
@@ -57,9 +59,7 @@ export function removeSecret({ name, scope }: Secret): Action {
     subject: `the secret ${name}`,
     isDisruptive: true,
     command: () => ["secret", "rm", name, ...scopeOptions(scope)],
-    prepare: () => ({
-      plan: [<p>Fizz deletes the secret with its earlier values.</p>, UNMOUNTED],
-      run: () => remove(url`/v1/secrets/${name}?scope=${scope}`).then(() => `Removed the secret ${name}.`),
-    }),
+    prepare: () =>
+      prepareRequest({ path: url`/v1/secrets/${name}?scope=${scope}`, result: `Removed the secret ${name}.` }),
   };
 }

@@ -1,6 +1,6 @@
 // The actions that deploy a project from a Git repository or a pasted Compose file.
 
-import { ApiError, post, put, remove, url } from "../api/http";
+import { ApiError, post, put, url } from "../api/http";
 import type { SetSource, Source, SourcePlan } from "../api/types";
 import { applySource } from "../state/cluster";
 import { navigate, projectPath } from "../state/location";
@@ -8,6 +8,7 @@ import { CommitLine, DeployKey } from "../ui/source";
 import { Warning } from "../ui/states";
 import type { Action, Prepared } from "./action";
 import { PlanDetails } from "./plan";
+import { prepareRequest } from "./request";
 
 /** New values by name. Null removes a variable. */
 export type VariableChanges = Record<string, string | null>;
@@ -131,24 +132,22 @@ export function pause({ project }: Source): Action {
     verb: "Pause",
     subject: `the source of ${project}`,
     command: () => ["git", "pause", project],
-    prepare: () => ({
-      plan: <p>Fizz deploys no commit or variable until you resume the source. The services keep running.</p>,
-      run: () => send(project, { action: "pause" }).then(() => `The source of ${project} is paused.`),
-    }),
+    prepare: () =>
+      prepareRequest({
+        path: url`/v1/sources/${project}/actions`,
+        body: { action: "pause" },
+        result: `The source of ${project} is paused.`,
+      }),
   };
 }
 
-export function disconnect({ project, settings }: Source): Action {
-  const forgotten = settings.url ? "the repository, and its keys unless another project uses them" : "the Compose file";
+export function disconnect({ project }: Source): Action {
   return {
     verb: "Disconnect",
     subject: `the source of ${project}`,
     isDisruptive: true,
     command: () => ["git", "rm", project],
-    prepare: () => ({
-      plan: <p>Fizz forgets {forgotten}. Deployed services keep running.</p>,
-      run: () => remove(url`/v1/sources/${project}`).then(() => `${project} no longer has a source.`),
-    }),
+    prepare: () => prepareRequest({ path: url`/v1/sources/${project}`, result: `${project} no longer has a source.` }),
   };
 }
 

@@ -1,10 +1,10 @@
 // The volumes and paths in which services keep data, with their backups and moves.
 
 import type { JSX } from "preact";
-import { backUp, isUsedBy, move } from "../actions/data";
+import { backUp, move } from "../actions/data";
 import { ActionButton } from "../actions/dialog";
 import { type Reply, request, withQuery } from "../api/http";
-import type { Data, VolumeLocation, VolumeProtection } from "../api/types";
+import type { Data, DataSize, VolumeLocation, VolumeProtection } from "../api/types";
 import { hasAllProjects, hasRole, isReachable, nodes } from "../state/cluster";
 import { dataPath, projectPath } from "../state/location";
 import { type Resource, kinds, useResource } from "../state/resource";
@@ -91,13 +91,22 @@ function Buttons({ row }: { row: Row }): JSX.Element | null {
   const others = nodes.data.value?.filter((it) => it.id !== data.node && isReachable(it)).map((it) => it.name) ?? [];
   return (
     <>
-      {hasRole("admin") && protection?.repository && <ActionButton action={backUp(data, protection)} />}
+      {hasRole("admin") && protection?.repository && <ActionButton action={backUp(data)} />}
       {hasRole("deploy") && location && others.length > 0 && <ActionButton action={move(data, others)} />}
     </>
   );
 }
 
+function Size({ size }: { size: DataSize | undefined }): JSX.Element {
+  if (!size) return <span class="muted">–</span>;
+  return <>{`${size.is_complete ? "" : "at least "}${bytes(size.bytes)}`}</>;
+}
+
 export function DataTable({ rows }: { rows: Row[] }): JSX.Element {
+  // Nodes measure when they are asked, so the table does not wait for them.
+  const sizes = useResource<DataSize[]>("/v1/data-sizes", { everyMs: 30_000 }).data.value;
+  const sizeOf = ({ name, node }: Data): DataSize | undefined =>
+    sizes?.find((it) => it.name === name && it.node === node);
   const users = ({ data }: Row): JSX.Element => (
     <a href={projectPath(data.project)}>{data.services.join(", ") || `none in ${data.project}`}</a>
   );
@@ -110,6 +119,7 @@ export function DataTable({ rows }: { rows: Row[] }): JSX.Element {
         { title: "Name", cell: ({ data }) => <a href={dataPath(data.name, data.node_name)}>{visible(data.name)}</a> },
         { title: "State", cell: (row) => <State row={row} /> },
         { title: "Node", kind: "minor", cell: ({ data }) => data.node_name },
+        { title: "Size", kind: "minor", cell: ({ data }) => <Size size={sizeOf(data)} /> },
         { title: "Used by", kind: "minor", cell: users },
         { title: "Last backup", cell: ({ data }) => <Backup data={data} /> },
         { title: "Actions", kind: "actions", cell: (row) => <Buttons row={row} /> },
@@ -120,7 +130,7 @@ export function DataTable({ rows }: { rows: Row[] }): JSX.Element {
 
 /** The data of a project or a service, if it has any. */
 export function DataOf({ project, service }: { project: string; service?: string }): JSX.Element | null {
-  const rows = useData(project).data.value?.filter(({ data }) => !service || isUsedBy(data, service));
+  const rows = useData(project).data.value?.filter(({ data }) => !service || data.services.includes(service));
   if (!rows?.length) return null;
   return (
     <Section title="Data">

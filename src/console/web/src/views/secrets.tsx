@@ -75,11 +75,7 @@ function SecretList({ project }: { project: string }): JSX.Element {
 export function Secrets({ project }: { project: string }): JSX.Element {
   return (
     <Section title="Secrets in the cluster">
-      {hasRole("admin") ? (
-        <SecretList project={project} />
-      ) : (
-        <Denied text="These need the role `admin`. With the role `deploy`, keep a password in a variable" />
-      )}
+      {hasRole("deploy") ? <SecretList project={project} /> : <Denied text="These need the role `deploy`" />}
     </Section>
   );
 }

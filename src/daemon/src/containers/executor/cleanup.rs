@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::DataKind;
+use fizz_api::is_deleted_with_project;
+use fizz_cluster::state::{DataKey, DataKind};
 use fizz_model::{ContainerId, ProjectName, RuntimeId};
 use fizz_node::Failure;
 use fizz_runtime::{RuntimeError, VolumeInfo, anonymous_mounts, labels};
@@ -79,21 +80,10 @@ impl ExecutorState {
         })
     }
 
-    /// Whether Fizz has created a volume for a project, or the project has taken it over from Docker Compose or Swarm.
-    /// One that another project mounts is not the project's alone. The runtime protects it only while it has containers.
     fn belongs_to(&self, project: &ProjectName, volume: &VolumeInfo) -> bool {
         let view = self.node.views.borrow();
-        let is_shared = || {
-            let users = view.volume_users().remove(volume.name.as_str()).unwrap_or_default();
-            users.iter().any(|user| user.project != *project)
-        };
-        let is_recorded = view
-            .state
-            .data(&volume.name, view.me)
-            .is_some_and(|data| data.kind == DataKind::Volume);
-        labels::project_of(&volume.labels).is_some_and(|name| name == project.as_str())
-            && (is_recorded || volume.labels.contains_key(labels::PROJECT))
-            && !is_shared()
+        let key = DataKey { name: volume.name.clone(), node: view.me };
+        is_deleted_with_project(&view, project, &key, &volume.labels)
     }
 
     /// Appends the result of a removal to the event log. Returns an error only if the removal may succeed later.

@@ -110,9 +110,7 @@ impl Attempt<'_> {
         if self.is_scheduled && self.source.lost_on(&view).contains(&view.me) {
             return Err(BackupError::Lost);
         }
-        let data = Data::find(&*self.context.runtime, self.source).await?;
-        let missing = || BackupError::Other("the node has no such volume or path".to_owned());
-        let data = data.ok_or_else(missing)?;
+        let data = Data::require(&*self.context.runtime, self.source).await?;
         let target = self.open(Some(&data)).await?;
         let trigger = if self.is_scheduled { Trigger::Schedule } else { Trigger::Manual };
         let order = Order {

@@ -123,6 +123,26 @@ fn project_labels(data: &Data) -> BTreeMap<String, String> {
     all
 }
 
+/// The container in which a backup's `before` runs.
+pub(super) async fn hook_container(
+    context: &Context,
+    source: &BackupSource,
+    project: &ProjectName,
+    BackupHook { service, .. }: &BackupHook,
+) -> Result<ObservedContainer, BackupError> {
+    let containers = context.runtime.list_containers(context.me).await?;
+    let replica = source.replica(&context.node.view());
+    let container = containers.into_iter().find(|container| {
+        (&container.project, &container.service) == (project, service)
+            && !container.one_off
+            && replica.is_none_or(|slot| slot == container.slot)
+            && matches!(container.state, RuntimeState::Running { paused: false, .. })
+    });
+    container.ok_or_else(|| {
+        BackupError::Other(format!("`before` failed: `{service}` is not running on the node"))
+    })
+}
+
 impl Backup<'_> {
     /// Looks at the data before it is read. If it is empty or lost, this fails or marks the snapshot.
     async fn judge(&mut self) -> Result<(), BackupError> {
@@ -176,19 +196,8 @@ impl Backup<'_> {
 
     async fn run_hook(&self, project: &ProjectName, hook: &BackupHook) -> Result<(), BackupError> {
         let runtime = &self.context.runtime;
-        let service = &hook.service;
-        let containers = runtime.list_containers(self.context.me).await?;
-        let replica =
-            BackupSource::Volume(self.pass.volume.to_owned()).replica(&self.context.node.view());
-        let container = containers.iter().find(|container| {
-            (&container.project, &container.service) == (project, service)
-                && !container.one_off
-                && replica.is_none_or(|slot| slot == container.slot)
-                && matches!(container.state, RuntimeState::Running { paused: false, .. })
-        });
+        let container = hook_container(self.context, self.source, project, hook).await?;
         let failed = |why: String| BackupError::Other(format!("`before` failed: {why}"));
-        let container =
-            container.ok_or_else(|| failed(format!("`{service}` is not running on the node")))?;
         let (command, user) = (hook.command.clone(), hook.user.clone());
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;

@@ -54,6 +54,15 @@ impl Data {
         }
     }
 
+    /// Like [`Self::find`], for data that must exist.
+    pub(super) async fn require(
+        runtime: &dyn Runtime,
+        source: &BackupSource,
+    ) -> Result<Self, BackupError> {
+        let missing = || BackupError::Other("the node has no such volume or path".to_owned());
+        Self::find(runtime, source).await?.ok_or_else(missing)
+    }
+
     /// Whether it has no content, by the same rule as for the records of data.
     pub(super) async fn is_empty(&self) -> Result<bool, BackupError> {
         let path = self.path.clone();

@@ -10,10 +10,12 @@ mod data;
 mod error;
 mod events;
 mod history;
+mod plans;
 mod removal;
 mod repositories;
 mod restore;
 mod selection;
+mod swap;
 mod verify;
 
 use std::{sync::Arc, time::Duration};
@@ -37,6 +39,7 @@ use context::{Context, find_configured, render};
 use error::BackupError;
 use history::{Entry, History};
 use repositories::KnownRepositories;
+use restore::Order;
 
 /// How often schedules are checked, and containers that are left paused are unpaused.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -194,12 +197,21 @@ impl VolumeBackups {
                 }
                 let restore = async {
                     let (restic, _) = self.context.open(&from, repository)?;
-                    let id = snapshot.as_deref();
-                    restore::restore(&self.context, &restic, &source, &from, id).await
+                    let order = Order::new(&source, &from, snapshot.as_deref(), options);
+                    restore::restore(&self.context, &restic, order).await
                 };
                 let result = self.describe("restore", &source, restore.await);
                 events::restored(&self.context, &source, &result);
                 drop(reply.send(result));
+            }
+            BackupAction::PlanCreate(reply) => {
+                let plan = plans::backup(&self.context, &source, repository).await;
+                drop(reply.send(self.describe("back up", &source, plan)));
+            }
+            BackupAction::PlanRestore { from, snapshot, reply } => {
+                let order = Order::new(&source, &from, snapshot.as_deref(), options);
+                let plan = plans::restore(&self.context, repository, order).await;
+                drop(reply.send(self.describe("restore", &source, plan)));
             }
             BackupAction::Remove { snapshot, reply } => {
                 let mut history = self.history.lock().await;

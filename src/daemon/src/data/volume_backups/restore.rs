@@ -1,7 +1,8 @@
 //! Restores a restic backup of a volume or bind mount.
 //!
 //! The snapshot is written and verified beside the data, at `NAME.before-TIME`. Then the two are exchanged in one step
-//! (renameat2(2)). So the present data is never changed or removed, wherever the restore fails.
+//! (renameat2(2)). So the present data is never changed or removed, wherever the restore fails. If services may be
+//! running, a [`Swap`] makes the exchange.
 
 use std::{
     collections::BTreeMap,
@@ -9,8 +10,8 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use fizz_api::RESTORE_STAGING_SUFFIX;
-use fizz_model::spec::VolumeSpec;
+use fizz_api::{BackupOptions, RESTORE_STAGING_SUFFIX};
+use fizz_model::{ObservedContainer, ServiceKey, spec::VolumeSpec};
 use fizz_node::{BackupSource, Request, VolumeRequest, leftover_data_name};
 use fizz_runtime::{is_mount_point, labels};
 use fizz_storage::restic::{Restic, Snapshot, restored_files, written_files};
@@ -22,8 +23,31 @@ use super::{
     data::{Data, no_directory, volume_path},
     error::BackupError,
     selection,
+    swap::Swap,
 };
 use crate::tasks;
+
+/// What a restore is asked to do.
+#[derive(Clone, Copy)]
+pub(super) struct Order<'a> {
+    pub(super) target: &'a BackupSource,
+    /// The data that the snapshot was made of.
+    pub(super) from: &'a BackupSource,
+    /// Its name or id. `None`: the newest with data.
+    pub(super) snapshot: Option<&'a str>,
+    may_stop_services: bool,
+}
+
+impl<'a> Order<'a> {
+    pub(super) fn new(
+        target: &'a BackupSource,
+        from: &'a BackupSource,
+        snapshot: Option<&'a str>,
+        options: BackupOptions,
+    ) -> Self {
+        Self { target, from, snapshot, may_stop_services: options.stop_services }
+    }
+}
 
 /// A restore in progress.
 struct Restore<'a> {
@@ -33,34 +57,78 @@ struct Restore<'a> {
     target: &'a BackupSource,
     /// `.before-TIME`.
     suffix: String,
+    /// Whether the snapshot stays beside the data, for a [`Swap`].
+    stays_aside: bool,
 }
 
-/// Restores the snapshot of `from` with the requested name or id, or else the newest with data, to `target`.
+/// Fails if a container that won't be stopped uses the target. Returns its data, and the swap that stops its services.
+pub(super) async fn check_target(
+    context: &Context,
+    order: Order<'_>,
+) -> Result<(Option<Data>, Option<Swap>), BackupError> {
+    let existing = Data::find(&*context.runtime, order.target).await?;
+    let swap = match existing.as_ref().filter(|_| order.may_stop_services) {
+        Some(data) => Swap::plan(context, order.target, data).await?,
+        None => None,
+    };
+    let stopped = swap.as_ref().map_or(&[][..], |swap| &swap.services);
+    refuse_if_in_use(context, order.target, stopped).await?;
+    Ok((existing, swap))
+}
+
+/// The names of the running containers that mount the target and are of none of these services, if there are any.
+async fn mounting_container_names(
+    Context { runtime, me, .. }: &Context,
+    target: &BackupSource,
+    except: &[ServiceKey],
+) -> Result<Option<String>, BackupError> {
+    let Some(data) = Data::find(&**runtime, target).await? else { return Ok(None) };
+    let users = data.users(&**runtime, *me, None).await?;
+    let is_other = |it: &&ObservedContainer| {
+        except.iter().all(|key| (&key.project, &key.service) != (&it.project, &it.service))
+    };
+    let others = users.iter().map(|user| &user.container).filter(is_other);
+    let names: Vec<&str> = others.map(|container| container.name.as_str()).collect();
+    Ok((!names.is_empty()).then(|| names.join(", ")))
+}
+
+async fn refuse_if_in_use(
+    context: &Context,
+    target: &BackupSource,
+    except: &[ServiceKey],
+) -> Result<(), BackupError> {
+    mounting_container_names(context, target, except).await?.map_or(Ok(()), |names| {
+        Err(BackupError::Other(format!(
+            "it is in use by {names}; stop the service with `fizz stop` first"
+        )))
+    })
+}
+
 pub(super) async fn restore(
     context: &Context,
     restic: &Restic,
-    target: &BackupSource,
-    from: &BackupSource,
-    requested: Option<&str>,
+    order: Order<'_>,
 ) -> Result<VolumeRestored, BackupError> {
-    let (snapshot, unexpected) = selection::choose(restic, from, requested).await?;
+    let Order { target, from, .. } = order;
+    let (snapshot, unexpected) = selection::choose(restic, from, order.snapshot).await?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
-    let _lock = context.volumes.lock(target.as_str()).await;
+    let lock = context.volumes.lock(target.as_str()).await;
     let suffix = leftover_data_name("", context.clock.now().wall);
-    let restore = Restore { context, restic, snapshot: &snapshot, target, suffix };
-    restore.refuse_if_in_use().await?;
-    let existing = Data::find(&*context.runtime, target).await?;
+    let (existing, swap) = check_target(context, order).await?;
+    let stays_aside = swap.is_some();
+    let restore = Restore { context, restic, snapshot: &snapshot, target, suffix, stays_aside };
     let previous = match target {
         BackupSource::Path(path) => {
             restore.to_path(existing.map_or_else(|| path.into(), |data| data.path)).await?
         }
         BackupSource::Volume(name) => restore.to_volume(name, existing, from == target).await?,
     };
-    let warning = match restore.advertise().await {
-        Ok(names) => names.map(|names| {
-            format!("{names} started during the restore, and may use the previous data; restart it")
-        }),
-        Err(error) => Some(format!("its services may not use the restored data: {error}")),
+    let (previous, warning) = match swap {
+        Some(swap) => {
+            drop(lock);
+            (swap.run(context, &restore.suffix).await?, None)
+        }
+        None => (previous, restore.advertise().await),
     };
     // restic 0.14 does not report attributes that it fails to set.
     let lacks_capability = restored_files::missing_capabilities().contains(&"CAP_SETFCAP");
@@ -76,31 +144,24 @@ pub(super) async fn restore(
 }
 
 impl Restore<'_> {
-    /// Makes the node advertise to the cluster that it has the data, so that its services run here. Returns the running
-    /// containers that mount it.
-    async fn advertise(&self) -> Result<Option<String>, BackupError> {
-        let users = self.mounting_container_names().await?;
-        let request = Request::Volume(Box::new(VolumeRequest::Restored(self.target.to_string())));
-        let response = self.context.node.request(request).await;
-        response.map_err(|refusal| BackupError::Other(refusal.to_string()))?;
-        Ok(users)
-    }
-
-    /// The names of the running containers that mount the target, if there are any.
-    async fn mounting_container_names(&self) -> Result<Option<String>, BackupError> {
-        let Context { runtime, me, .. } = self.context;
-        let Some(data) = Data::find(&**runtime, self.target).await? else { return Ok(None) };
-        let users = data.users(&**runtime, *me, None).await?;
-        let names: Vec<&str> = users.iter().map(|user| user.container.name.as_str()).collect();
-        Ok((!names.is_empty()).then(|| names.join(", ")))
-    }
-
-    async fn refuse_if_in_use(&self) -> Result<(), BackupError> {
-        self.mounting_container_names().await?.map_or(Ok(()), |names| {
-            Err(BackupError::Other(format!(
-                "it is in use by {names}; stop the service with `fizz stop` first"
-            )))
-        })
+    /// Makes the node advertise to the cluster that it has the data, so that its services run here. Returns a warning if
+    /// they may not use it.
+    async fn advertise(&self) -> Option<String> {
+        let advertised = async {
+            let users = mounting_container_names(self.context, self.target, &[]).await;
+            let users = users.map_err(|error| error.to_string())?;
+            let request = VolumeRequest::Restored(self.target.to_string());
+            let response = self.context.node.request(Request::Volume(Box::new(request))).await;
+            response.map(|_| users).map_err(|refusal| refusal.to_string())
+        };
+        match advertised.await {
+            Ok(names) => names.map(|names| {
+                format!(
+                    "{names} started during the restore, and may use the previous data; restart it"
+                )
+            }),
+            Err(error) => Some(format!("its services may not use the restored data: {error}")),
+        }
     }
 
     /// Restores a file or directory. Returns the path of the previous data.
@@ -117,7 +178,11 @@ impl Restore<'_> {
         let staging = with_suffix(&path, RESTORE_STAGING_SUFFIX);
         let moved = async {
             let staged = self.download(&staging, &path).await?;
-            self.refuse_if_in_use().await?;
+            if self.stays_aside {
+                require_directory(&staged)?;
+                return rename(&staged, &aside, RenameFlags::NOREPLACE).map(|()| None);
+            }
+            refuse_if_in_use(self.context, self.target, &[]).await?;
             if fs::symlink_metadata(&path).is_err() {
                 return rename(&staged, &path, RenameFlags::NOREPLACE).map(|()| None);
             }
@@ -169,13 +234,12 @@ impl Restore<'_> {
         let exchanged = async {
             let replaced = existing.as_ref().map_or(&aside_path, |data| &data.path);
             let staged = self.download(&staging, replaced).await?;
-            if !fs::symlink_metadata(&staged).is_ok_and(|metadata| metadata.is_dir()) {
-                return Err(BackupError::Other(
-                    "the backup is a file; restore it to a path".into(),
-                ));
-            }
+            require_directory(&staged)?;
             rename(&staged, &aside_path, RenameFlags::EXCHANGE)?;
-            self.refuse_if_in_use().await?;
+            if self.stays_aside {
+                return Ok(());
+            }
+            refuse_if_in_use(self.context, self.target, &[]).await?;
             // A missing volume is created last, as waiting services start once it exists.
             let path = match existing {
                 Some(data) => data.path,
@@ -186,7 +250,7 @@ impl Restore<'_> {
         let result = exchanged.await;
         remove_staging(&staging).await;
         let is_empty = fs::read_dir(&aside_path).is_ok_and(|mut files| files.next().is_none());
-        if result.is_ok() && !is_empty {
+        if result.is_ok() && (self.stays_aside || !is_empty) {
             return Ok(Some(aside.name));
         }
         let removed = runtime.remove_volume(&aside.name).await;
@@ -261,6 +325,13 @@ impl Restore<'_> {
         let flushed = tasks::blocking(move || written_files::flush(&root)).await?;
         flushed.map_err(BackupError::io("flush", staging))?;
         Ok(staged)
+    }
+}
+
+fn require_directory(staged: &Path) -> Result<(), BackupError> {
+    match fs::symlink_metadata(staged).is_ok_and(|metadata| metadata.is_dir()) {
+        true => Ok(()),
+        false => Err(BackupError::Other("the backup is a file; restore it to a path".into())),
     }
 }
 

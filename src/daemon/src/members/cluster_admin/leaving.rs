@@ -85,6 +85,7 @@ impl ClusterAdmin {
                     | Response::Recorded(_)
                     | Response::Moves(_)
                     | Response::SecretRotated(_)
+                    | Response::Rehearsed(_)
                     | Response::SecretsLocked(_),
                 )
                 | Err(_) => String::new(),

@@ -45,6 +45,7 @@ impl Harness {
             | Response::Explained(_)
             | Response::Moves(_)
             | Response::SecretRotated(_)
+            | Response::Rehearsed(_)
             | Response::SecretsLocked(_)) => {
                 panic!("{other:?}")
             }
@@ -154,6 +155,7 @@ impl Harness {
             | Response::Explained(_)
             | Response::Moves(_)
             | Response::SecretRotated(_)
+            | Response::Rehearsed(_)
             | Response::SecretsLocked(_)) => {
                 panic!("{other:?}")
             }

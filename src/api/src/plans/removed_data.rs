@@ -1,0 +1,103 @@
+//! Describes which data the removal of services deletes, and which stays.
+
+use std::collections::BTreeMap;
+
+use fizz_cluster::state::{Change, DataCondition, DataKey, DataKind, DataRecord, DesiredState};
+use fizz_model::{ProjectName, ServiceKey, ServiceName};
+use fizz_node::{NodeView, describe_data};
+use fizz_runtime::labels;
+use fizz_wire::{ActionPlan, DataChange, DataEffect};
+
+use crate::{app::App, fan_out::Scope, routes::volumes::list_all};
+
+/// Whether `fizz down --volumes` deletes a volume with these labels: Fizz has created it for the project, or the project
+/// has taken it over from Docker Compose or Swarm, and no other project uses it.
+#[doc(hidden)]
+#[must_use]
+pub fn is_deleted_with_project(
+    view: &NodeView,
+    project: &ProjectName,
+    volume: &DataKey,
+    volume_labels: &BTreeMap<String, String>,
+) -> bool {
+    let is_shared = || {
+        let users = view.volume_users().remove(volume.name.as_str()).unwrap_or_default();
+        users.iter().any(|user| user.project != *project)
+    };
+    let record = view.state.data(&volume.name, volume.node);
+    let is_recorded = record.is_some_and(|data| data.kind == DataKind::Volume);
+    labels::project_of(volume_labels).is_some_and(|name| name == project.as_str())
+        && (is_recorded || volume_labels.contains_key(labels::PROJECT))
+        && !is_shared()
+}
+
+pub(super) async fn describe(
+    app: &App,
+    view: &NodeView,
+    changes: &[Change],
+    plan: &mut ActionPlan,
+) {
+    let removed: BTreeMap<&ServiceKey, bool> = changes.iter().filter_map(removed_service).collect();
+    let mut is_deleted = BTreeMap::new();
+    for (key, record) in view.state.all_data() {
+        let removal = |service: &ServiceName| {
+            let key = ServiceKey { project: record.project.clone(), service: service.clone() };
+            removed.get(&key).copied()
+        };
+        let Some(with_volumes) = record.services.iter().find_map(removal) else { continue };
+        if view.state.is_current_data(key) && record.condition != DataCondition::Released {
+            let is_released =
+                changes.iter().any(|it| matches!(it, Change::Data(own, _) if own == key));
+            is_deleted.insert(key.clone(), with_volumes && is_released && !view.is_dead(key.node));
+        }
+    }
+    // Earlier copies and volumes with drivers have no records, so the nodes are asked.
+    if let Some(project) = changes.iter().find_map(project_removed_with_volumes) {
+        let (volumes, warnings) = match list_all(app, Scope::Cluster, Some(project), false).await {
+            Ok(listed) => listed,
+            Err(why) => (vec![], vec![why.to_string()]),
+        };
+        for volume in volumes {
+            let Ok(node) = volume.node.parse() else { continue };
+            let key = DataKey { name: volume.name, node };
+            if is_deleted_with_project(view, project, &key, &volume.labels) {
+                is_deleted.insert(key, true);
+            }
+        }
+        let incomplete = |why| format!("the list of volumes may be incomplete: {why}");
+        plan.warnings.extend(warnings.into_iter().map(incomplete));
+    }
+    plan.data
+        .extend(is_deleted.iter().map(|(key, is_deleted)| data_change(view, key, *is_deleted)));
+}
+
+/// The service that a change removes, and whether with its volumes.
+fn removed_service(change: &Change) -> Option<(&ServiceKey, bool)> {
+    let Change::Service(key, Some(record)) = change else { return None };
+    match record.desired_state {
+        DesiredState::DeleteService { volumes } | DesiredState::RemoveContainers { volumes } => {
+            Some((key, volumes))
+        }
+        DesiredState::Run | DesiredState::Stop => None,
+    }
+}
+
+fn project_removed_with_volumes(change: &Change) -> Option<&ProjectName> {
+    let Change::Deployment(project, Some(record)) = change else { return None };
+    record.removal.as_ref()?.volumes.then_some(project)
+}
+
+fn data_change(view: &NodeView, key: &DataKey, is_deleted: bool) -> DataChange {
+    let record: Option<&DataRecord> = view.state.data(&key.name, key.node).map(AsRef::as_ref);
+    let node = view.name_of(key.node);
+    let (effect, message) = match is_deleted {
+        true => (DataEffect::Deleted, format!("will be deleted from {node}")),
+        false => (DataEffect::LeftBehind, format!("stays on {node}")),
+    };
+    DataChange {
+        effect,
+        subject: describe_data(&key.name, record.map_or(&DataKind::Volume, |it| &it.kind)),
+        message,
+        last_backup_ms: record.and_then(|it| it.backup.last_success).map(|time| time.0),
+    }
+}

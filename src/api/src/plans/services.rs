@@ -1,0 +1,154 @@
+//! Describes what new records of services and replicas mean for their containers.
+
+use fizz_cluster::state::{
+    Change, ContainerRecord, DesiredState, ReplicaRequests, ServiceRecord, Stage,
+};
+use fizz_model::ServiceKey;
+use fizz_node::NodeView;
+use fizz_wire::{ActionPlan, ContainerAction, PlannedContainer};
+
+use crate::render::spec_of;
+
+pub(super) fn describe(view: &NodeView, changes: &[Change], plan: &mut ActionPlan) {
+    let (mut stopped, mut interrupted) = (vec![], vec![]);
+    for change in changes {
+        if let Change::Service(key, Some(new)) = change
+            && let Some(old) = view.state.services().get(key)
+        {
+            service(view, key, (old, new), plan);
+            if (old.desired_state, new.desired_state) == (DesiredState::Run, DesiredState::Stop) {
+                stopped.push(key.service.as_str());
+            }
+            if old.restart_requests < new.restart_requests && is_running(view, key) {
+                interrupted.push(key.service.as_str());
+            }
+        } else if let Change::Replicas(key, Some(requests)) = change {
+            replicas(view, key, requests, plan);
+        } else if let Change::Container(_, Some(container)) = change {
+            one_off(view, container, plan);
+        }
+    }
+    for (services, warning) in [
+        (stopped, "until you start or deploy them, these services are unavailable"),
+        (interrupted, "all replicas restart at the same time, which interrupts these services"),
+    ] {
+        if !services.is_empty() {
+            plan.warnings.push(format!("{warning}: {}", services.join(", ")));
+        }
+    }
+}
+
+fn containers_of<'a>(
+    view: &'a NodeView,
+    key: &'a ServiceKey,
+) -> impl Iterator<Item = &'a ContainerRecord> {
+    view.state.containers().filter(move |it| it.service == *key).map(|it| &**it)
+}
+
+fn is_running(view: &NodeView, key: &ServiceKey) -> bool {
+    containers_of(view, key).any(|it| it.state.is_up())
+}
+
+fn service(
+    view: &NodeView,
+    key: &ServiceKey,
+    (old, new): (&ServiceRecord, &ServiceRecord),
+    plan: &mut ActionPlan,
+) {
+    let containers: Vec<_> = containers_of(view, key).collect();
+    let is_global = spec_of(view, key).is_some_and(|spec| spec.deploy.mode.is_global());
+    // A replica whose successor exists is about to be removed anyway.
+    let is_updated = |replica: &ContainerRecord| {
+        containers.iter().any(|it| {
+            it.slot == replica.slot
+                && (!is_global || it.node == replica.node)
+                && it.matches_template(&new.template)
+        })
+    };
+    let rolls_out = old.rollout != new.rollout
+        && matches!(new.rollout.stage, Stage::Progressing | Stage::RollingBack);
+    let action = |it: &ContainerRecord| match new.desired_state {
+        DesiredState::DeleteService { .. } | DesiredState::RemoveContainers { .. } => {
+            Some(ContainerAction::Remove)
+        }
+        DesiredState::Stop | DesiredState::Run if it.one_off.is_some() => None,
+        DesiredState::Stop => (!it.state.has_ended()).then_some(ContainerAction::Stop),
+        DesiredState::Run if new.replicas < old.replicas && new.replicas < it.slot.0 => {
+            Some(ContainerAction::Remove)
+        }
+        DesiredState::Run if rolls_out && !is_updated(it) => Some(ContainerAction::Replace),
+        DesiredState::Run if it.state.has_ended() => {
+            let is_asked = old.start_requests < new.start_requests
+                || old.restart_requests < new.restart_requests;
+            is_asked.then_some(ContainerAction::Start)
+        }
+        DesiredState::Run => {
+            (old.restart_requests < new.restart_requests).then_some(ContainerAction::Restart)
+        }
+    };
+    let planned = containers.iter().filter_map(|it| Some(planned_container(view, it, action(it)?)));
+    plan.containers.extend(planned);
+    let name = &key.service;
+    if old.replicas != new.replicas {
+        plan.steps.push(format!(
+            "the number of replicas of {name} changes from {} to {}",
+            old.replicas, new.replicas
+        ));
+    }
+    if rolls_out {
+        let version = if new.rollout.stage == Stage::RollingBack { "previous" } else { "new" };
+        plan.steps.push(format!("service {name} gets the {version} version"));
+    } else if new.rollout.stage == Stage::Paused && old.rollout.stage != Stage::Paused {
+        plan.steps.push(format!("the update of {name} is paused"));
+    }
+    if old.desired_state != DesiredState::Run && new.desired_state == DesiredState::Run {
+        plan.steps.push(format!("service {name} is no longer stopped"));
+    }
+}
+
+fn replicas(view: &NodeView, key: &ServiceKey, new: &ReplicaRequests, plan: &mut ActionPlan) {
+    let old = view.state.replica_requests().get(key);
+    let action = |it: &ContainerRecord| {
+        let was_stopped = old.is_some_and(|old| old.stopped.contains(&it.slot));
+        match (was_stopped, new.stopped.contains(&it.slot)) {
+            (false, true) => Some(ContainerAction::Stop),
+            (true, false) => Some(ContainerAction::Start),
+            (true, true) | (false, false) => {
+                new.restarts.contains_key(&it.run()).then_some(ContainerAction::Restart)
+            }
+        }
+    };
+    let replicas = containers_of(view, key).filter(|it| it.one_off.is_none());
+    plan.containers
+        .extend(replicas.filter_map(|it| Some(planned_container(view, it, action(it)?))));
+}
+
+fn one_off(view: &NodeView, container: &ContainerRecord, plan: &mut ActionPlan) {
+    let key = &container.service;
+    let spec = spec_of(view, key);
+    let image = spec.map(|spec| format!(", with the image `{}`", spec.container.image));
+    plan.steps.push(format!(
+        "node {} runs {} once{}",
+        view.name_of(container.node),
+        key.service,
+        image.unwrap_or_default()
+    ));
+    if is_running(view, key) {
+        plan.warnings.push(format!(
+            "a container of {} is running, and continues beside this one",
+            key.service
+        ));
+    }
+}
+
+/// A container as a part of a plan.
+#[doc(hidden)]
+#[must_use]
+pub fn planned_container(
+    view: &NodeView,
+    container: &ContainerRecord,
+    action: ContainerAction,
+) -> PlannedContainer {
+    let node_name = view.name_of(container.node);
+    PlannedContainer { name: container.name.to_string(), node_name, action }
+}

@@ -1,0 +1,80 @@
+//! What a backup or a restore would do. A plan writes nothing, not even to the repository.
+
+use fizz_api::planned_container;
+use fizz_model::spec::BackupRepository;
+use fizz_node::BackupSource;
+use fizz_storage::restic::Credentials;
+use fizz_wire::{ActionPlan, ContainerAction, PlannedContainer};
+
+use super::{
+    context::{Context, find_configured},
+    create::hook_container,
+    data::Data,
+    error::BackupError,
+    restore::{Order, check_target},
+    selection,
+};
+
+pub(super) async fn backup(
+    context: &Context,
+    source: &BackupSource,
+    requested: Option<(BackupRepository, Credentials)>,
+) -> Result<ActionPlan, BackupError> {
+    let data = Data::require(&*context.runtime, source).await?;
+    let (_, repository) = context.open(source, requested)?;
+    let node_name = &context.node_name;
+    let mut plan = ActionPlan::default();
+    let view = context.node.view();
+    let configured = find_configured(&view, source);
+    if let Some((project, hook)) =
+        configured.and_then(|it| Some((&it.project.name, it.spec.before.as_ref()?)))
+    {
+        let container = hook_container(context, source, project, hook).await?;
+        plan.steps.push(format!("Fizz first runs the command of `before` in {}", container.name));
+    } else {
+        let users = data.users(&*context.runtime, context.me, None).await?;
+        let writers = users.into_iter().filter(|user| user.can_write);
+        plan.containers.extend(writers.map(|user| PlannedContainer {
+            name: user.container.name,
+            node_name: node_name.clone(),
+            action: ContainerAction::Pause,
+        }));
+    }
+    plan.steps.push(format!("node {node_name} backs up {source} to `{repository}`"));
+    Ok(plan)
+}
+
+pub(super) async fn restore(
+    context: &Context,
+    requested: Option<(BackupRepository, Credentials)>,
+    order: Order<'_>,
+) -> Result<ActionPlan, BackupError> {
+    let (restic, _) = context.open(order.from, requested)?;
+    let (snapshot, unexpected) = selection::choose(&restic, order.from, order.snapshot).await?;
+    let (existing, swap) = check_target(context, order).await?;
+    let mut plan = ActionPlan::default();
+    plan.steps.push(format!(
+        "node {} downloads the backup {:.8} of {}",
+        context.node_name,
+        snapshot.id,
+        snapshot.time.utc().strftime("%Y-%m-%d %H:%M UTC")
+    ));
+    plan.warnings.extend(unexpected);
+    if existing.is_some() {
+        let target = order.target;
+        plan.steps.push(format!(
+            "it then replaces {target}, and keeps the current data as an earlier copy, to which you can revert"
+        ));
+        plan.warnings.push(format!("`{target}` loses all writes since that backup"));
+    }
+    if swap.is_some() {
+        plan.steps.push("its services are stopped only while the data is replaced".to_owned());
+    }
+    let view = context.node.view();
+    let services = swap.map(|swap| swap.services).unwrap_or_default();
+    let stopped =
+        view.state.containers().filter(|it| it.state.is_up() && services.contains(&it.service));
+    plan.containers
+        .extend(stopped.map(|it| planned_container(&view, it, ContainerAction::Restart)));
+    Ok(plan)
+}

@@ -1,0 +1,51 @@
+//! Requests that are only rehearsed.
+
+use serde_json::json;
+
+use super::harness::Harness;
+use crate::{DownRequest, Request, Response, RolloutVerb, ServiceVerb};
+
+fn rehearsal(request: Request) -> Request {
+    Request::Rehearse(Box::new(request))
+}
+
+#[test]
+fn a_rehearsal_has_writes_and_leaves_the_node_as_it_was() {
+    let mut harness = Harness::new();
+    let web =
+        |image| json!({"web": {"image": image, "scale": 2, "x-fizz": {"update": {"canary": 1}}}});
+    for image in ["web:1", "web:2"] {
+        harness.up(web(image));
+        harness.advance(60_000);
+    }
+    let before = harness.view();
+    let containers = harness.runtime_ids();
+    let shop = || "shop".parse().unwrap();
+    let down =
+        DownRequest { project: shop(), services: vec![], volumes: true, images: None, grace: None };
+    for request in [
+        Request::Down(down),
+        Request::Services(shop(), vec![], ServiceVerb::Stop(None)),
+        Request::Services(shop(), vec![], ServiceVerb::Scale([("web".parse().unwrap(), 5)].into())),
+        Request::Rollout(shop(), vec![], RolloutVerb::Abort),
+        Harness::one_off_request("web", false),
+    ] {
+        let response = harness.request(rehearsal(request.clone()));
+        assert!(matches!(&response, Ok(Response::Rehearsed(it)) if !it.is_empty()), "{response:?}");
+        harness.advance(60_000);
+        let after = harness.view();
+        assert!(after.state == before.state && after.projects == before.projects, "{request:?}");
+        assert_eq!(harness.runtime_ids(), containers, "{request:?}");
+    }
+}
+
+#[test]
+fn a_request_with_other_effects_than_writes_is_not_rehearsed() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web"}}));
+    let kill = Request::Services("shop".parse().unwrap(), vec![], ServiceVerb::Kill("KILL".into()));
+    for request in [kill, Request::Leave] {
+        let refusal = harness.request(rehearsal(request)).unwrap_err();
+        assert!(refusal.to_string().contains("has no plan"), "{refusal}");
+    }
+}
