@@ -11,14 +11,17 @@ use crate::{
     Now,
     store::Store,
     volumes::{
-        revert::{can_abandon, revert_obstacle, reverts_in_progress},
+        revert::{
+            can_abandon, is_of_other_version, is_rolled_back_with_data, revert_obstacle,
+            reverts_in_progress,
+        },
         snapshots::snapshot_node,
     },
 };
 
 impl ContainerAgent {
-    /// Stops those `services` whose data is being reverted. Containers of a version that is being rolled back are
-    /// removed, so that none of them ever runs with the earlier data.
+    /// Stops those `services` whose data is being reverted. A rollback also removes the containers of the versions that
+    /// it abandons, and those of unfinished jobs, which run again with the earlier data.
     pub(super) fn hold_back_for_reverts(
         &self,
         store: &Store,
@@ -27,12 +30,27 @@ impl ContainerAgent {
         plan: &mut Plan,
         now: Now,
     ) {
+        // A node that was away during the swap still has such containers.
+        if is_rolled_back_with_data(store, project) {
+            plan.steps.retain(|(_, step)| match *step {
+                Step::Launch { container: id, .. } | Step::Start(id, _) => {
+                    store.state.container(id).is_none_or(|it| !is_of_other_version(store, it))
+                }
+                Step::CreateRecord(..) | Step::Stop(_) | Step::Remove { .. } | Step::Wait(..) => {
+                    true
+                }
+            });
+        }
         for revert in reverts_in_progress(store) {
             let own = revert.services.iter().filter(|key| key.project == *project);
             let held: BTreeSet<ServiceName> =
                 own.map(|key| key.service.clone()).filter(|it| services.contains(it)).collect();
             let is_obsolete = |container: &ContainerRecord| {
-                revert.rollback.is_some() && is_being_replaced(store, container)
+                let is_unfinished_job = container.one_off.is_none()
+                    && store.projects.is_job_container(container)
+                    && !store.projects.is_job_finished(container, &store.state);
+                revert.rollback.is_some()
+                    && (is_unfinished_job || is_of_other_version(store, container))
             };
             self.stop_services(store, (project, &held, None), is_obsolete, &mut plan.steps, now);
             let stuck = revert_obstacle(store, revert).map(|why| {

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use fizz_cluster::state::{
     ClusterState, RevertRecord, RevisionKey, RevisionRecord, SnapshotKey, SnapshotRecord,
-    SnapshotStage,
+    SnapshotStage, Stage,
 };
 use fizz_model::{NodeId, ProjectName, ServiceKey, WallTime};
 
+use super::decision::{ServiceDecision, changed_services};
 use crate::{
     DataChange, DataEffect, Now, Refusal, describe_data, leftover_data_name,
     store::Store,
-    volumes::revert::{EarlierCopy, plan_revert},
+    volumes::revert::{EarlierCopy, is_of_other_version, plan_revert},
 };
 
 /// A snapshot that exists.
@@ -110,12 +111,45 @@ fn revision_of<'a>(
     (record.created <= key.time).then_some((&snapshot.revision, record))
 }
 
-/// The reverts to some snapshots, and their lines in the plan. They also stop the services in `changed`, and are part
+/// Takes from the services the version to which they could fall back. While the restored migration runs, a rollout would
+/// otherwise replace their missing replicas with containers of that version.
+pub(super) fn abandon_later_versions(decisions: &mut [ServiceDecision]) {
+    for ServiceDecision { record, .. } in decisions {
+        if record.previous.take().is_some() {
+            record.rollout.stage = Stage::Progressing;
+        }
+    }
+}
+
+/// The services that stop until the data is back, even if they don't mount it: those that change, those that still have
+/// containers of another version, and migrations, which would find their database stopped.
+pub(super) fn services_to_stop(
+    store: &Store,
+    project: &ProjectName,
+    decisions: &[ServiceDecision],
+    removed: &[ServiceKey],
+) -> BTreeSet<ServiceKey> {
+    let changed = changed_services(store, project, decisions);
+    let is_migration = |key: &ServiceKey| {
+        let spec = store.projects.spec_of(key);
+        spec.is_some_and(|it| it.deploy.mode.is_job() && it.x_fizz.cron.is_none())
+            || store.projects.is_awaited_to_complete(key)
+    };
+    let unsettled = store.state.services_of(project).map(|(key, _)| key).filter(|key| {
+        is_migration(key)
+            || store.containers.of_service(key).any(|it| is_of_other_version(store, it))
+    });
+    let changed =
+        changed.into_iter().map(|service| ServiceKey { project: project.clone(), service });
+    changed.chain(unsettled.chain(removed).cloned()).collect()
+}
+
+/// The reverts to some snapshots, and their lines in the plan. They also stop the services in `stopped`, and are part
 /// of the rollback that becomes `version`.
 pub(super) fn plan_reverts(
     store: &Store,
     snapshots: &[KeptSnapshot],
-    changed: &BTreeSet<ServiceKey>,
+    stopped: &BTreeSet<ServiceKey>,
     (project, version): (&ProjectName, u64),
     now: Now,
 ) -> Result<(Vec<RevertRecord>, Vec<DataChange>), Refusal> {
@@ -142,7 +176,7 @@ pub(super) fn plan_reverts(
                 )));
             }
             let members = fellow_members(store, &revert.services);
-            let services = revert.services.iter().chain(changed).cloned().chain(members);
+            let services = revert.services.iter().chain(stopped).cloned().chain(members);
             revert.services = services.collect::<BTreeSet<_>>().into_iter().collect();
             revert.rollback = Some((project.clone(), version));
             reverts.push(revert);

@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::{
     completed_init::skip_completed_init_containers,
     cron::cron_start_time,
-    decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
+    decision::{NewDeployment, ServiceDecision, apply, next_rollout, orphans},
     failed_versions::{failed_template, is_other_version},
     federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
@@ -29,7 +29,9 @@ use super::{
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
-    rollback_data::{KeptSnapshot, plan_reverts, snapshots_of_version},
+    rollback_data::{
+        KeptSnapshot, abandon_later_versions, plan_reverts, services_to_stop, snapshots_of_version,
+    },
     second_writers::NextVersion,
 };
 use crate::{
@@ -161,6 +163,7 @@ pub(crate) fn roll_back(
     if data == RollbackData::Revert {
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
         reverts = plan_data(store, name, &snapshots, (&decisions, &removed), &mut plan, now)?;
+        abandon_later_versions(&mut decisions);
     }
     if !request.dry_run {
         // They come first, so that no node starts the earlier version with the current data.
@@ -222,10 +225,8 @@ fn plan_data(
     now: Now,
 ) -> Result<Vec<RevertRecord>, Refusal> {
     store.refresh_node_cache();
-    let changed = changed_services(store, name, decisions).into_iter();
-    let changed = changed.map(|service| ServiceKey { project: name.clone(), service });
-    let changed = changed.chain(removed.iter().cloned()).collect();
-    let (reverts, changes) = plan_reverts(store, snapshots, &changed, (name, plan.version), now)?;
+    let stopped = services_to_stop(store, name, decisions, removed);
+    let (reverts, changes) = plan_reverts(store, snapshots, &stopped, (name, plan.version), now)?;
     plan.data.extend(changes);
     Ok(reverts)
 }

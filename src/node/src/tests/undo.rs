@@ -1,9 +1,17 @@
-//! Which updates wait for a snapshot, and which services a revert stops. No daemon makes the copies here.
+//! Which updates wait for a snapshot, which services a revert stops, and which versions run after it. No daemon makes the
+//! copies here.
 
+use std::sync::Arc;
+
+use fizz_cluster::state::{Change, RevertRecord, RevertStage};
+use fizz_model::WallTime;
 use serde_json::{Value, json};
 
 use super::harness::Harness;
-use crate::{DeployRequest, Request, VolumeAction, VolumeRequest};
+use crate::{
+    DeployRequest, RecordRequest, Request, VolumeAction, VolumeRequest, VolumeTask,
+    volumes::snapshots::SNAPSHOTS,
+};
 
 fn db() -> Value {
     let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
@@ -76,4 +84,134 @@ fn a_revert_stops_the_service_of_a_volume_with_any_sharing() {
         harness.advance(2_000);
         assert_eq!(harness.running(), [""; 0], "{sharing:?}");
     }
+}
+
+/// Deploys a version of a project whose migration exits with this status.
+fn migrate(harness: &mut Harness, number: u32, status: i64) {
+    harness.exit_immediately("migrate", status);
+    let image = format!("app:{number}");
+    let needs_db = json!({"db": {"condition": "service_started", "required": true}});
+    let services = json!({
+        "db": db(),
+        "migrate": {"image": image, "depends_on": needs_db, "x-fizz": {"job": {"retries": 0}}},
+        "web": {"image": image, "scale": 2, "restart": "always", "depends_on": needs_db,
+            "x-fizz": {"pre_deploy": {"service": "migrate"}}},
+    });
+    up(harness, services, |_| ());
+    finish(harness.view().volume_tasks, harness);
+    harness.advance(60_000);
+    harness.keep_running("migrate");
+}
+
+/// A harness at version 2, whose migration has exited with this status.
+fn migrated(status: i64) -> Harness {
+    let mut harness = Harness::new();
+    migrate(&mut harness, 1, 0);
+    migrate(&mut harness, 2, status);
+    harness
+}
+
+fn finish(tasks: Vec<VolumeTask>, harness: &mut Harness) {
+    for task in tasks {
+        let finished = VolumeRequest::Finished(task, Ok(WallTime(1)));
+        harness.request(Request::Volume(Box::new(finished))).unwrap();
+    }
+}
+
+fn roll_back_with_data(harness: &mut Harness) {
+    let Request::Rollback(request) = Harness::rollback_request(None, Some(1)) else { panic!() };
+    harness.request(Request::RollbackWithData(request)).unwrap();
+    harness.advance(1_000);
+}
+
+fn reverts(harness: &Harness) -> Vec<VolumeTask> {
+    let tasks = harness.view().volume_tasks.into_iter();
+    tasks.filter(|task| matches!(task.action, VolumeAction::Revert { .. })).collect()
+}
+
+fn has_version_2(harness: &Harness) -> bool {
+    ["migrate", "web"].iter().any(|service| harness.images(service).contains(&"app:2".to_owned()))
+}
+
+/// Swaps the data, and expects that only version 1 runs from then on: first its migration, and then the rest.
+fn expect_only_version_1_after_the_revert(harness: &mut Harness) {
+    let tasks = reverts(harness);
+    assert_eq!(tasks.len(), 1);
+    assert!(!has_version_2(harness), "it is left at the swap: {:?}", harness.log());
+    assert_eq!(harness.running(), [""; 0]);
+    finish(tasks, harness);
+    harness.advance(10_000);
+    assert!(!has_version_2(harness), "it is back after the swap: {:?}", harness.log());
+    assert_eq!(harness.running(), ["shop-db-1", "shop-migrate-1"]);
+    harness.exit_container("shop-migrate-1", 0);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["app:1", "app:1"]);
+    assert!(["db", "migrate", "web"].iter().all(|service| harness.is_ready(service)));
+}
+
+#[test]
+fn the_abandoned_version_does_not_serve_while_the_restored_migration_runs() {
+    let mut harness = migrated(0);
+    assert_eq!(harness.images("web"), ["app:2", "app:2"]);
+    roll_back_with_data(&mut harness);
+    expect_only_version_1_after_the_revert(&mut harness);
+}
+
+#[test]
+fn a_rollback_with_data_also_stops_what_an_unfinished_rollback_has_left() {
+    let mut harness = migrated(0);
+    harness.roll_back(None, Some(1)).unwrap();
+    harness.advance(1_000);
+    assert_eq!(harness.images("web"), ["app:2", "app:2"]);
+    roll_back_with_data(&mut harness);
+    expect_only_version_1_after_the_revert(&mut harness);
+}
+
+#[test]
+fn the_restored_migration_does_not_run_while_its_database_is_stopped() {
+    let mut harness = migrated(1);
+    harness.roll_back(None, Some(1)).unwrap();
+    harness.advance(1_000);
+    assert!(harness.running().contains(&"shop-migrate-1".to_owned()));
+    roll_back_with_data(&mut harness);
+    assert_eq!(harness.running(), ["shop-web-1", "shop-web-2"]);
+    finish(reverts(&harness), &mut harness);
+    harness.advance(10_000);
+    harness.exit_container("shop-migrate-1", 0);
+    harness.advance(60_000);
+    assert!(["db", "migrate", "web"].iter().all(|service| harness.is_ready(service)));
+}
+
+#[test]
+fn the_swap_waits_for_an_abandoned_migration_that_is_about_to_start() {
+    let mut harness = Harness::new();
+    migrate(&mut harness, 1, 0);
+    harness.hang_pull("app:2");
+    migrate(&mut harness, 2, 0);
+    roll_back_with_data(&mut harness);
+    assert_eq!((harness.running(), reverts(&harness)), (vec![], vec![]));
+    harness.finish_pull("app:2");
+    harness.advance(1_000);
+    expect_only_version_1_after_the_revert(&mut harness);
+}
+
+#[test]
+fn a_node_that_has_missed_the_swap_does_not_restart_the_abandoned_version() {
+    let mut harness = migrated(0);
+    harness.lose_runtime();
+    roll_back_with_data(&mut harness);
+    // The node with the data would write this.
+    let state = harness.view().state;
+    let (volume, revert) = state.reverts().iter().next().unwrap();
+    let done = RevertRecord { stage: RevertStage::Done, ..RevertRecord::clone(revert) };
+    let change = Change::Revert(volume.clone(), Some(Arc::new(done)));
+    let request = RecordRequest { change, feature: SNAPSHOTS, check: |_, _, _| Ok(()) };
+    harness.request(Request::Record(Box::new(request))).unwrap();
+    harness.end_all_unseen(1);
+    harness.clear_log();
+    harness.restore_runtime();
+    harness.advance(60_000);
+    let log = harness.log();
+    assert!(harness.images("web").contains(&"app:1".to_owned()), "{log:?}");
+    assert!(!log.iter().any(|line| line.starts_with("start shop-web")), "{log:?}");
 }

@@ -2,10 +2,13 @@
 //!
 //! The record of a revert stops its services on all nodes. The node with the copy then renames both, and becomes the
 //! owner if it is not. So a revert completes without the client that has asked for it.
+//!
+//! A rollback with data abandons the later versions: none of their containers ever starts with the earlier data. They are
+//! removed before the swap, and the services keep no version to fall back to.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_cluster::state::{Change, RevertRecord, RevertStage};
+use fizz_cluster::state::{Change, ContainerRecord, DesiredState, RevertRecord, RevertStage};
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime, earlier_copy_of};
 
 use super::{
@@ -176,6 +179,38 @@ pub(crate) fn abandon_stuck_reverts(store: &mut Store, project: &ProjectName, no
     }
 }
 
+/// Whether a container is a replica of another version than its service is to have. The finished runs of a schedule keep
+/// their version, but never start again.
+pub(crate) fn is_of_other_version(store: &Store, container: &ContainerRecord) -> bool {
+    let service = store.state.services().get(&container.service);
+    container.one_off.is_none()
+        && service.is_some_and(|service| {
+            matches!(service.desired_state, DesiredState::DeleteService { .. })
+                || !container.matches_template(&service.template)
+        })
+        && !store.projects.is_job_finished(container, &store.state)
+}
+
+/// Whether the current version of a project is a rollback whose data is in place.
+pub(crate) fn is_rolled_back_with_data(store: &Store, project: &ProjectName) -> bool {
+    let Some(deployment) = store.state.deployments().get(project) else { return false };
+    store.state.reverts().iter().any(|(_, revert)| {
+        let rollback = revert.rollback.as_ref().map(|(project, version)| (project, *version));
+        // The numbers begin again after `fizz down`.
+        revert.stage == RevertStage::Done
+            && rollback == Some((project, deployment.version))
+            && deployment.updated <= revert.time
+    })
+}
+
+/// Whether a container may use the data after a swap that happens now. One of an abandoned version may be about to start,
+/// on a node that pulls its image or has not received the rollback.
+fn delays_swap(store: &Store, revert: &RevertRecord, container: &ContainerRecord) -> bool {
+    let can_start = store.state.nodes().get(&container.node).is_some_and(|it| it.runtime.is_some());
+    let is_abandoned = revert.rollback.is_some() && is_of_other_version(store, container);
+    store.is_alive(container.node) && (container.state.is_up() || (is_abandoned && can_start))
+}
+
 /// The tasks that put this node's copies in place, once no container of their services runs on any node.
 pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeTask> {
     let is_due = |revert: &&RevertRecord| {
@@ -188,7 +223,7 @@ pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeT
         revert.node == store.me
             && knows_rollback
             && copy_in_use(store, revert).is_none()
-            && !containers.any(|it| it.state.is_up() && store.is_alive(it.node))
+            && !containers.any(|it| delays_swap(store, revert, it))
             && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
     };
     let task = |revert: &RevertRecord| VolumeTask {

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Older releases would update the services without waiting for the copy.
-pub(super) const SNAPSHOTS: Feature = Feature {
+pub(crate) const SNAPSHOTS: Feature = Feature {
     name: "snapshots and reverts",
     encoding_version: EncodingVersion(11),
     first_release: "0.4",

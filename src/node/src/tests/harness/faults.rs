@@ -56,6 +56,16 @@ impl Harness {
         self.exit_codes.remove(service);
     }
 
+    /// From now on, the launches of an image wait until [`Self::finish_pull`].
+    pub(crate) fn hang_pull(&mut self, image: &str) {
+        self.pulls.insert(image.to_owned(), vec![]);
+    }
+
+    pub(crate) fn finish_pull(&mut self, image: &str) {
+        self.pulls.remove(image).unwrap().iter().for_each(|launch| self.launch(launch));
+        self.handle_events();
+    }
+
     /// From now on, the runtime cannot create containers from an image.
     pub(crate) fn refuse_image(&mut self, image: &str) {
         self.refused_images.insert(image.to_owned());

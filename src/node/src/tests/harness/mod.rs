@@ -53,6 +53,8 @@ pub(super) struct Harness {
     failing_hooks: BTreeSet<String>,
     /// The images that were removed from the runtime.
     removed_images: BTreeSet<ImageId>,
+    /// The images that are being pulled, and the launches that wait for them.
+    pulls: BTreeMap<String, Vec<Launch>>,
     stops_hang: bool,
     removes_dependents: bool,
     images_have_volumes: bool,
@@ -129,6 +131,7 @@ impl Harness {
             refused_images: BTreeSet::new(),
             failing_hooks: BTreeSet::new(),
             removed_images: BTreeSet::new(),
+            pulls: BTreeMap::new(),
             stops_hang: false,
             removes_dependents: false,
             images_have_volumes: false,
@@ -292,6 +295,9 @@ impl Harness {
 
     /// Creates a container if it does not exist, and starts it unless it must only be created.
     fn launch(&mut self, launch: &Launch) {
+        if let Some(waiting) = self.pulls.get_mut(&launch.spec.image) {
+            return waiting.push(launch.clone());
+        }
         if self.refused_images.contains(&launch.spec.image) {
             let reason: Arc<str> = "no such image".into();
             let failure = Failure { reason, is_transient: false };
