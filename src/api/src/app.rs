@@ -118,6 +118,8 @@ pub(super) struct App {
     pub(super) disk_use: Arc<Mutex<DiskUse>>,
     /// Present if the client asks only for a plan.
     rehearsal: Option<Rehearsal>,
+    /// The memory limit of builds. Only those of a source have one.
+    pub(super) build_memory: Option<fizz_runtime::BuildMemory>,
     streams: Arc<Semaphore>,
 }
 
@@ -146,6 +148,7 @@ impl App {
             is_automatic: false,
             disk_use: Arc::default(),
             rehearsal: None,
+            build_memory: None,
             streams,
         }
     }

@@ -3,6 +3,7 @@
 //! A runtime makes no decisions: it creates containers on request and reports their state. The node decides about
 //! restarts, health checks, start order and names. The runtime's own restart policies and health checks are turned off.
 
+mod build_memory;
 pub mod cdi;
 mod containerd;
 mod contract;
@@ -22,6 +23,7 @@ mod signals;
 mod traffic;
 mod weak_map;
 
+pub use build_memory::BuildMemory;
 pub use containerd::{
     Containerd,
     registry::{LookupError, newest_image},

@@ -52,6 +52,11 @@ impl Reporter {
         }
     }
 
+    /// Queues a line that is about no layer.
+    pub(super) fn line(&mut self, status: String) {
+        self.report(Progress { layer: None, status, current_bytes: None, total_bytes: None });
+    }
+
     /// Sends the remaining reports, with a timeout.
     pub(super) async fn finish(mut self) {
         let flushed = async {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fizz_cluster::state::GrantRecord;
 use fizz_model::{AccessRole, ProjectName, ProjectSelector, TokenId, WallTime};
+use fizz_runtime::BuildMemory;
 use fizz_wire::{Deploy, Deployed, Problem};
 use tokio::{net::UnixStream, sync::mpsc};
 
@@ -40,6 +41,7 @@ impl Deployer {
     pub async fn serve_loader(
         &self,
         (project, is_trusted): (&ProjectName, bool),
+        build_memory: BuildMemory,
         delivery: Arc<dyn Delivery>,
         streams: mpsc::Receiver<UnixStream>,
     ) {
@@ -54,7 +56,8 @@ impl Deployer {
             expires: WallTime(u64::MAX),
         };
         let Ok(name) = "fizz-source".parse() else { return };
-        let app = self.0.clone().with_delivery(Some(delivery));
+        let mut app = self.0.clone().with_delivery(Some(delivery));
+        app.build_memory = Some(build_memory);
         server::serve_loader(app, Authenticated { name, grant, is_login: false }, streams).await;
     }
 }

@@ -259,6 +259,7 @@ pub(super) async fn build(
     let runtime = app.backend.runtime.clone();
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let request = build_request(build);
+    let memory = app.build_memory;
     let task = async move {
         for (name, digest) in bases {
             let failed = |why: String| RuntimeError::Failed {
@@ -272,7 +273,10 @@ pub(super) async fn build(
                 .map_err(|why| failed(why.to_string()))?;
             images.import(digest, &name, request.platform.as_deref(), progress.clone()).await?;
         }
-        runtime.build(request, context, credentials, progress).await
+        match memory {
+            Some(it) => runtime.build_within(it, request, context, credentials, progress).await,
+            None => runtime.build(request, context, credentials, progress).await,
+        }
     };
     Ok(app.stream_lines(permit, progress_stream(Box::pin(task), steps)))
 }

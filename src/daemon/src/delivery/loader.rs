@@ -8,6 +8,7 @@ use fizz_cluster::state::{SecretPath, SourceRecord, SourceSecret};
 use fizz_git::NOBODY;
 use fizz_model::ProjectName;
 use fizz_node::{NodeView, sources::variables_of};
+use fizz_runtime::BuildMemory;
 use rand_core::{OsRng, RngCore};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -75,16 +76,16 @@ impl Delivery {
         mut job: Job,
         log: &Log,
     ) -> Result<Outcome, Failure> {
-        let failed =
-            |error: io::Error| Failure::Temporary(format!("can't run the loader: {error}"));
         let (Some(root), Some(this)) = (root.get(), self.this.upgrade()) else {
             return Err(Failure::Temporary("the daemon is stopping".to_owned()));
         };
+        let memory = job.variables.get(BuildMemory::VARIABLE).map(String::as_str);
+        let memory = BuildMemory::from_variable(memory).map_err(Failure::Permanent)?;
         let socket = format!("api-{:x}.sock", OsRng.next_u64());
         let listener = listen(&root.path.join(&socket)).map_err(failed)?;
         job.socket = format!("/{socket}");
         job.commit = root.commit.as_ref().map(|commit| commit.id.clone());
-        let mut child = spawn(&root.path).map_err(failed)?;
+        let child = spawn(&root.path).map_err(failed)?;
         let loader = child.id();
         let (sender, streams) = mpsc::channel(1);
         let accept = async {
@@ -96,19 +97,29 @@ impl Delivery {
                 }
             }
         };
-        let limit = if job.is_dry_run { PLAN_TIME_MAX } else { BUILD_TIME_MAX };
-        let result = tokio::select! {
-            result = timeout(limit, exchange(&mut child, &job, log)) => result,
-            result = accept => Ok(result),
-            () = self.deployer.serve_loader((project, job.is_trusted), this, streams) => Ok(Err(io::ErrorKind::BrokenPipe.into())),
-        };
-        match result {
-            Ok(Ok(Outcome::Failed(failure))) => Err(failure),
-            Ok(outcome) => outcome.map_err(failed),
-            Err(_) => Err(Failure::Permanent(format!(
-                "it was cancelled after {} minutes",
-                limit.as_secs() / 60
-            ))),
+        tokio::select! {
+            result = run_to_deadline(child, &job, log) => result,
+            Err::<(), io::Error>(error) = accept => Err(failed(error)),
+            () = self.deployer.serve_loader((project, job.is_trusted), memory, this, streams) => Err(failed(io::ErrorKind::BrokenPipe)),
+        }
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::Temporary(format!("can't run the loader: {error}"))
+}
+
+/// Waits for the outcome of a loader, and kills it at its deadline.
+async fn run_to_deadline(mut child: Child, job: &Job, log: &Log) -> Result<Outcome, Failure> {
+    let limit = if job.is_dry_run { PLAN_TIME_MAX } else { BUILD_TIME_MAX };
+    match timeout(limit, exchange(&mut child, job, log)).await {
+        Ok(Ok(Outcome::Failed(failure))) => Err(failure),
+        Ok(outcome) => outcome.map_err(failed),
+        Err(_) => {
+            drop(child.kill().await);
+            let minutes = limit.as_secs() / 60;
+            let unit = if minutes == 1 { "minute" } else { "minutes" };
+            Err(Failure::Permanent(format!("it was cancelled after {minutes} {unit}")))
         }
     }
 }
@@ -172,4 +183,27 @@ async fn exchange(child: &mut Child, job: &Job, log: &Log) -> io::Result<Outcome
         ))
     };
     Ok(serde_json::from_slice(&outcome).unwrap_or_else(|_| Outcome::Failed(crash())))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loader_that_hangs_is_killed_at_its_deadline() {
+        for (is_dry_run, seconds, text) in [(false, 1_800, "30 minutes"), (true, 60, "1 minute")] {
+            let mut command = Command::new("sleep");
+            command.arg("600").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+            let child = command.spawn().unwrap();
+            let process = format!("/proc/{}", child.id().unwrap());
+            let job = Job { is_dry_run, ..Job::default() };
+            let start = Instant::now();
+            let failure = run_to_deadline(child, &job, &Log::default()).await.err();
+            assert_eq!(failure, Some(Failure::Permanent(format!("it was cancelled after {text}"))));
+            assert_eq!(start.elapsed().as_secs(), seconds);
+            assert!(!Path::new(&process).exists());
+        }
+    }
 }

@@ -39,6 +39,8 @@ use fizz_model::{
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
+use crate::BuildMemory;
+
 /// A runtime's version and settings, and the resources of its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeInfo {
@@ -136,6 +138,20 @@ pub trait Runtime: Send + Sync + 'static {
         credentials: Vec<Credentials>,
         progress: mpsc::Sender<Progress>,
     ) -> Reply<'_, ImageId>;
+
+    /// Builds an image like [`Self::build`], and kills the commands that exceed a memory limit. The progress says whether
+    /// the limit holds. Only a runtime that builds nothing keeps this default.
+    #[doc(hidden)]
+    fn build_within(
+        &self,
+        _limit: BuildMemory,
+        request: BuildRequest,
+        context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+        credentials: Vec<Credentials>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Reply<'_, ImageId> {
+        self.build(request, context, credentials, progress)
+    }
 
     /// An image by any of its names, if the node has it.
     fn image(&self, reference: &str) -> Reply<'_, Option<ImageInfo>>;

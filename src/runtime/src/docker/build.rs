@@ -13,13 +13,17 @@ use super::{
     connect::Engine,
     errors::{CallError, error_context},
     flavour::Flavour,
-    images, podman,
+    http_client, images, podman,
 };
-use crate::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporter};
+use crate::{
+    BuildMemory, BuildRequest, Credentials, Progress, RuntimeError, build_memory::KILLED_ON_PODMAN,
+    progress::Reporter,
+};
 
 pub(super) async fn build(
     engine: &Engine,
     request: BuildRequest,
+    limit: Option<BuildMemory>,
     context: BoxStream<'static, Result<Bytes, std::io::Error>>,
     credentials: Vec<Credentials>,
     progress: mpsc::Sender<Progress>,
@@ -37,27 +41,51 @@ pub(super) async fn build(
              set `image`".to_owned(),
         ));
     }
+    let mut reporter = Reporter::new(progress);
     // Podman's builder supports most features of BuildKit.
     if request.buildkit && engine.flavour == Flavour::Docker {
         let Some(key) = buildkit::unsupported_key(engine, &request) else {
-            return buildkit::build(engine, &request, context, credentials, progress).await;
+            return buildkit::build(engine, &request, limit, context, credentials, reporter).await;
         };
-        let status = format!(
+        reporter.line(format!(
             "Using the classic builder, as this engine's BuildKit can't build with this `{key}`"
-        );
-        let note = Progress { layer: None, status, current_bytes: None, total_bytes: None };
-        // If nobody reads the progress any more, the build is cancelled anyway.
-        drop(progress.send(note).await);
+        ));
     }
-    build_classic(engine, &request, context, credentials, progress).await
+    let mut query = extra_query(engine.flavour, &request);
+    let Some(limit) = limit else {
+        return build_classic(engine, &request, query, context, credentials, reporter).await;
+    };
+    let Some(options) = memory_options(engine, limit).await? else {
+        reporter.line("No memory limit: the kernel has no memory cgroups".to_owned());
+        return build_classic(engine, &request, query, context, credentials, reporter).await;
+    };
+    reporter.line(format!("Memory limit: {limit}"));
+    query.push_str(&options);
+    let built = build_classic(engine, &request, query, context, credentials, reporter).await;
+    built.map_err(|error| limit.explain(error))
+}
+
+/// The end of the query that limits each command of the classic builder. `None` if the engine would ignore it.
+async fn memory_options(
+    engine: &Engine,
+    limit: BuildMemory,
+) -> Result<Option<String>, RuntimeError> {
+    let info = http_client::get(&engine.socket, &format!("/v{}/info", engine.api)).await;
+    let context = error_context("inspect", "runtime", engine.flavour.name());
+    let info = info.map_err(|error| engine.error(error, context))?;
+    let info: serde_json::Value = serde_json::from_slice(&info).unwrap_or_default();
+    let swap = (info["SwapLimit"] == true).then(|| format!("&memswap={}", limit.bytes_with_swap()));
+    let options = format!("&memory={}{}", limit.bytes(), swap.unwrap_or_default());
+    Ok((info["MemoryLimit"] == true).then_some(options))
 }
 
 async fn build_classic(
     engine: &Engine,
     request: &BuildRequest,
+    query: String,
     context: BoxStream<'static, Result<Bytes, std::io::Error>>,
     credentials: Vec<Credentials>,
-    progress: mpsc::Sender<Progress>,
+    mut reporter: Reporter,
 ) -> Result<ImageId, RuntimeError> {
     let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
     let error_context = || error_context("build", "image", &name);
@@ -66,7 +94,7 @@ async fn build_classic(
         let label = (podman::BUILT_LABEL.to_owned(), "true".to_owned());
         options.labels.get_or_insert_default().extend([label]);
     }
-    let client = engine.client_with(extra_query(engine.flavour, request), None);
+    let client = engine.client_with(query, None);
     let credentials = credentials
         .into_iter()
         .map(|credentials| {
@@ -79,7 +107,6 @@ async fn build_classic(
     let (context, context_error) = capture_error(context);
     let context = bollard::body_try_stream(context);
     let mut steps = client.build_image(options, Some(credentials), Some(context)).boxed();
-    let mut reporter = Reporter::new(progress);
     let mut output = Output::default();
     let mut result = Ok(());
     while let Some(step) = steps.next().await {
@@ -138,6 +165,8 @@ struct Output {
     step: Option<String>,
     /// The base image of the current stage.
     base: Option<String>,
+    /// Whether Podman has reported that a command was killed.
+    was_killed: bool,
 }
 
 impl Output {
@@ -163,12 +192,8 @@ impl Output {
                 let base = base.and_then(|mut words| words.find(|word| !word.starts_with("--")));
                 self.base = base.map(str::to_owned).or(self.base.take());
             }
-            reporter.report(Progress {
-                layer: None,
-                status: line.to_owned(),
-                current_bytes: None,
-                total_bytes: None,
-            });
+            self.was_killed |= line.trim_end() == KILLED_ON_PODMAN;
+            reporter.line(line.to_owned());
         }
     }
 
@@ -176,6 +201,7 @@ impl Output {
     fn with_step(&self, error: CallError) -> CallError {
         match (error, &self.step) {
             (CallError::Failed { status, message }, Some(step)) => {
+                let message = if self.was_killed { KILLED_ON_PODMAN } else { &message };
                 CallError::Failed { status, message: format!("{step}: {message}") }
             }
             (error, _) => error,

@@ -52,11 +52,11 @@ use self::{
     flavour::EngineSelector,
 };
 use super::{
-    AttachRequest, BuildRequest, ComposeChange, ComposeContainer, ContainerStats, ContainerSummary,
-    CreateContainer, Credentials, ExecRequest, ExecSession, ImageInfo, LogLine, LogsRequest,
-    ObservedContainer, PauseContainer, ProcessList, Progress, Reply, Runtime, RuntimeError,
-    RuntimeEvent, RuntimeId, RuntimeInfo, Sandbox, SandboxRequest, Session, VolumeInfo,
-    cdi::CdiDirs,
+    AttachRequest, BuildMemory, BuildRequest, ComposeChange, ComposeContainer, ContainerStats,
+    ContainerSummary, CreateContainer, Credentials, ExecRequest, ExecSession, ImageInfo, LogLine,
+    LogsRequest, ObservedContainer, PauseContainer, ProcessList, Progress, Reply, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeId, RuntimeInfo, Sandbox, SandboxRequest, Session,
+    VolumeInfo, cdi::CdiDirs,
 };
 
 pub use self::flavour::Flavour;
@@ -186,7 +186,21 @@ impl Runtime for Docker {
     ) -> Reply<'_, ImageId> {
         Box::pin(async move {
             let engine = self.connection.engine().await?;
-            build::build(&engine, request, context, credentials, progress).await
+            build::build(&engine, request, None, context, credentials, progress).await
+        })
+    }
+
+    fn build_within(
+        &self,
+        limit: BuildMemory,
+        request: BuildRequest,
+        context: BoxStream<'static, Result<Bytes, std::io::Error>>,
+        credentials: Vec<Credentials>,
+        progress: mpsc::Sender<Progress>,
+    ) -> Reply<'_, ImageId> {
+        Box::pin(async move {
+            let engine = self.connection.engine().await?;
+            build::build(&engine, request, Some(limit), context, credentials, progress).await
         })
     }
 

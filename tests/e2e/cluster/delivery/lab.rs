@@ -9,7 +9,7 @@ use std::{
 use super::registry;
 use crate::{
     cluster::{TempFile, access::api_address, nodes::Nodes},
-    harness::text,
+    harness::{EngineKind, text},
     wait::shell_poll_until,
 };
 
@@ -24,7 +24,11 @@ pub(super) struct Lab {
 
 impl Lab {
     pub(super) fn start(names: &[&str]) -> Arc<Self> {
-        let nodes = Nodes::cluster(names.len().try_into().unwrap(), "docker");
+        Self::start_on(EngineKind::Docker, names)
+    }
+
+    pub(super) fn start_on(engine: EngineKind, names: &[&str]) -> Arc<Self> {
+        let nodes = Nodes::cluster_on(names.len().try_into().unwrap(), engine);
         nodes.load_busybox(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         let folder = nodes.data_dir("a").with_file_name("served");
         fs::create_dir(&folder).unwrap();

@@ -3,6 +3,8 @@
 //! The response is a stream of JSON documents, some of which contain BuildKit's own status messages. BuildKit requests the
 //! files and the credentials over a separate session.
 
+mod cgroup;
+mod control;
 mod file_sync;
 mod files;
 mod grpc;
@@ -19,19 +21,28 @@ use futures_util::{
 };
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::mpsc;
 
-use self::{files::BuildFiles, session::Session, trace::Trace};
+use self::{
+    cgroup::Cgroup,
+    files::BuildFiles,
+    session::Session,
+    trace::{Status, Trace},
+};
 use super::{
     build_query::extra_query,
     connect::{ApiVersion, Engine},
     errors::{CallError, error_context},
     http_client, images,
+    podman::HOST_GATEWAY,
 };
-use crate::{BuildRequest, Credentials, Progress, RuntimeError, progress::Reporter};
+use crate::{BuildMemory, BuildRequest, Credentials, RuntimeError, progress::Reporter};
 
 /// The first API version that passes limits on to BuildKit: Docker 23.0's.
 const BUILDKIT_LIMITS_API: ApiVersion = ApiVersion(1, 42);
+
+/// What the log says if no command has run in the cgroup.
+const IGNORED_LIMIT: &str =
+    "No memory limit: BuildKit has ignored it, as it does with a `# syntax` before 1.4";
 
 /// The key of `build:` with a value that only the engine's classic builder honours, if there is one.
 pub(super) fn unsupported_key(engine: &Engine, request: &BuildRequest) -> Option<&'static str> {
@@ -48,9 +59,10 @@ pub(super) fn unsupported_key(engine: &Engine, request: &BuildRequest) -> Option
 pub(super) async fn build(
     engine: &Engine,
     request: &BuildRequest,
+    limit: Option<BuildMemory>,
     context: BoxStream<'static, io::Result<Bytes>>,
     credentials: Vec<Credentials>,
-    progress: mpsc::Sender<Progress>,
+    reporter: Reporter,
 ) -> Result<ImageId, RuntimeError> {
     let name = request.tags.first().cloned().unwrap_or_else(|| "without a name".to_owned());
     let error_context = || error_context("build", "image", &name);
@@ -65,22 +77,42 @@ pub(super) async fn build(
     // With the containerd image store, a build deletes the image whose name it takes (moby/moby#48907). Tagging keeps that
     // image, which a rollback or another service may need.
     let unnamed = BuildRequest { tags: Vec::new(), ..request.clone() };
-    let path = format!("/v{}/build?{}", engine.api, query(engine, &unnamed, &session.id));
-    let mut output = Output { reporter: Reporter::new(progress), trace: Trace::default() };
+    let session_id = session.id.clone();
+    let mut output = Output { reporter, trace: Trace::default(), limit: None };
     let built = tokio::select! {
-        built = output.follow(engine, &path) => built,
+        built = output.build(engine, &unnamed, &session_id, limit) => built,
         never = session.serve() => match never {},
     };
     output.reporter.finish().await;
     let id = built.map_err(|error| {
         engine.note_unavailable(&error);
         let image = output.trace.missing_base.as_deref().unwrap_or(&name);
-        error.into_image_error(&engine.identity(), image, error_context())
+        let error = error.into_image_error(&engine.identity(), image, error_context());
+        match output.limit {
+            Some(limit) => limit.explain(error),
+            None => error,
+        }
     })?;
     for name in &request.tags {
         images::tag(engine, &id.0, name).await?;
     }
     Ok(id)
+}
+
+/// The cgroup that limits a build, or why it can't have one.
+fn cgroup_for(
+    engine: &Engine,
+    request: &BuildRequest,
+    limit: BuildMemory,
+) -> Result<Cgroup, String> {
+    if engine.api < BUILDKIT_LIMITS_API {
+        return Err(format!("that needs Docker 23, and this is {}", engine.version));
+    }
+    // Only Docker knows that address.
+    if request.extra_hosts.iter().any(|(_, address)| address == HOST_GATEWAY) {
+        return Err(format!("the build has `{HOST_GATEWAY}` in `extra_hosts`"));
+    }
+    Cgroup::create(limit).map_err(|error| format!("can't create a cgroup: {error}"))
 }
 
 /// The build options as a query. Without `networkmode`, the build uses the default network.
@@ -128,10 +160,42 @@ struct Document {
 struct Output {
     reporter: Reporter,
     trace: Trace,
+    /// The memory limit that the commands have had.
+    limit: Option<BuildMemory>,
 }
 
 impl Output {
-    /// Starts the build and reads the answer to its end. Returns the image's id.
+    /// Builds an image, within the limit if that is possible. Returns its id.
+    async fn build(
+        &mut self,
+        engine: &Engine,
+        request: &BuildRequest,
+        session: &str,
+        limit: Option<BuildMemory>,
+    ) -> Result<ImageId, CallError> {
+        if let Some(limit) = limit {
+            match cgroup_for(engine, request, limit) {
+                Ok(cgroup) => {
+                    self.reporter.line(format!("Memory limit: {limit}"));
+                    let usage = cgroup.usage();
+                    let report = |status| self.report(status);
+                    let built =
+                        control::build(engine, request, session, &cgroup.name, report).await;
+                    if cgroup.usage() != usage {
+                        self.limit = Some(limit);
+                    } else if !self.trace.commands.is_empty() {
+                        self.reporter.line(IGNORED_LIMIT.to_owned());
+                    }
+                    return built;
+                }
+                Err(why) => self.reporter.line(format!("No memory limit: {why}")),
+            }
+        }
+        self.follow(engine, &format!("/v{}/build?{}", engine.api, query(engine, request, session)))
+            .await
+    }
+
+    /// Starts a build with Docker's API, and reads the answer to its end.
     async fn follow(&mut self, engine: &Engine, path: &str) -> Result<ImageId, CallError> {
         let headers = [("Content-Type", "application/x-tar")];
         let mut response =
@@ -145,19 +209,18 @@ impl Output {
             }
             match (document.id.as_str(), &document.aux) {
                 ("moby.buildkit.trace", Value::String(status)) => {
-                    self.trace.lines(status).into_iter().for_each(|line| self.report(line));
+                    self.report(Status::from_base64(status));
                 }
                 ("moby.image.id", aux) => {
                     image = aux.get("ID").and_then(Value::as_str).map(Into::into)
                 }
-                _ => document.stream.lines().for_each(|line| self.report(line.to_owned())),
+                _ => document.stream.lines().for_each(|line| self.reporter.line(line.to_owned())),
             }
         }
         image.map(ImageId).ok_or_else(|| CallError::failed("no image was built"))
     }
 
-    fn report(&mut self, status: String) {
-        let (layer, current_bytes, total_bytes) = (None, None, None);
-        self.reporter.report(Progress { layer, status, current_bytes, total_bytes });
+    fn report(&mut self, status: Status) {
+        self.trace.lines(status).into_iter().for_each(|line| self.reporter.line(line));
     }
 }

@@ -9,11 +9,19 @@ use prost::Message;
 const BASE_IMAGE_STEP: &str = "[internal] load metadata for ";
 
 #[derive(Clone, PartialEq, Message)]
-struct Status {
+pub(super) struct Status {
     #[prost(message, repeated, tag = "1")]
     steps: Vec<BuildStep>,
     #[prost(message, repeated, tag = "3")]
     logs: Vec<Log>,
+}
+
+impl Status {
+    /// Decodes a message as Docker's `/build` sends it. An invalid one is empty.
+    pub(super) fn from_base64(text: &str) -> Self {
+        let bytes = STANDARD.decode(text).unwrap_or_default();
+        Self::decode(&bytes[..]).unwrap_or_default()
+    }
 }
 
 /// A vertex of the build's graph.
@@ -47,18 +55,22 @@ struct Log {
 pub(super) struct Trace {
     /// The digests of the steps that have a line already.
     reported_steps: BTreeSet<String>,
+    /// The digests of the `RUN` steps that were not in the cache.
+    pub(super) commands: BTreeSet<String>,
     /// The base image that could not be pulled.
     pub(super) missing_base: Option<String>,
 }
 
 impl Trace {
-    /// Converts a message, which is encoded in base64, into lines: one for each step that has started, and those of the
-    /// output.
-    pub(super) fn lines(&mut self, status: &str) -> Vec<String> {
-        let status = STANDARD.decode(status).ok().and_then(|bytes| Status::decode(&bytes[..]).ok());
-        let Status { steps, logs } = status.unwrap_or_default();
+    /// Converts a message into lines: one for each step that has started, and those of the output.
+    pub(super) fn lines(&mut self, Status { steps, logs }: Status) -> Vec<String> {
         let mut lines = Vec::new();
         for step in steps {
+            if step.is_cached {
+                self.commands.remove(&step.digest);
+            } else if step.started.is_some() && step.name.contains("] RUN ") {
+                self.commands.insert(step.digest.clone());
+            }
             if step.started.is_some() && self.reported_steps.insert(step.digest) {
                 let cached = if step.is_cached { " (cached)" } else { "" };
                 lines.push(format!("{}{cached}", step.name));
@@ -88,12 +100,15 @@ mod tests {
     #[test]
     fn each_step_has_one_line_followed_by_its_output() {
         let mut trace = Trace::default();
-        assert_eq!(trace.lines(STEP_STARTED), ["[internal] load remote build context"]);
-        assert!(trace.lines(STEP_STARTED).is_empty());
-        assert_eq!(trace.lines(OUTPUT), ["hi"]);
+        assert_eq!(
+            trace.lines(Status::from_base64(STEP_STARTED)),
+            ["[internal] load remote build context"]
+        );
+        assert!(trace.lines(Status::from_base64(STEP_STARTED)).is_empty());
+        assert_eq!(trace.lines(Status::from_base64(OUTPUT)), ["hi"]);
         assert_eq!(trace.missing_base, None);
-        trace.lines(BASE_IMAGE_FAILED);
+        trace.lines(Status::from_base64(BASE_IMAGE_FAILED));
         assert_eq!(trace.missing_base.as_deref(), Some("127.0.0.1:5001/base:1"));
-        assert!(trace.lines("?").is_empty());
+        assert!(trace.lines(Status::from_base64("?")).is_empty());
     }
 }
