@@ -1,4 +1,5 @@
 //! Tests of the decisions about notifications, and of their requests.
 
 mod destinations;
+mod outages;
 mod turns;

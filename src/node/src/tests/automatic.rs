@@ -193,6 +193,20 @@ fn an_update_waits_for_its_schedule_and_one_that_was_rolled_back_is_skipped() {
 }
 
 #[test]
+fn a_schedule_has_the_registry_asked_at_its_time_and_allows_updates_for_an_hour() {
+    let mut harness =
+        following(&json!({"auto_update": {"track": "patch", "schedule": "30 0 * * *"}}));
+    let minutes = |count: u64| DAY + count * 60_000;
+    check(&mut harness, 1, '1');
+    let is_due = |now| harness.view().followed_images()[0].is_check_due(WallTime(now));
+    assert_eq!([minutes(29), minutes(30)].map(is_due), [false, true]);
+    assert_eq!(
+        [minutes(90), minutes(91), minutes(30) + DAY].map(|now| update(&harness, now)),
+        ["1.0.1 None", "1.0.1 Some(Schedule)", "1.0.1 None"]
+    );
+}
+
+#[test]
 fn a_later_deployment_keeps_the_newer_image_or_says_that_it_does_not() {
     let following_patches = json!({"auto_update": {"track": "patch"}});
     let mut harness = following(&following_patches);

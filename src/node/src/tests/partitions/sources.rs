@@ -1,12 +1,17 @@
-//! Which node deploys a source.
+//! Which node deploys a source, or asks a registry.
 
-use fizz_cluster::state::{EncodingVersion, SourceRecord, SourceStage, SourceStatusRecord};
-use fizz_model::{ProjectName, WallTime};
+use std::sync::Arc;
+
+use fizz_cluster::state::{
+    Change, EncodingVersion, IMAGE_UPDATES, ImageCheckRecord, SourceRecord, SourceStage,
+    SourceStatusRecord,
+};
+use fizz_model::{Millis, ProjectName, WallTime};
 use serde_json::json;
 
 use super::cluster::Cluster;
 use crate::{
-    DownRequest, Request,
+    DownRequest, RecordRequest, Request, ServiceVerb,
     sources::{SourceRequest, next_failure},
     tests::harness::sealed,
 };
@@ -123,4 +128,60 @@ fn a_source_needs_all_nodes_to_read_it() {
     cluster.upgrade(1, EncodingVersion(13));
     cluster.advance(20_000);
     assert!(cluster.refusal(0, set_source()).contains("Git sources"));
+}
+
+#[test]
+fn an_upgrade_deploys_nothing_and_a_stopped_service_stays_stopped() {
+    let mut cluster = cluster(3);
+    cluster.up(0, json!({"web": {"image": "web"}}));
+    cluster.advance(10_000);
+    let deployer = deployers(&cluster, 0..3)[0];
+    record(&mut cluster, deployer, SourceStage::Done);
+    cluster.request(0, Request::Services(shop(), vec![], ServiceVerb::Stop(None)));
+    cluster.advance(10_000);
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+        for _ in 0..200 {
+            cluster.advance(100);
+            assert_eq!(deployers(&cluster, 0..3), [0; 0]);
+        }
+    }
+    assert_eq!((cluster.running(), cluster.start_count()), (vec![], 1));
+}
+
+/// The images about which any node would ask now.
+fn due_checks(cluster: &Cluster, now: WallTime) -> Vec<String> {
+    let mut due = vec![];
+    for view in (0..3).map(|node| cluster.view(node)) {
+        let followed = view.followed_images().into_iter().filter(|it| it.is_check_due(now));
+        due.extend(followed.map(|it| it.image.to_owned()));
+    }
+    due.sort();
+    due
+}
+
+#[test]
+fn a_pause_that_one_node_is_asked_for_delays_all_checks_of_that_registry() {
+    let mut cluster = cluster(3);
+    let images = ["a.example/one:1", "a.example/three:1", "a.example/two:1", "b.example/one:1"];
+    let services = images.iter().enumerate().map(|(number, image)| {
+        let x_fizz = json!({"auto_update": {"track": "digest"}});
+        (format!("web{number}"), json!({"image": image, "scale": 0, "x-fizz": x_fizz}))
+    });
+    cluster.up(0, services.collect());
+    cluster.advance(5_000);
+    assert_eq!(due_checks(&cluster, cluster.wall()), images);
+    let end = cluster.wall() + Millis::from_secs(600);
+    let check = ImageCheckRecord {
+        failure: Some(next_failure(None, "429", cluster.wall())),
+        registry_paused_until: end,
+        ..ImageCheckRecord::default()
+    };
+    let series = cluster.view(0).followed_images()[0].series.to_string();
+    let change = Change::ImageCheck(series, Some(Arc::new(check)));
+    let request = RecordRequest { change, feature: IMAGE_UPDATES, check: |_, _, _| Ok(()) };
+    cluster.request(0, Request::Record(Box::new(request)));
+    cluster.advance(1_000);
+    assert_eq!(due_checks(&cluster, WallTime(end.0 - 1)), ["b.example/one:1"]);
+    assert_eq!(due_checks(&cluster, end), images);
 }
