@@ -1,18 +1,18 @@
 //! Secrets in the values of variables, and secrets that Fizz generates. Both build on what mounted secrets have: a service
 //! gets each secret that it refers to, and a generated secret is an external one.
 
-use std::ops::RangeInclusive;
+use std::cell::RefCell;
 
-use fizz_model::spec::SecretReference;
+use fizz_model::{SecretName, spec::SecretReference};
 
 use crate::{
+    decode::cursor::Cursor,
+    json,
     problem::Problems,
     tree::{Entry, Map, Node, PathRef, Value},
     tree_query::{self, section},
+    x_fizz::secret::generated_length,
 };
-
-/// The allowed numbers of characters of a generated secret. The first is the default.
-pub const GENERATED_LENGTHS: RangeInclusive<usize> = 32..=256;
 
 /// What to do about a text that only resembles a reference.
 pub const MALFORMED_REFERENCE: &str =
@@ -27,6 +27,32 @@ pub fn referring_variables(definition: &serde_json::Value) -> impl Iterator<Item
     let variables = definition["environment"].as_object().into_iter().flatten();
     let refers = |text: &str| !SecretReference::all_in(text).is_empty();
     variables.filter(move |(_, value)| value.as_str().is_some_and(refers)).map(|(name, _)| name)
+}
+
+/// A secret whose value Fizz generates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GeneratedSecret {
+    /// Its key in the model.
+    pub key: String,
+    /// Its name in the cluster.
+    pub name: SecretName,
+    /// The number of its characters.
+    pub length: usize,
+}
+
+/// The generated secrets of a model, without those that decoding it reports as invalid.
+#[must_use]
+pub fn generated_in(model: &serde_json::Value) -> Vec<GeneratedSecret> {
+    let tree = json::to_tree(&model["secrets"]);
+    let problems = RefCell::default();
+    let secrets = Cursor::root(&tree, &problems);
+    let generated = secrets.entries().into_iter().filter_map(|(key, secret)| {
+        let length = generated_length(&secret)?;
+        let name = secret.key("name").string().as_deref().unwrap_or(key).parse().ok()?;
+        Some(GeneratedSecret { key: key.to_owned(), name, length })
+    });
+    generated.collect()
 }
 
 /// Whether a secret has `x-fizz.generate`.

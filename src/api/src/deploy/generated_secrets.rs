@@ -4,43 +4,16 @@
 //! also depends on the vault's key, which a stolen disk does not have while secrets are locked.
 
 use fizz_cluster::state::{SealedSecret, SecretPath};
-use fizz_compose::secret_variables::GENERATED_LENGTHS;
-use fizz_model::{ProjectName, SecretName, SecretScope};
+use fizz_compose::secret_variables::{GeneratedSecret, generated_in};
+use fizz_model::{ProjectName, SecretScope};
 use fizz_node::{DeployRequest, FieldError, NodeView, Request, SECRET_VARIABLES, external_secret};
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::{
     app::{App, fill_random},
     problem::{ApiError, ApiResult},
 };
-
-/// A secret of a model that has `x-fizz.generate`.
-pub(crate) struct Generated {
-    key: String,
-    pub(crate) name: SecretName,
-    length: usize,
-}
-
-/// The generated secrets of a model. Decoding it reports those with invalid settings.
-pub(crate) fn generated_in(model: &Value) -> Vec<Generated> {
-    let is_true = |value: &Value| *value == true || *value == "true";
-    let secrets = model["secrets"].as_object().into_iter().flatten();
-    let generated =
-        secrets.filter(|(_, it)| is_true(&it["x-fizz"]["generate"]) && is_true(&it["external"]));
-    let valid = generated.filter(|(_, it)| it["file"].is_null() && it["environment"].is_null());
-    let parsed = valid.filter_map(|(key, secret)| {
-        let length = match &secret["x-fizz"]["length"] {
-            Value::Null => *GENERATED_LENGTHS.start(),
-            Value::String(text) => text.parse().ok()?,
-            Value::Number(number) => usize::try_from(number.as_u64()?).ok()?,
-            Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
-        };
-        let name = secret["name"].as_str().unwrap_or(key).parse().ok()?;
-        GENERATED_LENGTHS.contains(&length).then(|| Generated { key: key.clone(), name, length })
-    });
-    parsed.collect()
-}
 
 /// Stores the missing secrets of a request. A dry run gets secrets of the project in their place. Returns warnings.
 pub(super) async fn create_missing(
@@ -77,7 +50,7 @@ pub(super) async fn create_missing(
 fn existing_data_warning(
     view: &NodeView,
     project: &ProjectName,
-    secret: &Generated,
+    secret: &GeneratedSecret,
 ) -> Option<FieldError> {
     view.state.all_data().find(|(_, data)| data.project == *project && data.is_used)?;
     let message = format!(
@@ -92,7 +65,7 @@ fn new_value(
     app: &App,
     view: &NodeView,
     project: &ProjectName,
-    secret: &Generated,
+    secret: &GeneratedSecret,
 ) -> ApiResult<SealedSecret> {
     let path = SecretPath::External(SecretScope::Project(project.clone()), secret.name.clone());
     let seal = |bytes: &[u8]| {

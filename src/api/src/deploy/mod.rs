@@ -5,7 +5,7 @@ pub(crate) mod admission;
 mod compose_checks;
 pub(crate) mod deployer;
 mod existing_volumes;
-pub(crate) mod generated_secrets;
+mod generated_secrets;
 mod http_checks;
 mod networks;
 mod placeholders;

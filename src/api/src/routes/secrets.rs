@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use axum::{Json, extract::State, http::StatusCode};
 use fizz_cluster::state::{SealedSecret, SecretPath};
+use fizz_compose::secret_variables::generated_in;
 use fizz_model::{InvalidName, SecretName, SecretScope};
 use fizz_node::{
     NodeView, Refusal, Request, Response as NodeResponse, RotateSecretRequest,
@@ -17,7 +18,6 @@ use utoipa::IntoParams;
 use super::secret_access::SecretAccess;
 use crate::{
     app::App,
-    deploy::generated_secrets::generated_in,
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},

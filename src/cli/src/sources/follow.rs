@@ -123,12 +123,8 @@ pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result
 
 /// What the last attempt was about.
 pub(super) fn subject(source: &Source) -> String {
-    source.commit.as_ref().map_or_else(
-        || "the Compose file".to_owned(),
-        |commit| format!("commit {}", short(&commit.id)),
-    )
-}
-
-pub(super) fn short(commit: &str) -> &str {
-    commit.get(..7).unwrap_or(commit)
+    source
+        .commit
+        .as_ref()
+        .map_or_else(|| "the Compose file".to_owned(), |commit| format!("commit {:.7}", commit.id))
 }

@@ -9,7 +9,7 @@ use fizz_wire::{
     Commit, SetSource, Source, SourceAction, SourceSettings, SourceState, SourceVerb, Webhook,
 };
 
-use super::follow::{self, short};
+use super::follow;
 use crate::{
     error::CliError,
     invocation::Invocation,
@@ -296,7 +296,7 @@ fn state_text(source: &Source) -> String {
 
 fn table(sources: &[Source]) -> String {
     let commit =
-        |commit: &Option<Commit>| commit.as_ref().map_or("-", |it| short(&it.id)).to_owned();
+        |commit: &Option<Commit>| format!("{:.7}", commit.as_ref().map_or("-", |it| &it.id));
     let rows = sources.iter().map(|source| {
         [
             source.project.clone(),

@@ -99,7 +99,8 @@ pub(super) fn config(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> C
 }
 
 pub(super) fn secret(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> SecretSpec {
-    crate::x_fizz::secret::check(cursor);
+    // Only its problems matter here. `secret_variables::generated_in` has the result.
+    crate::x_fizz::secret::generated_length(cursor);
     SecretSpec {
         name: name(cursor, project, key),
         external: is_external(cursor),

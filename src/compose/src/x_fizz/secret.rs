@@ -1,22 +1,32 @@
-//! Checks `x-fizz` of a top-level secret. The API reads it from the model when it creates the secret.
+//! Decodes `x-fizz` of a top-level secret.
 
 use super::keys::mapping_with_keys;
-use crate::{decode::cursor::Cursor, secret_variables::GENERATED_LENGTHS};
+use crate::decode::cursor::Cursor;
 
-pub(crate) fn check(secret: &Cursor<'_>) {
-    let settings = mapping_with_keys(&secret.key("x-fizz"), &["generate", "length"]);
-    let (generate, length) = (settings.key("generate"), settings.key("length"));
-    let [min, max] = [GENERATED_LENGTHS.start(), GENERATED_LENGTHS.end()].map(|it| *it as i64);
-    length.integer::<usize>(min, max);
+/// The number of characters of a generated secret: the least, which is the default, and the most.
+const LENGTH_MIN: u16 = 32;
+const LENGTH_MAX: u16 = 256;
+
+/// The length of a secret's value, if Fizz is to generate it.
+pub(crate) fn generated_length(secret: &Cursor<'_>) -> Option<usize> {
+    let x_fizz = secret.key("x-fizz");
+    let settings = mapping_with_keys(&x_fizz, &["generate", "length"]);
+    let generate = settings.key("generate");
+    let length = settings.key("length");
+    let characters = length.integer(LENGTH_MIN.into(), LENGTH_MAX.into());
     if generate.flag() != Some(true) {
         if length.is_set() {
             length.error("is only for a secret with `generate: true`; remove it");
         }
-    } else if secret.key("file").is_set()
+        return None;
+    }
+    if secret.key("file").is_set()
         || secret.key("environment").is_set()
         || secret.key("external").flag() != Some(true)
     {
         generate
             .error("conflicts with `file`, `environment` and `external: false`; keep one of them");
+        return None;
     }
+    if length.is_set() { characters } else { Some(LENGTH_MIN.into()) }
 }

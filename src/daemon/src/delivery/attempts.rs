@@ -184,7 +184,7 @@ impl<'a> Attempt<'a> {
             None => delivery.export_file(self.project)?,
         };
         if let Some(commit) = root.get().and_then(|root| root.commit.clone()) {
-            self.log.add(&format!("Commit {}: {}", short(&commit.id), commit.subject));
+            self.log.add(&format!("Commit {:.7}: {}", commit.id, commit.subject));
             self.status.commit = Some((commit.id, commit.subject));
             self.record().await?;
         }
@@ -226,7 +226,7 @@ impl<'a> Attempt<'a> {
             return Err(Failure::Permanent("the loader has returned another project".to_owned()));
         }
         let subject = match &provenance.commit {
-            Some((id, _)) => format!("commit {}", short(id)),
+            Some((id, _)) => format!("commit {id:.7}"),
             None => "pasted file".to_owned(),
         };
         provenance.add_to(&mut request.model);
@@ -250,10 +250,6 @@ impl<'a> Attempt<'a> {
         self.status.deployed = Some(provenance.stamp());
         Ok(())
     }
-}
-
-fn short(commit: &str) -> &str {
-    commit.get(..7).unwrap_or(commit)
 }
 
 impl Delivery {
