@@ -11,7 +11,7 @@ use fizz_node::{
 };
 use fizz_runtime::{LookupError, newest_image};
 use fizz_wire::{Deploy, ReplaceCause};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -26,16 +26,34 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// The pause before an update that was refused is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+/// How long an update must have been possible before it begins. A command that waits for the previous rollout sees
+/// its end in this time, and so does not report that it was superseded.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+
 /// The duty to update images.
 pub(crate) struct ImageUpdates(pub(crate) Arc<Delivery>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
     Check(ImageSeries),
-    /// Replace an image of a project.
-    Deploy(ProjectName, String, KnownImage),
+    /// Replace an image in a version of a project.
+    Deploy {
+        project: ProjectName,
+        version: u64,
+        image: String,
+        newer: KnownImage,
+    },
     /// Remove the record of a series that no service follows.
     Forget(String),
+}
+
+impl Work {
+    fn project(&self) -> Option<&ProjectName> {
+        match self {
+            Self::Deploy { project, .. } => Some(project),
+            Self::Check(_) | Self::Forget(_) => None,
+        }
+    }
 }
 
 impl Duty for ImageUpdates {
@@ -53,8 +71,12 @@ impl Duty for ImageUpdates {
             .map(|it| Work::Check(it.series.clone()));
         let updates = followed.iter().filter_map(|it| {
             let update = it.update(now).filter(|update| update.hold.is_none())?;
-            view.has_delivery_turn(it.project.as_str(), None).then(|| {
-                Work::Deploy(it.project.clone(), it.image.to_owned(), update.image.clone())
+            let version = view.state.deployments().get(it.project)?.version;
+            view.has_delivery_turn(it.project.as_str(), None).then(|| Work::Deploy {
+                project: it.project.clone(),
+                version,
+                image: it.image.to_owned(),
+                newer: update.image.clone(),
             })
         });
         let is_decoded =
@@ -73,17 +95,18 @@ impl Duty for ImageUpdates {
         )
     }
 
-    /// One at a time, so that a registry's request for a pause stops the next check.
-    fn may_start(_: &Work, running: &[Work]) -> bool {
-        running.is_empty()
+    /// One update for each project, and one check at a time, so that a registry's request for a pause stops the next one.
+    fn may_start(work: &Work, running: &[Work]) -> bool {
+        running.iter().all(|other| other.project() != work.project())
     }
 
-    async fn run(&self, work: &Work, _: &CancellationToken) -> Option<Duration> {
+    async fn run(&self, work: &Work, unlisted: &CancellationToken) -> Option<Duration> {
         match work {
             Work::Check(series) => drop(check(&self.0, series).await),
             Work::Forget(name) => self.0.write(Change::ImageCheck(name.clone(), None)).await,
-            Work::Deploy(project, image, newer) => {
-                deploy(&self.0, project, image, newer).await;
+            Work::Deploy { project, version, image, newer } => {
+                unlisted.run_until_cancelled(sleep(SETTLE_TIME)).await?;
+                deploy(&self.0, project, *version, image, newer).await;
                 return Some(RETRY_INTERVAL);
             }
         }
@@ -126,12 +149,18 @@ pub(super) async fn check(delivery: &Delivery, series: &ImageSeries) -> Result<K
     result.map_err(|error| error.reason)
 }
 
-async fn deploy(delivery: &Delivery, project: &ProjectName, image: &str, newer: &KnownImage) {
+async fn deploy(
+    delivery: &Delivery,
+    project: &ProjectName,
+    version: u64,
+    image: &str,
+    newer: &KnownImage,
+) {
     let view = delivery.node.view();
     let followed =
         view.followed_images().into_iter().find(|it| it.project == project && it.image == image);
-    let Some(request) = followed.and_then(|it| request(&view, &it, newer)) else { return };
-    let version = request.if_version.unwrap_or_default();
+    let request = followed.and_then(|it| request(&view, &it, newer));
+    let Some(request) = request.filter(|it| it.if_version == Some(version)) else { return };
     let attempt = async {
         let dry_run = Deploy { dry_run: true, ..request.clone() };
         let plan =
