@@ -9,7 +9,7 @@ use std::{
 use fizz_cluster::state::{RevisionKey, RevisionRecord, Template};
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
 use fizz_node::sources::AutomaticRollout;
-use fizz_node::{NodeView, PlacementExplanation};
+use fizz_node::{NodeView, PlacementExplanation, has_other_settings};
 use fizz_scheduler::Move;
 use fizz_wire as wire;
 
@@ -75,7 +75,7 @@ fn revision(
 fn changes(old: &RevisionRecord, new: &RevisionRecord) -> Vec<wire::RevisionChange> {
     let names: BTreeSet<&ServiceName> = old.services.keys().chain(new.services.keys()).collect();
     let change = |name: &ServiceName| match (old.services.get(name), new.services.get(name)) {
-        (Some(old_template), Some(new_template)) if old_template.is_same(new_template) => None,
+        (Some(old), Some(new)) if old.is_same(new) && !has_other_settings(old, new) => None,
         (Some(_), Some(_)) => Some(wire::ChangeKind::Changed),
         (None, Some(_)) => Some(wire::ChangeKind::Added),
         (Some(_), None) => Some(wire::ChangeKind::Removed),

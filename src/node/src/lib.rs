@@ -64,6 +64,7 @@ pub use data::{
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
     identity::{PLACEHOLDERS, SECRET_VARIABLES},
+    live_settings::has_other_settings,
     rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };

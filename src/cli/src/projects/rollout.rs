@@ -261,6 +261,9 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     let plan: Plan = invocation.client.post(route, &request(true, None)).await?;
     let plan = fizz_client::deploy::relative_to_client(&invocation.client, plan);
     let output = &invocation.output;
+    for warning in &plan.warnings {
+        output.warn(&format!("{}: {}", warning.path.join("."), warning.message));
+    }
     if options.dry_run {
         return output.line(&plan::text(&plan, output.colour));
     }

@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::{
     commands::{Pace, restart_services},
     init::{init_container_of, is_init_container_of},
+    live_settings::has_other_settings,
 };
 use crate::{
     Now, PlannedAction, PlannedService,
@@ -254,9 +255,10 @@ pub(super) fn record_revision(
     let content = content_hash(&record);
     let key = RevisionKey { project: name.clone(), version, content };
     // If the content has not changed, the new entry replaces the last one.
-    let last = store.state.revisions_of(name).map(|(key, _)| key).last();
+    let last = store.state.revisions_of(name).last();
     let same_content =
-        last.filter(|revision| revision.content == content && **revision != key).cloned();
+        last.filter(|(other, last)| **other != key && is_same_content(last, &record));
+    let same_content = same_content.map(|(key, _)| key.clone());
     store.write(Change::Revision(key, Some(Arc::new(record))), now);
     if let Some(same_content) = same_content {
         store.write(Change::Revision(same_content, None), now);
@@ -270,6 +272,13 @@ pub(super) fn record_revision(
         store.write(Change::Revision(key, None), now);
     }
     drop_unused_secrets(store, now);
+}
+
+fn is_same_content(first: &RevisionRecord, second: &RevisionRecord) -> bool {
+    let mut templates = first.services.values().zip(second.services.values());
+    first.model == second.model
+        && first.services.keys().eq(second.services.keys())
+        && templates.all(|(one, other)| one.is_same(other) && !has_other_settings(one, other))
 }
 
 /// A hash of a version's content, which is the same on every node.

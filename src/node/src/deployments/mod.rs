@@ -12,6 +12,7 @@ mod federation;
 pub(super) mod http_routes;
 pub(super) mod identity;
 pub(super) mod init;
+pub(super) mod live_settings;
 pub(super) mod lookup;
 pub(super) mod migrate;
 pub(super) mod overlay;

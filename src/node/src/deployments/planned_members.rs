@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::MemberId;
-use fizz_model::{GroupName, ServiceKey, ServiceName};
+use fizz_model::{GroupName, ServiceKey, ServiceName, spec::ProjectSpec};
 use fizz_scheduler::{PlacedContainer, PlacementRules};
 
 use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
@@ -51,7 +51,7 @@ pub(super) fn group_warnings(
     now: Now,
 ) -> Vec<FieldError> {
     let mut places = planned_places(store, parsed, decisions, now);
-    let mut warnings = vec![];
+    let mut warnings = departure_warnings(store, &parsed.spec, decisions);
     for (name, services) in parsed.groups.iter() {
         let applied = || decisions.iter().filter(|it| services.contains(&it.plan.service));
         let Some(first) = applied().next() else { continue };
@@ -78,6 +78,26 @@ pub(super) fn group_warnings(
         }
     }
     warnings
+}
+
+/// Warnings about members that are replaced by a version without a group, and so do not take turns.
+pub(super) fn departure_warnings(
+    store: &Store,
+    next: &ProjectSpec,
+    decisions: &[ServiceDecision],
+) -> Vec<FieldError> {
+    let replaced = decisions.iter().filter(|it| it.plan.action == PlannedAction::Replace);
+    let warning = |service: &ServiceName| {
+        let key = ServiceKey { project: next.name.clone(), service: service.clone() };
+        let group = store.projects.spec_of(&key)?.x_fizz.group.as_ref()?;
+        let message = format!(
+            "this version has no `x-fizz.group`, so the members of {group} may be replaced at the same time, and lose \
+             their quorum"
+        );
+        let is_leaving = next.services.get(service)?.x_fizz.group.is_none();
+        is_leaving.then(|| FieldError::new(&["services", service.as_str()], message))
+    };
+    replaced.filter_map(|it| warning(&it.plan.service)).collect()
 }
 
 /// The nodes of each group's members after a deployment, without those that wait for their data. Services that have

@@ -8,7 +8,10 @@ use fizz_model::{
     spec::{FileMount, ProjectSpec, ServiceSpec},
 };
 
-use super::{decision::ServiceDecision, failed_versions::rolled_back, lookup::dependents_by_job};
+use super::{
+    decision::ServiceDecision, failed_versions::rolled_back, live_settings::has_other_health_check,
+    lookup::dependents_by_job,
+};
 use crate::{PlannedAction, ReplaceReason, projects::definition, store::Store};
 
 /// Adds the reasons to the plans of the services that are replaced. `project` is what is deployed, and `overlay` whether
@@ -54,7 +57,9 @@ pub(super) fn explain_replacements(
                 reasons.extend(
                     dependents.map(|service| ReplaceReason::Dependent(service.name.clone())),
                 );
-            } else if !changes_networks {
+            } else if !changes_networks
+                && !has_other_health_check(&before.definition, &after.definition)
+            {
                 reasons.push(ReplaceReason::Forced);
             }
         }

@@ -24,8 +24,10 @@ use super::{
     federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
     init::{obsolete_init_containers, roll_back_init_containers},
+    live_settings::has_other_settings,
     lookup::{refuse_during_removal, service_keys},
     overlay::hash_for_rollback,
+    planned_members::departure_warnings,
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
@@ -157,6 +159,7 @@ pub(crate) fn roll_back(
         overlay: deployment.overlay,
         imports: import_changes(store, request.service.is_none().then_some(&target_spec)),
         data: plan_mounts(&next, &applied, &target_model, &mut model),
+        warnings: departure_warnings(store, &target_spec, &decisions),
         ..DeploymentPlan::default()
     };
     let mut reverts = vec![];
@@ -311,6 +314,10 @@ pub(super) fn decide_rollback(
     ServiceDecision { plan, record }
 }
 
+fn would_change(current: &Template, target: &Template) -> bool {
+    is_other_version(current, target) || has_other_settings(current, target)
+}
+
 /// The version to roll back to: the requested one, or else the last one that differs from the current version.
 pub fn rollback_target(
     state: &ClusterState,
@@ -347,7 +354,7 @@ pub fn rollback_target(
         let differs = |revision: &RevisionRecord| {
             let has_other_template = keys.iter().any(|key| {
                 match (services.get(key), revision.services.get(&key.service)) {
-                    (Some(current), Some(target)) => is_other_version(&current.template, target),
+                    (Some(current), Some(target)) => would_change(&current.template, target),
                     (Some(_), None) => request.service.is_none(),
                     (None, target) => target.is_some(),
                 }

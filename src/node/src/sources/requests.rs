@@ -8,7 +8,9 @@ use fizz_cluster::state::{
 };
 use fizz_model::{ProjectName, WallTime, git::GitUrl};
 
-use super::{SourceRequest, automatic_rollouts::fail_rollout, revisions::next_revision};
+use super::{
+    Provenance, SourceRequest, automatic_rollouts::fail_rollout, revisions::next_revision,
+};
 use crate::{
     Now, Refusal, Response,
     secrets::wrapping::{require_secrets_lock_key, wrap_secret},
@@ -95,7 +97,18 @@ fn set(
         Some(old) if old.git.as_ref().map(|(url, _)| url) == url.as_ref() => {
             source.revision = old.revision
         }
-        Some(old) => changes.extend(release_origin(state, project, old)),
+        Some(old) => {
+            changes = release_origin(state, project, old);
+            if !changes.is_empty() && !has_never_worked(state, project, old) {
+                let lost = match &old.git {
+                    Some((url, _)) => format!("follows {url}, whose token, keys and webhook"),
+                    None => "has a pasted file, which".to_owned(),
+                };
+                return Err(Refusal::Conflict(format!(
+                    "`{project}` {lost} would be deleted: if you are sure, run `fizz git rm {project}` first"
+                )));
+            }
+        }
         None if state.sources().iter().count() < SOURCES_MAX => {}
         None => {
             return Err(Refusal::Conflict(format!(
@@ -118,6 +131,14 @@ fn set(
     }
     changes.push(next_revision(project, SourceRecord { forced: now, ..source }, now));
     Ok(changes)
+}
+
+/// Whether a source's repository could never be read, as after a typo in its URL.
+fn has_never_worked(state: &ClusterState, project: &ProjectName, source: &SourceRecord) -> bool {
+    // A restored cluster has no earlier polls.
+    let deployed = state.deployments().get(project).and_then(|it| Provenance::of(&it.model));
+    let poll = source.git.as_ref().and_then(|(url, _)| state.polls().get(url));
+    poll.is_some_and(|it| it.heads.is_empty()) && deployed.is_none()
 }
 
 /// Removes the pasted file of a source, or its repository unless another project follows it.

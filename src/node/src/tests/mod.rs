@@ -26,6 +26,7 @@ mod restarts;
 mod secrets;
 mod secrets_lock;
 mod sharing;
+mod sources;
 mod automatic;
 mod undo;
 mod superseded;

@@ -160,3 +160,47 @@ fn a_resumed_rollout_tries_its_failed_container_again() {
     harness.advance(60_000);
     assert_eq!(harness.images("web"), ["web:2"; 2]);
 }
+
+#[test]
+fn a_plan_warns_if_members_are_replaced_by_a_version_without_their_group() {
+    let db = |image: &str, x_fizz: Value| json!({"db": {"image": image, "x-fizz": x_fizz}});
+    let is_warned = |plan: &crate::DeploymentPlan| {
+        plan.warnings.iter().any(|it| it.message.contains("may be replaced at the same time"))
+    };
+    let mut harness = Harness::new();
+    for services in [db("db:1", json!({})), db("db:2", json!({"group": "db"}))] {
+        assert!(!is_warned(&harness.up(services)));
+        harness.advance(20_000);
+    }
+    for (x_fizz, is_expected) in [(json!({"group": "db"}), false), (json!({}), true)] {
+        let plan = harness.deploy(db("db:3", x_fizz), |request| request.dry_run = true).unwrap();
+        assert_eq!(is_warned(&plan), is_expected);
+    }
+    let Ok(crate::Response::Planned(plan)) = harness.roll_back(None, None) else { panic!() };
+    assert!(is_warned(&plan));
+}
+
+#[test]
+fn each_setting_that_replaces_no_container_is_a_version_that_can_be_rolled_back() {
+    let definition = |harness: &Harness| {
+        harness.view().state.services().iter().next().unwrap().1.template.definition.clone()
+    };
+    for (key, value, is_version) in [
+        ("healthcheck", json!({"test": ["CMD", "true"]}), true),
+        ("restart", json!("always"), true),
+        ("pre_stop", json!([{"command": ["true"]}]), true),
+        ("deploy", json!({"update_config": {"parallelism": 2}}), true),
+        ("x-fizz", json!({"disposable": true}), true),
+        ("deploy", json!({"replicas": 2}), false),
+        ("pull_policy", json!("never"), false),
+    ] {
+        let mut harness = Harness::new();
+        harness.up(json!({"web": {"image": "web:1"}}));
+        harness.advance(10_000);
+        let first = definition(&harness);
+        harness.up(json!({"web": {"image": "web:1", key: value}}));
+        harness.advance(10_000);
+        assert_eq!(harness.roll_back(None, None).is_ok(), is_version, "{key}");
+        assert_eq!(definition(&harness) == first, is_version, "{key}");
+    }
+}
