@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_model::{Millis, MonotonicTime, NodeId, ProjectName, ServiceKey, WallTime};
-use fizz_wire::{Alert, AlertSeverity, Subject, SubjectKind, SubjectState};
+use fizz_wire::{Alert, AlertKind, AlertSeverity, Subject, SubjectKind, SubjectState};
 
 use crate::{Condition, condition::shorten};
 
@@ -130,7 +130,12 @@ impl Assessment {
     /// Has the function remove a project's secrets from every text that may quote its containers, and shortens them.
     pub fn redact(&mut self, mut edit: impl FnMut(&str, &mut String)) {
         for Condition { alert, .. } in &mut self.conditions {
-            alert.project.iter().for_each(|project| edit(project, &mut alert.cause));
+            // These quote no container. Their project may not be deployed, and then its secrets are unknown.
+            if ![AlertKind::WritesLost, AlertKind::StartedEmpty, AlertKind::SourceFailing]
+                .contains(&alert.kind)
+            {
+                alert.project.iter().for_each(|project| edit(project, &mut alert.cause));
+            }
             shorten(&mut alert.cause);
         }
         for subject in self.subjects.values_mut().filter(|it| it.state == SubjectState::Changing) {

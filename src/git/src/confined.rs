@@ -33,8 +33,16 @@ const MEMORY_BYTES_MAX: u64 = 2 << 30;
 const KEY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The variables of the daemon that `git` needs to reach a server.
-const INHERITED: [&str; 7] =
-    ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+const INHERITED: [&str; 8] = [
+    "PATH",
+    "HTTPS_PROXY",
+    "https_proxy",
+    "NO_PROXY",
+    "no_proxy",
+    "GIT_SSL_CAINFO",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+];
 
 const SSH: &str = "ssh -F /dev/null -i \"$HOME/key\" -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 \
     -o ServerAliveInterval=15 -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o GlobalKnownHostsFile=/dev/null \

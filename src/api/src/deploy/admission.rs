@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fizz_model::{
-    ClusterImage, ProjectName, ServiceName,
+    ClusterImage, ProjectName, ServiceKey, ServiceName,
     registry::{ImageName, project_of_image},
     spec::{ProjectSpec, is_node_local_volume},
 };
@@ -213,8 +213,8 @@ async fn find_violations(
     Ok(problems.sorted().into_iter().map(confinement::field_error).collect())
 }
 
-/// The services whose requested image has the name in their definition: in this node's engine, or in the cluster under
-/// a name that is reserved for the project.
+/// The services whose requested image has the name in their definition: in the current deployment, in this node's engine,
+/// or in the cluster under a name that is reserved for the project.
 async fn verified_images(
     app: &App,
     project: &ProjectSpec,
@@ -224,12 +224,25 @@ async fn verified_images(
         true => cluster_images::collect(app, Scope::Cluster).await.unwrap_or_default().0,
         false => vec![],
     };
+    let view = app.backend.view();
+    let is_deployed = |service: &ServiceName, name: &str, pin| {
+        let spec = view.projects.get(&project.name).and_then(|it| it.services.get(service));
+        let key = ServiceKey { project: project.name.clone(), service: service.clone() };
+        spec.is_some_and(|it| it.container.image == name)
+            && view
+                .state
+                .services()
+                .get(&key)
+                .is_some_and(|it| it.template.image.as_ref() == Some(pin))
+    };
     let mut verified = BTreeSet::new();
     for (service, pin) in &request.images {
         let Some(name) = project.services.get(service).map(|spec| &spec.container.image) else {
             continue;
         };
-        let is_verified = if ClusterImage::has_id_prefix(pin) {
+        let is_verified = if is_deployed(service, name, pin) {
+            true
+        } else if ClusterImage::has_id_prefix(pin) {
             let full_name = name.parse::<ImageName>().map(|name| name.to_string());
             let images = stored.iter().filter(|image| image.reference == *pin.0);
             let mut names = images.flat_map(|image| &image.names);

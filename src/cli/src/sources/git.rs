@@ -157,7 +157,7 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
         GitCommand::Rm(target) => {
             let project = target.name(invocation)?;
             client.delete::<serde_json::Value>(&Route::new(&["sources", &project])).await?;
-            output.note("The project keeps running, and keeps its variables.");
+            output.note("The project keeps running, and keeps its variables. A repository's token and keys are deleted with its last source.");
             output.line(&project)
         }
     }

@@ -78,7 +78,10 @@ impl Delivery {
     pub(super) async fn poll(&self, url: &GitUrl) -> Result<References, String> {
         let list =
             async { self.git(url)?.references(url).await.map_err(|error| error.to_string()) };
-        let result = list.await.map(References).map_err(|why| format!("can't read {url}: {why}"));
+        let result = list
+            .await
+            .map(References)
+            .map_err(|why| format!("can't read {url}: {why}{}", advice(&why)));
         let view = self.node.view();
         let before =
             view.state.polls().get(url).map(|it| PollRecord::clone(it)).unwrap_or_default();
@@ -117,5 +120,16 @@ impl Delivery {
             let polls = stream::iter(polls).buffer_unordered(POLLS_MAX).count().boxed();
             tokio::join!(polls, sleep(PUSH_INTERVAL));
         }
+    }
+}
+
+/// What to do about a common failure. Git has no codes for its errors.
+fn advice(error: &str) -> &'static str {
+    if error.contains("could not read Username") || error.contains("Authentication failed") {
+        "; add the source again with a `--token-file` that may read the repository"
+    } else if error.contains("certificate") {
+        "; add a private CA to the system certificates of each node"
+    } else {
+        ""
     }
 }

@@ -82,6 +82,25 @@ impl SealedValues {
         }
     }
 
+    /// A warning for each key of a service that still has a credential after [`Self::move_to_secrets`].
+    pub(super) fn warnings(&self, model: &Value) -> Vec<String> {
+        let credentials: Vec<_> = self.0.iter().filter(|(_, key)| names_credential(key)).collect();
+        let mut warnings = vec![];
+        for (name, service) in model["services"].as_object().into_iter().flatten() {
+            for (field, content) in service.as_object().into_iter().flatten() {
+                let found = credentials.iter().filter(|(value, _)| contains(content, value));
+                warnings.extend(found.map(|(_, key)| {
+                    let variable = key.split('.').nth(1).unwrap_or(key);
+                    format!(
+                        "warning: services.{name}.{field}: the value of {variable} is stored unencrypted here; pass it in \
+                         `environment`, and write `$${variable}` in a shell command"
+                    )
+                }));
+            }
+        }
+        warnings
+    }
+
     /// The user's own `x-` keys have no effect, but they are stored, and often have the anchor of an `environment`.
     fn hide_in_extensions(&self, model: &mut Value) {
         let own = |key: &str| key.starts_with("x-") && !key.starts_with("x-fizz");
@@ -139,6 +158,15 @@ impl SealedValues {
     }
 }
 
+fn contains(value: &Value, part: &str) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().any(|it| contains(it, part)),
+        Value::Array(items) => items.iter().any(|it| contains(it, part)),
+        Value::String(text) => text.contains(part),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use fizz_model::spec::SecretReference;
@@ -170,6 +198,13 @@ mod tests {
             ["env.CERT", "env.DB_PASSWORD", "env.DB_PASSWORD.2"]
         );
         assert_eq!(model["services"]["db"], json!({"image": "db"}));
+        assert_eq!(sealed.warnings(&model), [""; 0]);
+        model["services"]["db"]["command"] = json!(["-phunter2", "long enough\nto be sealed"]);
+        let warnings = sealed.warnings(&model);
+        assert!(
+            matches!(&warnings[..], [it] if it.contains("db.command: the value of DB_PASSWORD is")),
+            "{warnings:?}"
+        );
         for (name, text) in model["services"]["web"]["environment"].as_object().unwrap() {
             let content =
                 |key: &str| STANDARD.decode(&secrets[key]).map(|it| String::from_utf8(it).unwrap());

@@ -118,6 +118,8 @@ struct Loaded {
     fingerprint: String,
     /// The hash of each build's inputs, by service.
     inputs: BTreeMap<String, String>,
+    /// The warnings about credentials that stay readable.
+    exposed: Vec<String>,
 }
 
 fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
@@ -145,8 +147,9 @@ fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
         error
     })?;
     files.refuse_configs(&project.spec).map_err(Error::Failed)?;
-    SealedValues::new(&job.variables, files.variables())
-        .move_to_secrets(&mut project.model, &mut project.secrets);
+    let sealed = SealedValues::new(&job.variables, files.variables());
+    sealed.move_to_secrets(&mut project.model, &mut project.secrets);
+    let exposed = sealed.warnings(&project.model);
     project.detach_from(&export, Path::new(&job.folder))?;
     let mut inputs = BTreeMap::new();
     for service in
@@ -156,7 +159,7 @@ fn load(job: &Job, files: &DecryptingFiles) -> Result<Loaded, Error> {
     }
     let fingerprint =
         hash(job, json!([project.model, project.secrets, inputs]).to_string().as_bytes());
-    Ok(Loaded { project, fingerprint, inputs })
+    Ok(Loaded { project, fingerprint, inputs, exposed })
 }
 
 fn hash(job: &Job, bytes: &[u8]) -> String {
@@ -167,7 +170,7 @@ fn hash(job: &Job, bytes: &[u8]) -> String {
 
 async fn deploy(
     job: &Job,
-    Loaded { mut project, fingerprint, inputs }: Loaded,
+    Loaded { mut project, fingerprint, inputs, exposed }: Loaded,
     output: &Arc<Output>,
 ) -> Result<Outcome, Error> {
     if job.unchanged.as_ref() == Some(&fingerprint) {
@@ -188,8 +191,12 @@ async fn deploy(
     let warnings =
         [&project.warnings, planned.ignored_keys(), &project.locate_warnings(&plan.warnings)]
             .map(problem_lines);
-    let warnings: Vec<String> =
-        warnings.iter().flat_map(|text| text.lines()).map(|line| output.clean(line)).collect();
+    let warnings: Vec<String> = warnings
+        .iter()
+        .chain(&exposed)
+        .flat_map(|text| text.lines())
+        .map(|line| output.clean(line))
+        .collect();
     warnings.iter().for_each(|line| output.line(line));
     project.check_errors(&plan.errors).map_err(|error| with_trust_hint(job, &project, error))?;
     if job.is_dry_run {
