@@ -7,8 +7,8 @@ export ETCD_NAME="$name" ETCD_DATA_DIR=/var/lib/etcd/data ETCD_AUTO_COMPACTION_R
 export ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS="http://$name:2380"
 export ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS="http://$name:2379"
 export ETCD_INITIAL_CLUSTER=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
-# An election delays a failover by up to three times this timeout. Raise it if the nodes are more than 50 ms apart.
-export ETCD_ELECTION_TIMEOUT=500
+# An election delays a failover. Double these times if the nodes are more than 50 ms apart.
+export ETCD_ELECTION_TIMEOUT=500 ETCD_HEARTBEAT_INTERVAL=50
 
 others() {
     etcdctl --endpoints etcd1:2379,etcd2:2379,etcd3:2379 "$@"
