@@ -122,6 +122,8 @@ DEEP=(
     cluster::stateful_services::a_singleton cluster::stateful_services::a_node_leaves
     # remote:: has contexts with unreachable nodes.
     cluster::contexts::a_context_skips
+    # It waits for a TCP keepalive. The file's other test forwards the same command.
+    cluster::forwarded_commands::a_command_ends
     # The simulator has the same faults for a floating address.
     lab::floating::
     # The node's tests have the stages of a reboot and the choice of addresses, and fizz_dns changes a zone of BIND.
@@ -433,7 +435,8 @@ newest_engines() {
         tests "newest $engine" "${newest[@]}" FIZZ_E2E_RUNTIME=$engine "$e2e" "${TIMES[@]}" --test-threads 2 \
             runtime:: cluster::meshed::website_update:: --skip runtime::images::
     done
-    tests "newest builds" "${newest[@]}" "$e2e" "${TIMES[@]}" runtime::images:: stacks::builds::
+    tests "newest builds" "${newest[@]}" "$e2e" "${TIMES[@]}" runtime::images:: stacks::builds:: \
+        cluster::delivery::builds::
     tests "like buildx" "${newest[@]}" tests/differential/builds.py target/debug/fizz
     if find_compose; then
         tests "like compose" "${newest[@]}" tests/differential/commands.py target/debug/fizz target/docker-compose --seeds 0 200

@@ -20,6 +20,7 @@ use std::io;
 
 use fizz_cluster::gossip::Key;
 use fizz_model::NodeId;
+use nix::sys::socket::{setsockopt, sockopt};
 use rand_core::{OsRng, RngCore};
 use snow::{
     Builder, HandshakeState, TransportState,
@@ -57,6 +58,17 @@ pub(super) const THIRD_MESSAGE_BYTES: usize = KEY_BYTES + TAG_BYTES + TAG_BYTES;
 /// bytes, the kernel would send a reset, and the refusal might be lost.
 const LINGER_BYTES_MAX: usize = 1_024;
 
+/// The time without traffic before each TCP keepalive.
+const KEEPALIVE_SECONDS: u32 = 15;
+
+/// A machine that loses power closes nothing. If it boots before it is declared dead, only a keepalive ends the wait for it.
+fn set_socket_options(tcp: &TcpStream) -> io::Result<()> {
+    setsockopt(tcp, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
+    setsockopt(tcp, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
+    setsockopt(tcp, sockopt::KeepAlive, &true)?;
+    tcp.set_nodelay(true)
+}
+
 /// Performs the initiator's side of the handshake.
 pub(super) async fn initiate(
     mut tcp: TcpStream,
@@ -65,7 +77,7 @@ pub(super) async fn initiate(
     identity: &Identity,
     expected: Option<NodeId>,
 ) -> Result<(SecureStream, Peer), DialProblem> {
-    tcp.set_nodelay(true).map_err(DialProblem::System)?;
+    set_socket_options(&tcp).map_err(DialProblem::System)?;
     let prologue = preamble.encode();
     let mut noise = start_handshake(Side::Initiator, &prologue, psk).map_err(DialProblem::Noise)?;
     let first_message: [u8; FIRST_MESSAGE_BYTES] =
@@ -109,7 +121,7 @@ pub(super) async fn respond(
     identity: &Identity,
     lookup: impl Fn(&Preamble) -> Result<Key, Refusal> + Send,
 ) -> Result<(SecureStream, Peer, Preamble), AcceptError> {
-    tcp.set_nodelay(true)?;
+    set_socket_options(&tcp)?;
     let preamble = match read_preamble(&mut tcp).await? {
         Ok(preamble) => preamble,
         Err(error) => {
