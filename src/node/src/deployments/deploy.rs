@@ -29,7 +29,7 @@ use super::{
     http_routes::route_errors,
     identity::identity_errors,
     init::{self, obsolete_init_containers},
-    live_settings::has_other_health_check,
+    live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
     new_replicas::plan_new_replicas,
     overlay::can_use_overlay,
@@ -397,25 +397,6 @@ fn decide(
     record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
     Ok(ServiceDecision { plan, record })
-}
-
-/// The number that changes the template hash if a source changes only a service's health check. Nobody watches such a
-/// deployment, so the check is tried in a rollout, which can fail. Otherwise a wrong one would take all replicas away.
-fn health_check_nonce(
-    store: &Store,
-    key: &ServiceKey,
-    spec: &ServiceSpec,
-    current: &Template,
-    definition: &Definition,
-) -> Option<u64> {
-    let source = store.state.sources().get(&key.project)?;
-    let needs_trial = !source.is_paused
-        && !spec.deploy.mode.is_job()
-        && has_other_health_check(&current.definition, &definition.text);
-    // It is the same on all nodes, as both sides of a partition may deploy the commit.
-    let hash = needs_trial
-        .then(|| definition.hasher.template_hash([definition.text.as_bytes()].into_iter()))?;
-    u64::try_from(hash.0 >> u64::BITS).ok()
 }
 
 /// The digest or id of the image that a service is pinned to: the requested image, or the previous one if the

@@ -134,6 +134,7 @@ fn two_projects_share_a_repository_and_are_deployed_separately() {
     commit_word("left", "one");
     commit_word("right", "two");
     assert_contains(&left.expect_error(&["git", "add", &left.repository.url]), "-f PATH");
+    left.lab.wait_for_problem("-f PATH");
     left.add(&["-f", "left/compose.yaml"]);
     assert_contains(&right.add(&["-f", "right/compose.yaml"]), "keys with left");
     let key = left.source()["age_recipient"].clone();
@@ -150,4 +151,33 @@ fn two_projects_share_a_repository_and_are_deployed_separately() {
 
     left.run(&["git", "rm"]);
     assert_eq!(right.source()["age_recipient"], key);
+}
+
+#[test]
+fn an_untrusted_source_keeps_an_image_whose_name_has_moved_on() {
+    let shop = Project::new("retagged");
+    let import = |word: &str| {
+        let export = "docker export $(docker create busybox true)";
+        shop.lab.shell("a", &format!("{export} | docker import -c 'ENV WORD={word}' - retagged"));
+    };
+    import("one");
+    shop.repository.commit_compose(&web("image: retagged"));
+    shop.add(&[]);
+    import("two");
+    shop.repository.commit_compose(&web("image: retagged, environment: {PAGE: new}"));
+    shop.sync();
+    assert_eq!(shop.exec("web", "echo $WORD $PAGE"), "one new");
+}
+
+#[test]
+fn a_commit_with_a_wrong_health_check_is_rolled_back() {
+    let shop = Project::new("checked");
+    let checked =
+        |test: &str| web(&format!("healthcheck: {{test: '{test}', interval: 1s, retries: 1}}"));
+    shop.repository.commit_compose(&checked("true"));
+    shop.add(&[]);
+    shop.repository.commit_compose(&checked("false"));
+    assert_contains(&shop.expect_sync_error(), "was rolled back");
+    shop.run(&["watch"]);
+    assert_contains(&shop.run(&["ps"]), "(healthy)");
 }
