@@ -6,9 +6,20 @@ set -eu
 is_primary || exit 0
 
 # Sentinel promotes a replica without telling the primary, whose later writes would be lost. So the primary takes
-# no more, and waits until all replicas have the earlier ones.
-replicas=$(redis-cli info replication | grep -c state=online) || exit 0
-printf 'client pause 60000 write\nwait %s 5000\n' "$replicas" | redis-cli
+# no more, and waits until both replicas have the earlier ones. After ten seconds one is enough, as the other may be dead.
+redis-cli info replication | grep -q state=online || exit 0
+redis-cli client pause 60000 write
+paused=$(date +%s)
+while :; do
+    waited=$(($(date +%s) - paused))
+    info=$(redis-cli info replication | tr -d '\r')
+    offset=$(echo "$info" | sed -n 's/^master_repl_offset://p')
+    complete=$(echo "$info" | grep -c "state=online,offset=$offset,") || true
+    [ "$complete" -lt $((waited < 10 ? 2 : 1)) ] || break
+    # Without a switchover, this member keeps its role and its writes.
+    [ "$waited" -lt 15 ] || exit 1
+    sleep 0.1
+done
 
 # Sentinel refuses until it has seen a replica that has just started. If all replicas stop, it never accepts.
 deadline=$(($(date +%s) + 20))
