@@ -98,12 +98,18 @@ class Site(Installation):
             containers = self.containers()
             self.check_restarts(containers)
             healthy = [it for it in containers if it["state"] == "healthy" and "node_state" not in it]
-            return len(healthy) == 2 * MEMBERS + WEBS and self.has_all_servers() and self.find_roles()
+            is_running = len(healthy) == 2 * MEMBERS + WEBS and self.has_all_servers()
+            return is_running and self.find_roles() and self.can_fail_over()
 
         if not self.judge.wait(is_whole, interval=2):
             standbys = self.customer.read("standbys")
             raise Violation(4, f"not all members return by themselves; the standbys are {standbys}; {self.status()}")
         return True
+
+    def can_fail_over(self) -> bool:
+        """Patroni records its synchronous standbys a few seconds after PostgreSQL has them, and promotes no other."""
+        members = self.fizz.ask("exec", "-T", "db", "curl", "-fsS", "http://127.0.0.1:8008/cluster").stdout
+        return members.count('"sync_standby"') == MEMBERS - 1
 
     def check_restarts(self, containers: list[dict]) -> None:
         for it in containers:
