@@ -30,7 +30,7 @@ impl ContainerAgent {
         plan: &mut Plan,
         now: Now,
     ) {
-        // A node that was away during the swap still has such containers.
+        // A node that was offline while the data was reverted still has such containers.
         if is_rolled_back_with_data(store, project) {
             plan.steps.retain(|(_, step)| match *step {
                 Step::Launch { container: id, .. } | Step::Start(id, _) => {
