@@ -2,11 +2,12 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
 use fizz_cluster::{access::login_grant, state::GrantRecord};
+use fizz_io::lock;
 use fizz_model::{GrantName, NodeId, TokenId};
 use futures_util::future::BoxFuture;
 use tokio::{
@@ -30,11 +31,11 @@ pub(super) struct AfterResponse(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 impl AfterResponse {
     pub(super) fn set(&self, task: BoxFuture<'static, ()>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+        *lock(&self.0) = Some(task);
     }
 
     pub(super) fn take(&self) -> Option<BoxFuture<'static, ()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 }
 

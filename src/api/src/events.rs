@@ -6,9 +6,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
+use fizz_io::lock;
 use fizz_model::WallTime;
 use fizz_wire::Event;
 use tokio::sync::watch;
@@ -99,7 +100,7 @@ impl EventLog {
     /// Locks the ring buffer. A poisoned lock is no problem, as nothing can panic in the middle of a change to the
     /// buffer.
     fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ring)
     }
 }
 

@@ -1,8 +1,9 @@
 //! What marks a request as one for a [plan](crate::plans): its path, and the writes that it collects.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use fizz_cluster::state::Change;
+use fizz_io::lock;
 use fizz_node::Response as NodeResponse;
 
 use super::problem::ApiResult;
@@ -21,7 +22,7 @@ pub(crate) struct Rehearsal(Arc<Mutex<Option<Vec<Change>>>>);
 
 impl Rehearsal {
     pub(crate) fn record(&self, response: &ApiResult<NodeResponse>) {
-        let mut writes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writes = lock(&self.0);
         match response {
             Ok(NodeResponse::Rehearsed(more)) => {
                 writes.get_or_insert_default().extend_from_slice(more)
@@ -31,6 +32,6 @@ impl Rehearsal {
     }
 
     pub(crate) fn take(&self) -> Option<Vec<Change>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 }

@@ -1,12 +1,9 @@
 //! Logs a browser in on loopback, where every user of the machine can connect. A link has a code that the page exchanges
 //! for the secret, so the browser's history keeps nothing of value.
 
-use std::{
-    io,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Mutex, time::Duration};
 
+use fizz_io::lock;
 use ring::rand::{SecureRandom, SystemRandom};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -28,14 +25,13 @@ impl Links {
     /// A code that can be used once within a minute. It replaces the previous one.
     pub fn new_code(&self) -> io::Result<String> {
         let code = random_text()?;
-        *self.code.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((code.clone(), Instant::now() + CODE_LIFETIME));
+        *lock(&self.code) = Some((code.clone(), Instant::now() + CODE_LIFETIME));
         Ok(code)
     }
 
     /// Exchanges a code for the secret.
     pub(crate) fn redeem(&self, text: &str) -> Option<&str> {
-        let mut code = self.code.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut code = lock(&self.code);
         code.take_if(|(code, expires)| is_equal(code, text) && Instant::now() < *expires)?;
         Some(&self.secret)
     }

@@ -1,12 +1,8 @@
 //! Accepts browsers, and routes their requests. Connections need no tasks, so they all end when [`serve`] is dropped.
 
-use std::{
-    convert::Infallible,
-    net::IpAddr,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{convert::Infallible, net::IpAddr, sync::Mutex, time::Duration};
 
+use fizz_io::lock;
 use fizz_wire::header::WARNING;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::{BodyExt, Limited};
@@ -74,7 +70,7 @@ async fn serve_connection(gateway: Gateway<'_>, socket: TcpStream, peer: IpAddr)
     if let Err(why) = connection.with_upgrades().await {
         return debug!(%why, "a connection to the console ended early");
     }
-    let upgrade = upgrade.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let upgrade = lock(upgrade).take();
     if let Some((upgrade, browser)) = upgrade
         && let Ok(upgraded) = upgrade.await
     {
@@ -96,8 +92,7 @@ async fn respond(
         (_, path, _) if path.starts_with("/v1/") => call_api(gateway, request, browser).await,
         (&Method::GET, "/console/stream", _) => {
             let response = stream::accept(request.headers())?;
-            *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some((hyper::upgrade::on(&mut request), browser));
+            *lock(upgrade) = Some((hyper::upgrade::on(&mut request), browser));
             Ok(response)
         }
         (&Method::POST, "/console/session", Site::Loopback(links)) => {

@@ -3,7 +3,7 @@
 use std::{
     fs,
     process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use tokio::{process::Command, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::{clock::Clock, duty::Duty, node_handle::NodeHandle, services::Services};
+use crate::{clock::Clock, duty::Duty, lock::lock, node_handle::NodeHandle, services::Services};
 
 /// The pause between two steps. It also lets the other nodes learn of a stage before the machine goes down.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,8 +105,7 @@ impl Rebooter {
                 .then(|| Arc::clone(progress))
         };
         let Some(progress) = due(before).and(due(&self.node.view())) else { return Ok(()) };
-        let previous =
-            self.commanded.lock().unwrap_or_else(PoisonError::into_inner).replace(progress.reboot);
+        let previous = lock(&self.commanded).replace(progress.reboot);
         if previous == Some(progress.reboot) {
             return Ok(());
         }

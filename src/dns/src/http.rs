@@ -1,14 +1,9 @@
 //! What the HTTP providers share: requests on connections of their own, bounds, and the wording of failures.
 
-use std::{
-    error::Error,
-    net::IpAddr,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{error::Error, net::IpAddr, sync::Mutex, time::Duration};
 
 use bytes::Bytes;
-use fizz_io::{connect::send_to_url, tls};
+use fizz_io::{connect::send_to_url, lock, tls};
 use fizz_model::with_causes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -197,7 +192,7 @@ impl ZoneId {
         look_up: impl Future<Output = Result<String, DnsError>>,
         action: impl FnOnce(String) -> F,
     ) -> Result<T, DnsError> {
-        let remembered = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let remembered = || lock(&self.0);
         let known = remembered().clone();
         let id = match known {
             Some(id) => id,

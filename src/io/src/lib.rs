@@ -5,8 +5,11 @@ pub mod connect;
 pub mod credential_helper;
 pub mod early_response;
 pub mod http_client;
+mod mutex;
 pub mod platform;
 pub mod tick;
 pub mod tls;
 #[cfg(target_os = "linux")]
 pub mod tun;
+
+pub use mutex::lock;

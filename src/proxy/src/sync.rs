@@ -1,11 +1,6 @@
 //! Locks and tasks of the proxy.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-
-/// Locks a mutex. No critical section of the proxy leaves its value invalid if it panics.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use std::sync::{Arc, PoisonError, RwLock};
 
 /// A value that is replaced as a whole. A reader keeps the version that it has loaded.
 #[derive(Debug, Default)]

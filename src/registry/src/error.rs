@@ -1,10 +1,6 @@
-//! The errors of the built-in image registry, and functions for blocking work and locks.
+//! The errors of the built-in image registry, and a function for blocking work.
 
-use std::{
-    io,
-    path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{io, path::Path};
 
 use fizz_model::NodeId;
 
@@ -68,9 +64,4 @@ pub(super) async fn blocking<T: Send + 'static>(
 ) -> Result<T, RegistryError> {
     let result = tokio::task::spawn_blocking(work).await;
     result.map_err(|why| RegistryError::io("access the image store", io::Error::other(why)))?
-}
-
-/// Locks a value that is valid between any two statements, so also after a panic.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

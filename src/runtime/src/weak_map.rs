@@ -2,8 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
+
+use fizz_io::lock;
 
 /// A map that does not keep its values alive.
 pub struct WeakMap<K, V>(Mutex<BTreeMap<K, Weak<V>>>);
@@ -22,7 +24,7 @@ impl<K: Ord, V> WeakMap<K, V> {
 
     /// The value of a key, if a task holds it.
     pub fn get(&self, key: &K) -> Option<Arc<V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key)?.upgrade()
+        lock(&self.0).get(key)?.upgrade()
     }
 
     /// The value of a key. It is created if no task holds one.
@@ -30,7 +32,7 @@ impl<K: Ord, V> WeakMap<K, V> {
     where
         V: Default,
     {
-        let mut values = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut values = lock(&self.0);
         values.retain(|_, value| value.strong_count() != 0);
         let value = values.get(&key).and_then(Weak::upgrade).unwrap_or_default();
         values.insert(key, Arc::downgrade(&value));

@@ -6,7 +6,7 @@ mod details;
 mod local_caller;
 mod refusals;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::{
     body::Body,
@@ -15,6 +15,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use fizz_io::lock;
 use fizz_model::WallTime;
 use fizz_wire::{AuditEntry, Caller, CallerKind};
 use http_body_util::BodyExt;
@@ -103,7 +104,7 @@ pub(super) async fn audit(
     if rule == AuditRule::RequestsWithNames {
         let copy = Arc::clone(&pending.body);
         body = Body::new(body.inspect_frame(move |frame| {
-            let mut copy = copy.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut copy = lock(&copy);
             if let Some(data) = frame.data_ref().filter(|_| copy.len() <= bytes_max) {
                 copy.extend_from_slice(data);
             }
@@ -157,7 +158,7 @@ impl Pending {
         let is_refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN]
             .iter()
             .any(|status| entry.status == Some(status.as_u16()));
-        let body = details::of_body(&self.body.lock().unwrap_or_else(PoisonError::into_inner));
+        let body = details::of_body(&lock(&self.body));
         let has_failed = entry.status.is_some_and(|status| 400 <= status);
         // `fizz up` begins with a dry run, so one that fails is the only trace of an attempt.
         let is_harmless = self.rule == AuditRule::Refusals
@@ -175,7 +176,7 @@ impl Pending {
         let had_no_effect = is_refused || entry.status == Some(404) || body.is_dry_run;
         if had_no_effect && [CallerKind::Token, CallerKind::Anonymous].contains(&entry.caller.kind)
         {
-            let mut refusals = self.auditor.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut refusals = lock(&self.auditor.refusals);
             let omitted = refusals.admit(&entry.caller.name, (app.backend.clock)().monotonic)?;
             entry.omitted_refusals = Some(omitted).filter(|count| 0 < *count);
         }

@@ -18,12 +18,13 @@ mod services;
 
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use fizz_io::lock;
 use fizz_model::ContainerState;
 use fizz_node::{NodeView, Now, RuntimeStatus};
 use fizz_registry::Transferred;
@@ -241,7 +242,7 @@ impl Metrics {
 
     /// Replaces the samples of the backups of volumes.
     pub fn set_backups<'a>(&self, samples: impl Iterator<Item = BackupSample<'a>>) {
-        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _encoding = lock(&self.encoding);
         self.backups.replace(samples);
     }
 
@@ -267,13 +268,13 @@ impl Metrics {
 
     /// Sets the state of the links to other clusters.
     pub(super) fn record_federation(&self, federation: &Federation) {
-        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _encoding = lock(&self.encoding);
         self.federation.update(federation);
     }
 
     /// Sets the states of all subjects.
     pub(super) fn record_subjects(&self, subjects: &[Subject]) {
-        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _encoding = lock(&self.encoding);
         self.per_service.update_states(subjects);
         for (ready, is_ok) in [("true", true), ("false", false)] {
             let services = subjects.iter().filter(|it| it.kind == SubjectKind::Service);
@@ -300,7 +301,7 @@ impl Metrics {
         now: Now,
         last_event_id: u64,
     ) -> Result<String, String> {
-        let _encoding = self.encoding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _encoding = lock(&self.encoding);
         self.update(view);
         self.per_service.update(view);
         self.addresses.update(view);

@@ -2,12 +2,12 @@
 
 use std::{
     error::Error,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
-use fizz_io::{connect::send_to_url, tls};
+use fizz_io::{connect::send_to_url, lock, tls};
 use fizz_model::with_causes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
@@ -56,7 +56,7 @@ impl HttpClient {
 
     /// The `Retry-After` header of the last response.
     pub(super) fn retry_after(&self) -> Option<String> {
-        self.retry_after.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.retry_after).clone()
     }
 
     async fn send(
@@ -69,8 +69,7 @@ impl HttpClient {
         let (parts, body) = send_to_url(request, Some(&self.tls)).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         let retry_after = parts.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) =
-            retry_after.map(str::to_owned);
+        *lock(&self.retry_after) = retry_after.map(str::to_owned);
         Ok(BytesResponse { parts, body: Box::new(body) })
     }
 }

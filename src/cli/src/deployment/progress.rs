@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use fizz_compose::init;
+use fizz_io::lock;
 use fizz_wire::{Plan, PlannedAction, RolloutStage, Service, ServiceIntent};
 
 use super::readiness::{ConditionStatus, ServiceFilter, Snapshot};
@@ -180,7 +181,7 @@ impl RolloutWait {
 
     /// Whether a service still changes to the revision that the command saw first.
     fn has_first_revision(&self, service: &Service) -> bool {
-        let mut revisions = self.first_revisions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut revisions = lock(&self.first_revisions);
         let revision = revisions.entry(service.name.clone());
         *revision.or_insert_with(|| service.revision.clone()) == service.revision
     }

@@ -1,11 +1,9 @@
 //! Shows the progress of pulls, pushes and builds.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use fizz_client::images::event::{Direction, ImageEvent};
+use fizz_io::lock;
 
 use crate::{
     deployment::progress_tracker::ImageTransferTracker,
@@ -47,7 +45,7 @@ pub(crate) fn show(
             status: status.to_owned(),
             severity,
         };
-        let mut trackers = trackers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trackers = lock(&trackers);
         match event {
             ImageEvent::TransferStarted(_)
             | ImageEvent::TransferProgress(_)

@@ -1,12 +1,9 @@
 //! Shows the progress of a command. On a terminal, each resource has one line, which changes in place, as far as the
 //! terminal has enough rows. Elsewhere, each change is a new line. In quiet mode, nothing is shown.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
+use fizz_io::lock;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::{
@@ -77,7 +74,7 @@ impl ProgressDisplay {
     /// Keeps the lines as they are; later output is printed below.
     pub(crate) fn finish(&self) {
         if let Some(display) = &self.live_display {
-            let mut lines = display.lines.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut lines = lock(&display.lines);
             let Lines { by_resource, summary } = std::mem::take(&mut *lines);
             let shown = by_resource.into_values().filter(|line| line.is_shown).map(|line| line.bar);
             shown.chain(summary).for_each(|bar| bar.abandon());
@@ -93,7 +90,7 @@ impl Drop for ProgressDisplay {
 
 impl LiveDisplay {
     fn show(&self, row: &Row, output: &Output) {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = lock(&self.lines);
         let line =
             lines.by_resource.entry(format!("{} {}", row.kind, row.name)).or_insert_with(|| {
                 let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());

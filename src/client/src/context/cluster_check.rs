@@ -4,11 +4,11 @@
 use std::{
     collections::BTreeMap,
     pin::pin,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
-use fizz_io::http_client;
+use fizz_io::{http_client, lock};
 use fizz_wire::Problem;
 use http_body_util::{BodyExt, Limited};
 use hyper::{
@@ -207,7 +207,7 @@ impl ClusterCheck {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

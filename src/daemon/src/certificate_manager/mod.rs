@@ -9,7 +9,7 @@ mod order;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -19,7 +19,7 @@ use fizz_node::{CertificateSource, Issuer, NodeView};
 pub(super) use store::CertificateStore;
 use tokio_util::sync::CancellationToken;
 
-use crate::duty::Duty;
+use crate::{duty::Duty, lock::lock};
 
 /// How many orders and checks run at the same time. A host has at most one.
 const JOBS_MAX: usize = 4;
@@ -84,7 +84,7 @@ impl CertificateManager {
 
     /// The orders for which this node's turn has come.
     fn orders(&self, view: &NodeView) -> Vec<(HostName, Job)> {
-        let mut due_since = self.due_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut due_since = lock(&self.due_since);
         let due_before = std::mem::take(&mut *due_since);
         let now = self.store.clock.now();
         let mut orders = vec![];

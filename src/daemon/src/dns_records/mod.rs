@@ -5,7 +5,7 @@ mod plan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::{
-    clock::Clock, duty::Duty, node_handle::NodeHandle, services::Services,
+    clock::Clock, duty::Duty, lock::lock, node_handle::NodeHandle, services::Services,
     shared_vault::SharedVault,
 };
 
@@ -122,7 +122,7 @@ impl DnsRecords {
     fn unrouted(
         &self,
     ) -> std::sync::MutexGuard<'_, BTreeMap<HostName, BTreeMap<HostName, Instant>>> {
-        self.unrouted.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.unrouted)
     }
 
     /// Writes the records, and returns the conflicts. `None` if it has stopped, as they are no longer those to write.

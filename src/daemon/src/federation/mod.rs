@@ -10,7 +10,7 @@ mod status;
 use std::{
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -26,7 +26,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::config::Config;
+use crate::{config::Config, lock::lock};
 pub(super) use gateway::GatewayLoop;
 
 /// How long an invitation is tried, as the gateways of its cluster may just be starting, and the pause between attempts.
@@ -73,7 +73,7 @@ impl FederationController {
 
     fn publish(&self, applied: Option<Arc<NodeView>>, status: Option<wire::Gateway>) {
         self.0.applied.send_replace(applied);
-        *self.0.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *lock(&self.0.status) = status;
     }
 }
 
@@ -83,7 +83,7 @@ impl api::Federation for FederationController {
     }
 
     fn gateway(&self) -> Option<wire::Gateway> {
-        self.0.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0.status).clone()
     }
 
     fn accept<'a>(

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use crate::{
     duty::Duty,
     hook::{Hook, HookError},
+    lock::lock,
     node_handle::NodeHandle,
     services::Services,
     shared_vault::SharedVault,
@@ -39,11 +40,11 @@ pub(crate) struct JobResults(Arc<Mutex<BTreeMap<IpAddr, JobResult>>>);
 
 impl JobResults {
     pub(super) fn take(&self, address: IpAddr) -> Option<JobResult> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&address)
+        lock(&self.0).remove(&address)
     }
 
     fn put(&self, address: IpAddr, result: JobResult) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(address, result);
+        lock(&self.0).insert(address, result);
     }
 }
 

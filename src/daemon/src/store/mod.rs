@@ -11,7 +11,7 @@ mod tables;
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -29,7 +29,10 @@ use tracing::warn;
 use zeroize::Zeroizing;
 
 use super::identity::SECRETS_KEY_FILE;
-use crate::persistence::{database::DatabaseFile, disk};
+use crate::{
+    lock::lock,
+    persistence::{database::DatabaseFile, disk},
+};
 pub use error::StoreError;
 pub use tables::Credentials;
 use tables::{
@@ -168,7 +171,7 @@ impl Store {
 
     /// Changes the stored keys of the cluster.
     pub fn change_keys(&self, change: impl FnOnce(&mut Keyring)) -> Result<(), StoreError> {
-        let _guard = self.keys_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.keys_lock);
         let mut keys = self.keys()?;
         change(&mut keys);
         self.write_local(|local| put_keys(local, &keys))
@@ -185,8 +188,7 @@ impl Store {
             warn!(%error, "can't record the daemon's start");
             // Waits for the next second, so that the next start gets a higher number.
             std::thread::sleep(Duration::from_millis(1_000 - now.0 % 1_000));
-            *self.unsaved_incarnation.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some(incarnation);
+            *lock(&self.unsaved_incarnation) = Some(incarnation);
         }
         Ok(incarnation)
     }
@@ -222,7 +224,7 @@ impl Store {
         &self,
         rows: impl IntoIterator<Item = &'a Row>,
     ) -> Result<(), StoreError> {
-        let mut unsaved = self.unsaved_incarnation.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsaved = lock(&self.unsaved_incarnation);
         let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
             if let Some(incarnation) = *unsaved {
                 put_incarnation(&mut transaction.open_table(LOCAL)?, incarnation)?;

@@ -11,7 +11,7 @@ mod trial;
 
 use std::{
     future::pending,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     activity::Activity,
+    lock::lock,
     node_handle::NodeHandle,
     services::Services,
     upgrade::binaries::{BinaryStore, Failure},
@@ -56,12 +57,12 @@ pub(super) struct PendingCandidate(Arc<Mutex<Option<Candidate>>>);
 
 impl PendingCandidate {
     fn put(&self, candidate: Candidate) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(candidate);
+        *lock(&self.0) = Some(candidate);
     }
 
     /// Takes the candidate, if there is one.
     pub(super) fn take(&self) -> Option<Candidate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 }
 

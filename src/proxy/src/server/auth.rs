@@ -8,6 +8,7 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use fizz_io::lock;
 use hyper::header::HeaderValue;
 use ipnet::IpNet;
 use md5::{Digest, Md5};
@@ -16,12 +17,9 @@ use subtle::ConstantTimeEq;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::error::Error;
-use crate::{
-    limits::{
-        BCRYPT_COST_MAX, CREDENTIALS_BYTES_MAX, HASHES_QUEUED_MAX, HASHES_RUNNING_MAX,
-        PASSWORDS_CACHED_MAX,
-    },
-    sync::lock,
+use crate::limits::{
+    BCRYPT_COST_MAX, CREDENTIALS_BYTES_MAX, HASHES_QUEUED_MAX, HASHES_RUNNING_MAX,
+    PASSWORDS_CACHED_MAX,
 };
 
 /// Ranges of addresses.

@@ -14,6 +14,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use fizz_io::lock;
 use futures_util::task::AtomicWaker;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -21,7 +22,6 @@ use tokio::{
 };
 
 use super::auth::Ranges;
-use crate::sync::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct BackendSockets {

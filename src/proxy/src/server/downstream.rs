@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use fizz_io::lock;
 use hyper::header::HeaderValue;
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
-use crate::{config::Scheme, sync::lock};
+use crate::config::Scheme;
 
 /// A guard that counts a connection towards the limit on connections, and towards the load of a worker.
 #[derive(Debug)]

@@ -5,15 +5,13 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use fizz_io::lock;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
 };
 
-use crate::{
-    limits::{HELD_REQUESTS_MAX, HOLD_TIMEOUT},
-    sync::lock,
-};
+use crate::limits::{HELD_REQUESTS_MAX, HOLD_TIMEOUT};
 
 /// The time in which a route's requests find no replica. Its limit counts from the first such request, so that the
 /// clients of a service that stays broken get their errors at once.

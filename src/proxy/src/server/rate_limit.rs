@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Mutex, time::Duration};
 
+use fizz_io::lock;
 use fizz_model::{Budget, MonotonicTime, spec::RateLimit};
 use fizz_subprocess::subscriber;
 use tokio::time::Instant;
 
 use super::error::Error;
-use crate::{limits::RATE_LIMITED_CLIENTS_MAX, sync::lock};
+use crate::limits::RATE_LIMITED_CLIENTS_MAX;
 
 /// The recent requests of a route's clients.
 #[derive(Debug, Default)]

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use fizz_io::lock;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,7 @@ use crate::{
     config::{Certificates, Routes},
     control::LogPage,
     report::Stats,
-    sync::{Swap, lock},
+    sync::Swap,
 };
 
 pub(crate) struct Server {

@@ -8,11 +8,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use fizz_io::lock;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::Instant;
 
 use super::{downstream::Downstream, error::Error};
-use crate::sync::lock;
 
 /// The default is an empty body.
 #[derive(Debug, Default)]

@@ -6,13 +6,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use fizz_io::lock;
 use tokio::time::Instant;
 
 use super::connect::{Connection, Endpoint, Usage};
-use crate::{
-    limits::{EJECTION_TIME, POOL_CONNECTIONS_MAX, POOL_IDLE_TIMEOUT},
-    sync::lock,
-};
+use crate::limits::{EJECTION_TIME, POOL_CONNECTIONS_MAX, POOL_IDLE_TIMEOUT};
 
 #[derive(Debug)]
 pub(super) struct Upstream {

@@ -2,9 +2,10 @@
 
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
+use fizz_io::lock;
 use tokio::time::Instant;
 
-use crate::{Digest, error::lock, store::Pin};
+use crate::{Digest, store::Pin};
 
 /// The maximum number of tags. The oldest is forgotten first.
 const TAGS_MAX: usize = 256;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use axum::http::StatusCode;
+use fizz_io::lock;
 use rand_core::{OsRng, RngCore};
 use tokio::{
     sync::{self, OwnedMutexGuard},
@@ -14,10 +15,7 @@ use tokio::{
 };
 
 use super::response::Refusal;
-use crate::{
-    error::lock,
-    store::{OpenUpload, Partial, Store},
-};
+use crate::store::{OpenUpload, Partial, Store};
 
 const SESSIONS_MAX: usize = 128;
 

@@ -13,15 +13,13 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::lock;
 use fizz_model::NodeId;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::wire::{Method, PeerStream, Peers, Reply, Request};
-use crate::{
-    Digest,
-    error::{RegistryError, lock},
-};
+use crate::{Digest, error::RegistryError};
 
 /// How many nodes are probed at once, so that one that hangs delays nothing.
 const PROBES_MAX: usize = 4;

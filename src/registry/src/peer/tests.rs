@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::lock;
 use fizz_model::NodeId;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{
@@ -17,7 +18,6 @@ use tokio::{
 use super::{PeerStream, Peers};
 use crate::{
     Digest, Registry, RegistryError,
-    error::lock,
     testing::{TestStore, noise},
 };
 

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::lock;
 use fizz_model::NodeId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -28,7 +29,7 @@ use super::{
 };
 use crate::{
     Digest,
-    error::{RegistryError, lock},
+    error::RegistryError,
     store::{BlobReader, Store},
 };
 

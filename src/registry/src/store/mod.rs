@@ -18,6 +18,7 @@ use std::{
 pub(super) use blobs::{BLOB_BYTES_MAX, Blobs, CHUNK_BYTES, Staged};
 use catalog::{Catalog, Entry};
 use contents::Contents;
+use fizz_io::lock;
 use fizz_model::WallTime;
 pub(super) use pins::{OpenUpload, Pin};
 pub(super) use streams::{BlobReader, Partial};
@@ -25,7 +26,7 @@ use tracing::warn;
 
 use super::{
     Digest, ImageName,
-    error::{RegistryError, blocking, lock},
+    error::{RegistryError, blocking},
 };
 
 /// An image in a [`Store`].

@@ -10,9 +10,10 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::lock;
 use tokio::time::Instant;
 
-use crate::{Digest, error::lock};
+use crate::Digest;
 
 /// How long a push may take from a blob to its manifest.
 const LEASE: Duration = Duration::from_secs(3600);

@@ -6,7 +6,7 @@
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Mutex, OnceLock, PoisonError,
+        Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -16,6 +16,7 @@ use containerd_client::services::v1::{
     CreateNamespaceRequest, Namespace, WriteContentRequest, WriteContentResponse,
     content_client::ContentClient,
 };
+use fizz_io::lock;
 use futures_util::{FutureExt, stream::BoxStream};
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
@@ -97,7 +98,7 @@ impl Connection {
 
     /// containerd's version. It is queried if it is unknown or if containerd did not answer the last call.
     pub(super) async fn version(&self) -> Result<String, RuntimeError> {
-        let cached = self.version.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = lock(&self.version).clone();
         if let Some(version) = cached
             && !self.stale.load(Ordering::Relaxed)
         {
@@ -115,7 +116,7 @@ impl Connection {
                 return Err(self.error(error, &error_context("make", "namespace", NAMESPACE)));
             }
         }
-        *self.version.lock().unwrap_or_else(PoisonError::into_inner) = Some(version.clone());
+        *lock(&self.version) = Some(version.clone());
         self.stale.store(false, Ordering::Relaxed);
         Ok(version)
     }

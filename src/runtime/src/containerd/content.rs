@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use containerd_client::services::v1::{
     Info, InfoRequest, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest,
 };
+use fizz_io::lock;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream, Fuse},
@@ -110,7 +111,7 @@ pub(super) async fn write(
         Ok(())
     };
     let result = tokio::time::timeout(LAYER_TIMEOUT, result).await;
-    let source_error = source_error.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let source_error = lock(&source_error).take();
     match (result, source_error) {
         // Another task has written the blob meanwhile.
         (Ok(Err(CallError::AlreadyExists(_))), _) => Ok(()),
@@ -147,7 +148,7 @@ impl BlobWriter {
             None => format!("it ended after {} of {} bytes", self.offset, self.size),
             Some(Err(error)) => error.to_string(),
         };
-        *self.source_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(why);
+        *lock(&self.source_error) = Some(why);
         None
     }
 }

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use containerd_client::types::Descriptor;
+use fizz_io::lock;
 use fizz_model::{
     ImageId,
     registry::{
@@ -311,5 +312,5 @@ fn report(reporter: &SharedReporter, layer: Option<&str>, status: &str, bytes: O
         current_bytes: bytes.map(|bytes| bytes.0),
         total_bytes: bytes.map(|bytes| bytes.1),
     };
-    reporter.lock().unwrap_or_else(PoisonError::into_inner).report(progress);
+    lock(reporter).report(progress);
 }

@@ -1,11 +1,12 @@
 //! Copies files into containers and out of them, as tar streams.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bollard::query_parameters::{
     ContainerArchiveInfoOptions, DownloadFromContainerOptions, UploadToContainerOptions,
 };
 use bytes::Bytes;
+use fizz_io::lock;
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
@@ -25,7 +26,7 @@ pub(super) struct StreamError(Arc<Mutex<Option<String>>>);
 impl StreamError {
     /// The error for the caller, if the stream has failed.
     pub(super) fn take(&self, operation: &str) -> Option<RuntimeError> {
-        let why = self.0.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        let why = lock(&self.0).take()?;
         Some(RuntimeError::Failed { operation: operation.to_owned(), why })
     }
 }
@@ -38,7 +39,7 @@ pub(super) fn capture_error(
     let captured = stream_error.clone();
     let stream = stream.inspect(move |item| {
         if let Err(error) = item {
-            *captured.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+            *lock(&captured.0) = Some(error.to_string());
         }
     });
     (stream, stream_error)

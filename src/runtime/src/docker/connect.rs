@@ -8,13 +8,14 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use bollard::{BollardRequest, ClientVersion, models::HostConfigLogConfig};
+use fizz_io::lock;
 use tokio::sync::OnceCell;
 use tracing::info;
 
@@ -98,7 +99,7 @@ impl Connection {
     /// The engine. Its version is queried if it is unknown or the engine did not answer. The first engine found stays
     /// in use: after a switch to another one, its containers would be unmanaged.
     pub(super) async fn engine(&self) -> Result<Arc<Engine>, RuntimeError> {
-        let cached = self.engine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = lock(&self.engine).clone();
         let engine = match cached {
             Some(engine) if !engine.stale.load(Ordering::Relaxed) => return Ok(engine),
             Some(engine) => {
@@ -109,7 +110,7 @@ impl Connection {
             None => find(&self.selector).await?,
         };
         let engine = Arc::new(engine);
-        *self.engine.lock().unwrap_or_else(PoisonError::into_inner) = Some(engine.clone());
+        *lock(&self.engine) = Some(engine.clone());
         Ok(engine)
     }
 }

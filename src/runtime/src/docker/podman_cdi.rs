@@ -10,11 +10,11 @@ use std::{
     io::{self, Write},
     os::unix::fs::PermissionsExt,
     path::Path,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use bollard::models::DeviceMapping;
-use fizz_io::atomic_file;
+use fizz_io::{atomic_file, lock};
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -37,7 +37,7 @@ pub(super) fn device(name: &str) -> DeviceMapping {
 pub(super) fn write_copies(specs: &CdiSpecs) {
     let file = |(index, spec)| (format!("{OWN_FILE_PREFIX}{index}.json"), copy(spec).to_string());
     let files = specs.specs.iter().enumerate().map(file).collect();
-    let _lock = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let _lock = lock(&WRITE_LOCK);
     if let Err(error) = write_files(Path::new(DYNAMIC_DIR), &files) {
         warn!(%error, directory = DYNAMIC_DIR, "can't write the CDI specs for Podman");
     }

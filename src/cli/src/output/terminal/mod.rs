@@ -6,10 +6,11 @@ mod system;
 
 use std::{
     io::{self, IsTerminal},
-    sync::{Mutex, Once, PoisonError},
+    sync::{Mutex, Once},
     time::Duration,
 };
 
+use fizz_io::lock;
 use terminal_size::{Height, Width, terminal_size_of};
 use zeroize::Zeroizing;
 
@@ -99,7 +100,7 @@ impl TerminalModeGuard {
         });
         let failed = || CliError::io("can't change the terminal's modes");
         let mut modes = system::modes().map_err(failed())?;
-        *ORIGINAL_MODES.lock().unwrap_or_else(PoisonError::into_inner) = Some(modes.clone());
+        *lock(&ORIGINAL_MODES) = Some(modes.clone());
         change(&mut modes);
         system::set_modes(&modes).map_err(failed())?;
         Ok(Self(()))
@@ -114,7 +115,7 @@ impl Drop for TerminalModeGuard {
 
 /// Restores the original modes, if they were changed.
 fn restore() {
-    let original = ORIGINAL_MODES.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let original = lock(&ORIGINAL_MODES).take();
     if let Some(original) = original {
         // An error here cannot be reported.
         drop(system::set_modes(&original));

@@ -1,7 +1,7 @@
 //! Refreshes a standby copy. Pre-copy passes send most of the data while the containers run. The last pass runs while
 //! they are paused, so the copy is crash-consistent. Between two refreshes the holder is checked regularly.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use fizz_model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime};
 use fizz_node::{VolumeRequest, VolumeTask};
@@ -14,6 +14,7 @@ use super::{Refresh, VolumeManager};
 use crate::{
     containers::{paused_pass::PausedPass, pauses::wait_for_turn},
     data::volume_pass::PassKind,
+    lock::lock,
 };
 
 /// The longest time for which containers are paused.
@@ -110,7 +111,7 @@ impl VolumeManager {
     /// error is the report for the node.
     async fn check_holder(&self, refresh: &Refresh<'_>) -> Result<bool, Box<VolumeRequest>> {
         let Refresh { task, to, services, deployments, .. } = *refresh;
-        let checks = || self.holder_checks.lock().unwrap_or_else(PoisonError::into_inner);
+        let checks = || lock(&self.holder_checks);
         checks().retain(|_, passed| passed.elapsed() < CHECK_INTERVAL);
         let key = (task.group.clone(), to, deployments);
         if checks().contains_key(&key) {
