@@ -69,7 +69,7 @@ pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
 pub use member::{get_from_member, post_bytes_to_member, request_member};
 pub use metrics::Metrics;
-pub use plans::{is_deleted_with_project, planned_container};
+pub use plans::{is_deleted_with_project, plan_interruption};
 pub use refusing_server::serve_refusal;
 pub use render::certificates;
 pub use routes::{history::COPIES_PATH, sources::present_folder};

@@ -19,7 +19,7 @@ use fizz_wire::ActionPlan;
 
 use crate::{app::App, rehearsal::Rehearsal};
 pub use removed_data::is_deleted_with_project;
-pub use services::planned_container;
+pub use services::plan_interruption;
 
 /// Runs a handler for a plan. Its own response counts only if nothing was rehearsed: it is then a refusal, or a plan
 /// from another member or from the daemon's backups.

@@ -7,11 +7,11 @@ use fizz_cluster::state::{
     Availability, Change, MovePhase, RevertRecord, RevertStage, SecretPath, SilenceRecord,
     SourceRecord, SourceSecret, VolumeRecord,
 };
-use fizz_model::{ProjectName, SecretScope, ServiceKey};
+use fizz_model::{ProjectName, SecretScope};
 use fizz_node::NodeView;
 use fizz_wire::{ActionPlan, ContainerAction, DataChange, DataEffect};
 
-use super::services::planned_container;
+use super::services::plan_interruption;
 use crate::app::App;
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "planned requests write few kinds of records")]
@@ -123,7 +123,7 @@ fn volume_move(view: &NodeView, name: &str, record: &VolumeRecord, plan: &mut Ac
                 "it then stops them, copies the last changes, verifies the copy, and starts them on {to}"
             ));
         }
-        interrupt(view, &moving.services, &ContainerAction::Replace, plan);
+        plan_interruption(view, &moving.services, &ContainerAction::Replace, plan);
     }
 }
 
@@ -144,17 +144,5 @@ fn revert(view: &NodeView, name: &str, revert: &RevertRecord, plan: &mut ActionP
         message: "loses all writes since that copy".to_owned(),
         last_backup_ms: None,
     });
-    interrupt(view, &revert.services, &ContainerAction::Restart, plan);
-}
-
-/// Adds the running containers of these services.
-fn interrupt(
-    view: &NodeView,
-    services: &[ServiceKey],
-    action: &ContainerAction,
-    plan: &mut ActionPlan,
-) {
-    let running =
-        view.state.containers().filter(|it| it.state.is_up() && services.contains(&it.service));
-    plan.containers.extend(running.map(|it| planned_container(view, it, action.clone())));
+    plan_interruption(view, &revert.services, &ContainerAction::Restart, plan);
 }

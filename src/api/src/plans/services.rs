@@ -141,10 +141,20 @@ fn one_off(view: &NodeView, container: &ContainerRecord, plan: &mut ActionPlan) 
     }
 }
 
-/// A container as a part of a plan.
+/// Adds the running containers of these services to a plan.
 #[doc(hidden)]
-#[must_use]
-pub fn planned_container(
+pub fn plan_interruption(
+    view: &NodeView,
+    services: &[ServiceKey],
+    action: &ContainerAction,
+    plan: &mut ActionPlan,
+) {
+    let running =
+        view.state.containers().filter(|it| it.state.is_up() && services.contains(&it.service));
+    plan.containers.extend(running.map(|it| planned_container(view, it, action.clone())));
+}
+
+fn planned_container(
     view: &NodeView,
     container: &ContainerRecord,
     action: ContainerAction,

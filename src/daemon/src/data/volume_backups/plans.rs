@@ -1,6 +1,6 @@
 //! What a backup or a restore would do. A plan writes nothing, not even to the repository.
 
-use fizz_api::planned_container;
+use fizz_api::plan_interruption;
 use fizz_model::spec::BackupRepository;
 use fizz_node::BackupSource;
 use fizz_storage::restic::Credentials;
@@ -67,14 +67,14 @@ pub(super) async fn restore(
         ));
         plan.warnings.push(format!("`{target}` loses all writes since that backup"));
     }
-    if swap.is_some() {
+    if let Some(swap) = swap {
         plan.steps.push("its services are stopped only while the data is replaced".to_owned());
+        plan_interruption(
+            &context.node.view(),
+            &swap.services,
+            &ContainerAction::Restart,
+            &mut plan,
+        );
     }
-    let view = context.node.view();
-    let services = swap.map(|swap| swap.services).unwrap_or_default();
-    let stopped =
-        view.state.containers().filter(|it| it.state.is_up() && services.contains(&it.service));
-    plan.containers
-        .extend(stopped.map(|it| planned_container(&view, it, ContainerAction::Restart)));
     Ok(plan)
 }
