@@ -227,6 +227,10 @@ pub(super) enum ApiError {
 type ProblemType = (StatusCode, K, &'static str, String);
 
 impl ApiError {
+    pub(super) fn hinted(detail: String, hint: &str) -> Self {
+        Self::Hinted { detail, hint: hint.to_owned() }
+    }
+
     /// The error as clients get it.
     pub(super) fn problem(&self) -> Problem {
         if let Self::Remote(problem) = self {

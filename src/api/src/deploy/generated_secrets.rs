@@ -25,10 +25,7 @@ pub(super) async fn create_missing(
     let mut warnings = vec![];
     for secret in generated_in(&request.model) {
         if let Err(error) = view.state.supports(SECRET_VARIABLES) {
-            return Err(ApiError::Hinted {
-                detail: error.to_string(),
-                hint: "run `fizz cluster upgrade`".to_owned(),
-            });
+            return Err(ApiError::hinted(error.to_string(), "run `fizz cluster upgrade`"));
         }
         if external_secret(&view.state, project, secret.name.as_str()).is_some() {
             continue;

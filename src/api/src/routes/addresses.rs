@@ -68,17 +68,25 @@ async fn add(
     };
     check_new_address(&view.state, address, &record).map_err(with_hint)?;
     if view.address_plan.is_some_and(|plan| plan.contains(address)) {
-        return Err(conflict(format!("{address} is in the range of containers"), CHOOSE_ANOTHER));
+        return Err(ApiError::hinted(
+            format!("{address} is in the range of containers"),
+            CHOOSE_ANOTHER,
+        ));
     }
     let found = app.backend.doctor.inspect_address(address).await.map_err(|why| {
-        conflict(format!("can't check whether {address} is in use: {why}"), "try on another node")
+        ApiError::hinted(
+            format!("can't check whether {address} is in use: {why}"),
+            "try on another node",
+        )
     })?;
     match found {
         AddressUse::Free => {}
-        AddressUse::Taken(why) => return Err(conflict(format!("{address} {why}"), CHOOSE_ANOTHER)),
+        AddressUse::Taken(why) => {
+            return Err(ApiError::hinted(format!("{address} {why}"), CHOOSE_ANOTHER));
+        }
         AddressUse::OutsideSubnets if record.on_move.is_some() => record.is_routed = true,
         AddressUse::OutsideSubnets => {
-            return Err(conflict(
+            return Err(ApiError::hinted(
                 format!("{address} is in no subnet of node {}", view.name_of(view.me)),
                 "run this on a node in the address's network; if a provider routes the address, add `--on-move`",
             ));
@@ -112,18 +120,18 @@ fn target_of_move(view: &NodeView, floating: &Floating<'_>, to: Option<&str>) ->
     let address = floating.address;
     let Some(text) = to else {
         let mut others = candidates.into_iter().filter(|node| Some(*node) != floating.holder());
-        let none = || conflict(format!("no other node can hold {address}"), SEE_ADDRESSES);
+        let none = || ApiError::hinted(format!("no other node can hold {address}"), SEE_ADDRESSES);
         return others.find(|node| !is_drained(node)).ok_or_else(none);
     };
     let (node, record) = lookup::node(view, text)?;
     let name = &record.name;
     if is_drained(&node) {
         let hint = format!("run `fizz uncordon {name}` first");
-        return Err(conflict(format!("node {name} is drained"), &hint));
+        return Err(ApiError::hinted(format!("node {name} is drained"), &hint));
     }
     if !candidates.contains(&node) {
         let hint = "choose one of the candidates in `fizz address ls`";
-        return Err(conflict(format!("node {name} can't hold {address} now"), hint));
+        return Err(ApiError::hinted(format!("node {name} can't hold {address} now"), hint));
     }
     Ok(node)
 }
@@ -155,19 +163,16 @@ async fn write(app: &App, request: RecordRequest) -> ApiResult<()> {
 
 fn with_hint(refusal: Refusal) -> ApiError {
     match &refusal {
-        Refusal::Conflict(why) => {
-            conflict(why.clone(), "check `fizz address ls`, and the nodes with `fizz nodes`")
-        }
+        Refusal::Conflict(why) => ApiError::hinted(
+            why.clone(),
+            "check `fizz address ls`, and the nodes with `fizz nodes`",
+        ),
         Refusal::NotFound { .. }
         | Refusal::Invalid(_)
         | Refusal::VersionConflict { .. }
         | Refusal::Elsewhere(_)
         | Refusal::StorageUnavailable(_) => ApiError::Refused(refusal),
     }
-}
-
-fn conflict(detail: String, hint: &str) -> ApiError {
-    ApiError::Hinted { detail, hint: hint.to_owned() }
 }
 
 fn parse_address(text: &str) -> ApiResult<IpAddr> {

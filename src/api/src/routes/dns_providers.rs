@@ -51,7 +51,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(State(app): State<App>) -> Json<Vec<wire::DnsProvider>> {
-    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let view = app.backend.view();
+    let now = (app.backend.clock)().wall;
     Json(view.dns_zones().map(|zone| render::dns_provider(&view, &zone, now)).collect())
 }
 
@@ -77,7 +78,7 @@ async fn set(
         Ok(Ok(())) => {}
         Ok(Err(error)) => return Err(failed_check(&error)),
         Err(_) => {
-            return Err(refused(
+            return Err(ApiError::hinted(
                 format!("the provider of {zone} has not answered in time"),
                 "check this node's connection to it",
             ));
@@ -90,11 +91,11 @@ async fn set(
 fn check_cluster(view: &NodeView, provider: &DnsProviderRecord) -> ApiResult<()> {
     view.state
         .supports(DNS_PROVIDERS)
-        .map_err(|error| refused(error.to_string(), "run `fizz cluster upgrade`"))?;
+        .map_err(|error| ApiError::hinted(error.to_string(), "run `fizz cluster upgrade`"))?;
     let has_address =
         view.state.members().any(|(_, node)| !addresses_of(node, &provider.targets).is_empty());
     match provider.targets {
-        DnsTargets::Public | DnsTargets::Private if !has_address => Err(refused(
+        DnsTargets::Public | DnsTargets::Private if !has_address => Err(ApiError::hinted(
             "no node has an address that the records could name".to_owned(),
             "run `fizz node label NODE fizz.public-address=ADDRESS` for each node, or add `--address` with the address \
              of your router; for a zone that only your own network uses, add `--private`",
@@ -127,7 +128,7 @@ fn failed_check(error: &DnsError) -> ApiError {
     } else {
         "nothing was stored"
     };
-    refused(error.to_string(), hint)
+    ApiError::hinted(error.to_string(), hint)
 }
 
 async fn adopt(
@@ -148,7 +149,7 @@ async fn adopt(
             Some(conflict) => describe_conflict(conflict),
             None => "no route has this host, or its records are Fizz's already",
         };
-        return Err(refused(
+        return Err(ApiError::hinted(
             format!("the records of {host} can't be taken over: {why}"),
             SEE_ZONES,
         ));
@@ -158,7 +159,7 @@ async fn adopt(
         hosts.retain(|host| conflict_of(host).is_some_and(is_adoptable));
     }
     if hosts.is_empty() {
-        return Err(refused(format!("{name} has no records to take over"), SEE_ZONES));
+        return Err(ApiError::hinted(format!("{name} has no records to take over"), SEE_ZONES));
     }
     send(&app, &name, DnsRequest::Adopt(hosts)).await?;
     show(&app, &name)
@@ -184,15 +185,11 @@ fn show(app: &App, name: &HostName) -> ApiResult<Json<wire::DnsProvider>> {
 
 async fn send(app: &App, zone: &HostName, request: DnsRequest) -> ApiResult<()> {
     match app.send_change(Request::Dns(zone.clone(), Box::new(request))).await {
-        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(refused(why, SEE_ZONES)),
+        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(ApiError::hinted(why, SEE_ZONES)),
         result => result.map(drop),
     }
 }
 
 fn invalid(why: String) -> ApiError {
     ApiError::Invalid(vec![why])
-}
-
-fn refused(detail: String, hint: &str) -> ApiError {
-    ApiError::Hinted { detail, hint: hint.to_owned() }
 }

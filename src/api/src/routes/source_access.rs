@@ -17,7 +17,7 @@ pub(super) fn controlled_project(app: &App, trust: Trust, project: &str) -> ApiR
     let view = app.backend.view();
     view.state
         .supports(SOURCES)
-        .map_err(|error| refused(error.to_string(), "run `fizz cluster upgrade`"))?;
+        .map_err(|error| ApiError::hinted(error.to_string(), "run `fizz cluster upgrade`"))?;
     if view.state.sources().get(&project).is_some_and(|source| source.is_trusted) {
         trust.require_trusted("a trusted source")?;
     }
@@ -41,11 +41,7 @@ pub(super) async fn send(
     request: SourceRequest,
 ) -> ApiResult<()> {
     match app.send_change(Request::Source(project.clone(), Box::new(request))).await {
-        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(refused(why, "")),
+        Err(ApiError::Refused(Refusal::Conflict(why))) => Err(ApiError::hinted(why, "")),
         result => result.map(drop),
     }
-}
-
-pub(super) fn refused(detail: String, hint: &str) -> ApiError {
-    ApiError::Hinted { detail, hint: hint.to_owned() }
 }

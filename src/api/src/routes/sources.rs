@@ -19,7 +19,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    source_access::{controlled_project, open, refused, seal, send},
+    source_access::{controlled_project, open, seal, send},
     variables::check_variables,
 };
 use crate::{
@@ -165,7 +165,7 @@ fn require_all_followers(app: &App, trust: Trust, url: &GitUrl) -> ApiResult<()>
         if !app.projects.includes(project) || (source.is_trusted && trust == Trust::Confined) {
             let detail =
                 "this repository's keys also serve a project that the access token may not control";
-            return Err(refused(detail.to_owned(), "ask an administrator to do this"));
+            return Err(ApiError::hinted(detail.to_owned(), "ask an administrator to do this"));
         }
     }
     Ok(())
@@ -197,7 +197,7 @@ async fn prepare_repository(
         Some(_) | None => {
             let prepared =
                 app.delivery()?.prepare_repository(url, token.clone(), host_keys.clone()).await;
-            return prepared.map_err(|why| refused(why, "nothing was stored"));
+            return prepared.map_err(|why| ApiError::hinted(why, "nothing was stored"));
         }
     };
     Err(invalid(problem.to_owned()))
@@ -257,7 +257,7 @@ async fn plan(
     let source = existing(&app.backend.view(), &project);
     match (&payload.file, source) {
         (Some(_), Ok(SourceRecord { git: Some((url, _)), .. })) => {
-            return Err(refused(
+            return Err(ApiError::hinted(
                 format!("`{project}` follows {url}"),
                 "edit its Compose file there",
             ));
@@ -266,7 +266,7 @@ async fn plan(
         (None, source) => drop(source?),
     }
     let planned = app.delivery()?.plan(&project, payload).await;
-    Ok(Json(planned.map_err(|why| refused(why, "nothing was changed"))?))
+    Ok(Json(planned.map_err(|why| ApiError::hinted(why, "nothing was changed"))?))
 }
 
 /// The part of the output that the client wants.
@@ -334,8 +334,12 @@ async fn webhook(
 ) -> ApiResult<Json<wire::Webhook>> {
     let project = controlled_project(&app, trust, &project)?;
     let view = app.backend.view();
-    let no_git =
-        || refused(format!("`{project}` follows no repository"), "add one with `fizz git add`");
+    let no_git = || {
+        ApiError::hinted(
+            format!("`{project}` follows no repository"),
+            "add one with `fizz git add`",
+        )
+    };
     let (url, _) = existing(&view, &project)?.git.ok_or_else(no_git)?;
     let urls = view.webhook_hosts(&url).into_iter().map(|(host, tls)| {
         format!(
