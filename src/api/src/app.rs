@@ -320,6 +320,13 @@ fn abort_on_shutdown<T>(
     items.chain(last.filter_map(std::future::ready))
 }
 
+/// Random bytes from the operating system.
+pub(super) fn random_bytes<const LENGTH: usize>() -> ApiResult<[u8; LENGTH]> {
+    let mut bytes = [0; LENGTH];
+    fill_random(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Fills a key or an id with random bytes from the operating system.
 pub(super) fn fill_random(bytes: &mut [u8]) -> ApiResult<()> {
     let filled = OsRng.try_fill_bytes(bytes);

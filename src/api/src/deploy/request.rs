@@ -11,7 +11,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{
-    app::fill_random,
+    app::random_bytes,
     backend::Sealer,
     problem::{ApiError, ApiResult},
 };
@@ -112,9 +112,7 @@ fn seal_bytes(
 
 /// A random number, which with 64 bits is practically unique.
 fn random_number() -> ApiResult<u64> {
-    let mut bytes = [0; 8];
-    fill_random(&mut bytes)?;
-    Ok(u64::from_be_bytes(bytes))
+    Ok(u64::from_be_bytes(random_bytes()?))
 }
 
 /// Parses the names of services. Each invalid name becomes a problem. `field` is the field of the request.

@@ -14,7 +14,7 @@ use fizz_wire as wire;
 use tokio::time::timeout;
 
 use crate::{
-    app::{App, fill_random},
+    app::{App, random_bytes},
     dns_settings::{parse_hosts, parse_provider, parse_zone},
     extract::{self, PathParams},
     problem::{ApiError, ApiResult},
@@ -62,9 +62,7 @@ async fn set(
     extract::Json(payload): extract::Json<wire::SetDnsProvider>,
 ) -> ApiResult<Json<wire::DnsProvider>> {
     let zone = parse_zone(&zone).map_err(invalid)?;
-    let mut owner = [0; 6];
-    fill_random(&mut owner)?;
-    let owner = owner.map(|byte| format!("{byte:02x}")).concat();
+    let owner = hex::encode(random_bytes::<6>()?);
     let provider = parse_provider(&zone, &payload.settings, owner, (app.backend.clock)().wall)
         .map_err(invalid)?;
     let credentials = str::from_utf8(&payload.credentials.0)

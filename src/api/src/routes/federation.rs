@@ -19,7 +19,7 @@ use fizz_node::{FederationRequest, FieldError, NodeView, Refusal, Request, check
 use fizz_wire as wire;
 
 use crate::{
-    app::{App, fill_random},
+    app::{App, random_bytes},
     extract::{self, PathParams},
     fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
@@ -82,10 +82,10 @@ async fn invite(
     let advertises = payload.addresses.is_empty();
     let port = app.backend.federation.port();
     let addresses = invited_addresses(&view.state, &payload.addresses, port)?;
-    let host_key = PrivateKey(random()?);
+    let host_key = PrivateKey(random_bytes()?);
     let expires = now + INVITATION_LIFETIME;
-    let link = LinkId(u128::from_be_bytes(random()?));
-    let guest_key = PrivateKey(random()?);
+    let link = LinkId(u128::from_be_bytes(random_bytes()?));
+    let guest_key = PrivateKey(random_bytes()?);
     let side = LinkSide::Host(InvitationRecord {
         host_key: host_key.0,
         guest: guest_key.id(),
@@ -231,12 +231,6 @@ fn require_gateways(view: &NodeView) -> ApiResult<()> {
 fn parse_name(text: &str) -> ApiResult<NeighbourName> {
     let rule = "a neighbour's name has 1 to 128 lower-case letters, digits, `-` and `_`, and begins with a letter or a digit";
     text.parse().map_err(|_| ApiError::Invalid(vec![rule.to_owned()]))
-}
-
-fn random<const LENGTH: usize>() -> ApiResult<[u8; LENGTH]> {
-    let mut bytes = [0; LENGTH];
-    fill_random(&mut bytes)?;
-    Ok(bytes)
 }
 
 async fn send(app: &App, request: FederationRequest) -> ApiResult<()> {

@@ -19,7 +19,7 @@ use fizz_wire as wire;
 use zeroize::Zeroizing;
 
 use crate::{
-    app::{App, fill_random},
+    app::{App, fill_random, random_bytes},
     extract::{self, PathParams},
     guard::Authenticated,
     problem::{ApiError, ApiResult},
@@ -71,11 +71,9 @@ pub(super) async fn create(
     extract::Json(payload): extract::Json<wire::CreateGrant>,
 ) -> ApiResult<(StatusCode, Json<wire::NewGrant>)> {
     let GrantRequest { name, role, projects, trusted, ttl_ms } = parse_request(&payload)?;
-    let mut id = [0; 8];
     let mut secret = Zeroizing::new([0; 32]);
-    fill_random(&mut id)?;
     fill_random(&mut *secret)?;
-    let id = TokenId(u64::from_be_bytes(id));
+    let id = TokenId(u64::from_be_bytes(random_bytes()?));
     let token = AccessToken::new(id, app.backend.authority.id(), secret);
     let now = (app.backend.clock)().wall;
     let record = GrantRecord {
