@@ -54,4 +54,4 @@ pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};
 pub use secret::SecretScope;
-pub use time::{CLOCK_ERROR_MAX, Millis, MonotonicTime, Now, WallTime};
+pub use time::{CLOCK_ERROR_MAX, Millis, MonotonicTime, Now, WallTime, days_since_epoch};

@@ -106,6 +106,18 @@ impl fmt::Display for Millis {
     }
 }
 
+/// Days from 1970-01-01 in the proleptic Gregorian calendar. The calculation uses years that begin in March, so that
+/// the leap day is the last day of a year.
+#[doc(hidden)]
+#[must_use]
+pub fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
+    let year = if month <= 2 { year - 1 } else { year };
+    let era = year.div_euclid(400);
+    let year_of_era = year.rem_euclid(400);
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

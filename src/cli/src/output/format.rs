@@ -1,7 +1,7 @@
 //! Formats numbers, durations and times for users, and parses them.
 
 pub(crate) use fizz_client::time::{human_duration, now};
-use fizz_model::{Millis, WallTime};
+use fizz_model::{Millis, WallTime, days_since_epoch};
 
 use crate::error::CliError;
 
@@ -52,15 +52,6 @@ fn scale_bytes(bytes: u64, base: u64, units: &[&str]) -> String {
         _ => whole.to_string(),
     };
     format!("{digits}{unit}")
-}
-
-/// The number of days from 1970-01-01 to a date of the proleptic Gregorian calendar.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
 /// The date (year, month, day) that is this number of days after 1970-01-01.
@@ -131,7 +122,7 @@ fn parse_date(text: &str) -> Option<u64> {
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
     let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
     let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
-    let days = days_from_civil(year, month, day);
+    let days = days_since_epoch(year, month, day);
     if civil_from_days(days) != (year, month, day) {
         return None;
     }

@@ -1,6 +1,6 @@
 //! Parses and formats the timestamps of the engine (RFC 3339).
 
-use fizz_model::WallTime;
+use fizz_model::{WallTime, days_since_epoch};
 
 /// Parses `2026-07-01T12:00:00.123456789Z`, also with an offset such as `+02:00`, into nanoseconds since the Unix
 /// epoch. Times before the epoch, such as the engine's zero time `0001-01-01T00:00:00Z`, become 0.
@@ -52,16 +52,6 @@ fn offset_seconds(zone: &str) -> Option<i64> {
     let sign = if zone.starts_with('-') { -1 } else { 1 };
     let (hours, minutes) = zone.get(1..)?.split_once(':')?;
     Some(sign * (hours.parse::<i64>().ok()? * 3600 + minutes.parse::<i64>().ok()? * 60))
-}
-
-/// Days from 1970-01-01 in the proleptic Gregorian calendar. The calculation uses years that begin in March, so that
-/// the leap day is the last day of a year.
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
 #[cfg(test)]
