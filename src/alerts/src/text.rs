@@ -1,10 +1,11 @@
 //! The text of a notification, for people.
 
+use fizz_model::counted;
 use fizz_wire::{Alert, AlertSeverity, Notification};
 
 /// The first line of a message.
 pub(crate) fn title(notification: &Notification) -> String {
-    let problems = |count: usize| format!("{count} problem{}", if count == 1 { "" } else { "s" });
+    let problems = |count: usize| counted(count, "problem");
     let summary = match (notification.firing.len(), notification.resolved.len()) {
         (0, 0) => "test message".to_owned(),
         (0, resolved) => format!("{} resolved", problems(resolved)),

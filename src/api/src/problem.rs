@@ -5,7 +5,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_cluster::{access::Denied, secrets::VaultError};
-use fizz_model::GrantName;
+use fizz_model::{GrantName, counted};
 use fizz_node::Refusal;
 use fizz_runtime::RuntimeError;
 use fizz_wire::{self as wire, Problem, ProblemKind as K};
@@ -133,7 +133,7 @@ pub(super) enum ApiError {
     #[error("invalid request body: {0}")]
     Body(String),
     /// The body has invalid values: all problems.
-    #[error("the request has {} {}", .0.len(), if .0.len() == 1 { "problem" } else { "problems" })]
+    #[error("the request has {}", counted(.0.len(), "problem"))]
     Invalid(Vec<String>),
     /// The body has the wrong content type.
     #[error("the content type must be `{expected}`, but it is {actual}")]

@@ -1,5 +1,7 @@
 //! The HTTP proxy: whether it listens, and whether its hosts have certificates.
 
+use fizz_model::counted;
+
 use super::{Check, FactResult, Finding};
 
 const NAME: &str = "http";
@@ -65,8 +67,8 @@ pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
         .chain(unbound)
         .chain(unreachable)
         .chain(facts.certificates.iter().map(certificate_finding));
-    let noun = if facts.routes == 1 { "route" } else { "routes" };
-    let summary = format!("the proxy is listening and serves {} {noun}", facts.routes);
+    let routes = counted(facts.routes, "route");
+    let summary = format!("the proxy is listening and serves {routes}");
     Check::new(NAME, summary, findings.collect())
 }
 

@@ -22,6 +22,7 @@ mod lifecycle;
 mod local_resource;
 mod time;
 mod observed;
+mod plural;
 mod random;
 pub mod registry;
 mod schedule;
@@ -51,6 +52,7 @@ pub use lifecycle::{ContainerEvent, ContainerState, InvalidTransition, NodeEvent
 pub use local_resource::{LocalResource, copied_data_name, copies_name, earlier_copy_of, is_path};
 pub use login_code::{InvalidLoginCode, LoginCode};
 pub use observed::{ObservedContainer, ObservedPort, RuntimeId, RuntimeState};
+pub use plural::counted;
 pub use random::{Random, mix};
 pub use schedule::{Schedule, ScheduledTime, TimeZone};
 pub use secret::SecretScope;

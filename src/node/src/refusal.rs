@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fizz_model::{NodeId, ProjectName};
+use fizz_model::{NodeId, ProjectName, counted};
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,7 +16,7 @@ pub enum Refusal {
         name: String,
     },
     /// The Compose model is invalid. Each line is one problem.
-    #[error("the model has {} {}", .0.len(), if .0.len() == 1 { "problem" } else { "problems" })]
+    #[error("the model has {}", counted(.0.len(), "problem"))]
     Invalid(Vec<String>),
     /// The deployment has changed since the dry run that the request is based on.
     #[error("`{project}` is now at version {version}, but the plan was made for version {planned}")]

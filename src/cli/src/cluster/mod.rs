@@ -27,7 +27,7 @@ use fizz_client::{
     Client, Route,
     token_file::{read_token, read_token_file},
 };
-use fizz_model::Millis;
+use fizz_model::{Millis, counted};
 use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Locate, Located, Node, Rotated};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -257,7 +257,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     let cluster =
         wait_for_restart(client, |cluster| cluster.id.is_some() && cluster.synced).await?;
     let members: u32 = cluster.members.values().sum();
-    let nodes = if members == 1 { "1 node".to_owned() } else { format!("{members} nodes") };
+    let nodes = counted(members, "node");
     invocation.output.note(&format!(
         "Node `{}` joined cluster `{}`, which has {nodes}.",
         cluster.node, joined.cluster

@@ -1,6 +1,7 @@
 //! The plan of a deployment as text. Like `terraform plan`, it shows users what would change before it is applied.
 
 use fizz_compose::hide::{HIDDEN, Hide};
+use fizz_model::counted;
 use fizz_wire::{FieldChange, HttpRoute, ImportPlan, Plan, PlannedAction, ServicePlan};
 use serde_json::Value;
 
@@ -99,10 +100,8 @@ fn heading(plan: &Plan, to_build: &[String]) -> String {
         (true, 0) => format!("Plan for {project} (new project):"),
         (true, _) if unchanged == 0 => format!("Plan for {project}, now at version {version}:"),
         (true, _) => {
-            let plural = if unchanged == 1 { "" } else { "s" };
-            format!(
-                "Plan for {project}, now at version {version} ({unchanged} service{plural} unchanged):"
-            )
+            let services = counted(unchanged, "service");
+            format!("Plan for {project}, now at version {version} ({services} unchanged):")
         }
     }
 }

@@ -13,6 +13,7 @@ use fizz_lab::{
     node_state::namespace_holders,
     record::{LabPaths, LabRecord, Lock},
 };
+use fizz_model::counted;
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::lab_option::LabOption;
@@ -71,7 +72,7 @@ pub(super) async fn up(invocation: &Invocation, args: UpArgs) -> Result<(), CliE
             created?
         }
     };
-    let nodes = node_count(record.nodes);
+    let nodes = counted(record.nodes, "node");
     let seconds = started_at.elapsed().as_secs_f64();
     note(&output, &format!(" Lab {}  Up: {nodes} in {seconds:.1} s", paths.name));
     Ok(())
@@ -149,7 +150,7 @@ async fn set_up(output: &Output, paths: &LabPaths, record: LabRecord) -> Result<
         // With injected faults, nodes may not be able to see one another.
         if paths.faults()? == Faults::default() {
             cluster::wait_until_all_alive(paths, record).await?;
-            note(output, &format!(" Cluster  {} connected", node_count(record.nodes)));
+            note(output, &format!(" Cluster  {} connected", counted(record.nodes, "node")));
         }
     }
     Ok(())
@@ -170,7 +171,7 @@ fn check_options(
     Err(CliError::Failed(format!(
         "lab `{name}` already exists with {} and --runtime {}{}; remove it with `sudo fizz lab down --name {name}`, or \
          choose another --name",
-        node_count(record.nodes),
+        counted(record.nodes, "node"),
         record.runtime,
         if record.cluster { " as one cluster" } else { "" },
         name = paths.name,
@@ -204,11 +205,6 @@ pub(super) fn note(output: &Output, text: &str) {
 /// Prints that the command waits for the lab's lock.
 pub(super) fn note_lock_wait(output: &Output) {
     note(output, " Waiting for another `fizz lab` command");
-}
-
-/// A number of nodes as text.
-fn node_count(nodes: u8) -> String {
-    if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") }
 }
 
 /// Locks an existing lab, so that no other command changes it meanwhile.

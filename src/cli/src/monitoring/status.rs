@@ -2,7 +2,7 @@
 
 use clap::Args;
 use fizz_client::Route;
-use fizz_model::WallTime;
+use fizz_model::{WallTime, counted};
 use fizz_wire::{Alert, AlertSeverity, Status, Subject, SubjectState};
 
 use crate::{
@@ -64,7 +64,6 @@ fn exit_status(status: &Status) -> Option<u8> {
 }
 
 fn status_text(status: &Status, colour: bool, now: WallTime) -> String {
-    let plural = |count: u32| if count == 1 { "" } else { "s" };
     let is_all_right = status.problems.is_empty()
         && status.warnings.is_empty()
         && status.subjects_in(SubjectState::Changing).next().is_none();
@@ -76,9 +75,9 @@ fn status_text(status: &Status, colour: bool, now: WallTime) -> String {
     };
     let Status { nodes, nodes_up, services, services_ready, .. } = *status;
     let summary = format!(
-        "{verdict} {nodes_up} of {nodes} node{} up, {services_ready} of {services} service{} ready{stopped}.",
-        plural(nodes),
-        plural(services)
+        "{verdict} {nodes_up} of {} up, {services_ready} of {} ready{stopped}.",
+        counted(nodes, "node"),
+        counted(services, "service")
     );
     let problems = status.problems.iter().map(|alert| problem_text(alert, colour, now));
     let others =

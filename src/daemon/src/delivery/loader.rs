@@ -6,7 +6,7 @@ use std::{
 
 use fizz_cluster::state::{SecretPath, SourceRecord, SourceSecret};
 use fizz_git::NOBODY;
-use fizz_model::ProjectName;
+use fizz_model::{ProjectName, counted};
 use fizz_node::{NodeView, sources::variables_of};
 use fizz_runtime::BuildMemory;
 use rand_core::{OsRng, RngCore};
@@ -117,9 +117,8 @@ async fn run_to_deadline(mut child: Child, job: &Job, log: &Log) -> Result<Outco
         Ok(outcome) => outcome.map_err(failed),
         Err(_) => {
             drop(child.kill().await);
-            let minutes = limit.as_secs() / 60;
-            let unit = if minutes == 1 { "minute" } else { "minutes" };
-            Err(Failure::Permanent(format!("it was cancelled after {minutes} {unit}")))
+            let minutes = counted(limit.as_secs() / 60, "minute");
+            Err(Failure::Permanent(format!("it was cancelled after {minutes}")))
         }
     }
 }

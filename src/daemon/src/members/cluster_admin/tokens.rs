@@ -8,7 +8,7 @@ use fizz_cluster::{
     gossip::{ClusterHash, Epoch, Role, Token, TokenFields},
     state::{SealedSecret, SecretPath},
 };
-use fizz_model::{Millis, NodeId, TokenId, WallTime};
+use fizz_model::{Millis, NodeId, TokenId, WallTime, counted};
 use fizz_node::{Refusal, Request};
 use rand_core::{OsRng, RngCore};
 use serde::{Deserialize, Serialize};
@@ -33,10 +33,9 @@ impl ClusterAdmin {
         let state = self.state();
         let use_count = state.token_uses().get(&fields.id).copied().unwrap_or_default();
         if fields.uses != 0 && usize::from(fields.uses) <= use_count {
-            let uses = fields.uses;
-            let nodes = if fields.uses == 1 { "node" } else { "nodes" };
+            let nodes = counted(fields.uses, "node");
             return Err(format!(
-                "the token has already been used by {uses} {nodes}, which is its limit; get a new one with `fizz token \
+                "the token has already been used by {nodes}, which is its limit; get a new one with `fizz token \
                  create`"
             ));
         }
