@@ -34,6 +34,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long further events are shown after one that may affect the condition. One read of the project covers them all.
 const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(20);
 
+/// What each container adds to the shortest pause between two reads, and the limit of that pause. Reading a thousand
+/// containers after each event would slow down the node that is starting them.
+const PAUSE_PER_CONTAINER: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// How many of the last log lines of a failed container are shown.
 const LAST_LINES: usize = 10;
 
@@ -167,7 +172,8 @@ impl<'a> ProjectWatcher<'a> {
                     return Err(CliError::Failed(text));
                 }
             }
-            self.wait_for_event(&mut events, &mut signals).await?;
+            let pause = (PAUSE_PER_CONTAINER * snapshot.containers.len() as u32).min(PAUSE_MAX);
+            self.wait_for_event(&mut events, &mut signals, Instant::now() + pause).await?;
         }
     }
 
@@ -210,13 +216,14 @@ impl<'a> ProjectWatcher<'a> {
     }
 
     /// Shows events until [`EVENT_BATCH_WINDOW`] after the first that may affect the condition, or until
-    /// [`POLL_INTERVAL`] has passed.
+    /// [`POLL_INTERVAL`] has passed, and at least until `earliest`.
     async fn wait_for_event(
         &mut self,
         events: &mut Events,
         signals: &mut ShutdownSignals,
+        earliest: Instant,
     ) -> Result<(), CliError> {
-        let pause = tokio::time::sleep(POLL_INTERVAL);
+        let pause = tokio::time::sleep_until(earliest.max(Instant::now() + POLL_INTERVAL));
         tokio::pin!(pause);
         loop {
             tokio::select! {
@@ -228,7 +235,7 @@ impl<'a> ProjectWatcher<'a> {
                     // The progress of a pull and the start of an operation (`ContainerDoing`) cause no early read.
                     if !matches!(event.kind, EventKind::ImageProgress | EventKind::ContainerDoing) {
                         let deadline = pause.deadline().min(Instant::now() + EVENT_BATCH_WINDOW);
-                        pause.as_mut().reset(deadline);
+                        pause.as_mut().reset(deadline.max(earliest));
                     }
                 }
                 () = &mut pause => return Ok(()),
