@@ -1,22 +1,16 @@
-//! The definition of the command line, which follows `docker compose`.
-//!
-//! The global options may stand before or after the command: [`command`] adds them to each command. A global option
-//! loses its short form where the command uses the same letter itself (`logs -f` follows, `run -p` publishes).
+//! The commands and their arguments, which follow `docker compose`.
 
 use std::path::PathBuf;
 
-use clap::{
-    Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind,
-    parser::ValueSource,
-};
+use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 use super::{
     cluster, completion,
     compose_options::ComposeOptions,
     context,
-    edition::Edition,
+    definition::Definition,
     globals::{Globals, globals_after_command},
-    help, manual, version,
+    manual, version,
 };
 use crate::{
     cluster::{doctor, drain, nodes, rebalance, tokens},
@@ -34,7 +28,7 @@ use crate::{
 /// Run Compose projects across your machines.
 #[derive(Debug, Parser)]
 #[command(name = "fizz", version, propagate_version = false, max_term_width = 100)]
-pub(super) struct Cli<D: Args> {
+pub(super) struct Cli {
     /// The global options.
     #[command(flatten)]
     pub(super) globals: Globals,
@@ -43,7 +37,7 @@ pub(super) struct Cli<D: Args> {
     pub(super) compose: ComposeOptions,
     /// The command.
     #[command(subcommand)]
-    pub(super) command: Command<D>,
+    pub(super) command: Command,
 }
 
 /// The headings of `fizz --help`, each with the names of its commands.
@@ -67,7 +61,7 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
 
 /// All commands. `D` is the type of the daemon's arguments, of which this module knows nothing.
 #[derive(Debug, Subcommand)]
-pub(super) enum Command<D: Args> {
+pub(super) enum Command {
     /// Create and start containers
     Up(up::UpArgs),
     /// Stop and remove containers and networks
@@ -210,7 +204,7 @@ pub(super) enum Command<D: Args> {
     #[command(flatten)]
     Monitoring(MonitoringCommand),
     /// Diagnose a node and suggest fixes
-    Doctor(Box<doctor::DoctorArgs<D>>),
+    Doctor(doctor::DoctorArgs),
     /// Manage contexts: named connections to local or remote daemons
     #[command(subcommand)]
     Context(context::ContextCommand),
@@ -233,9 +227,9 @@ pub(super) enum Command<D: Args> {
     #[command(hide = true)]
     DialStdio(context::DialStdioArgs),
     /// Run the Fizz daemon on this machine
-    Daemon(D),
+    Daemon,
     /// Clean up after a stopped daemon, before uninstalling Fizz
-    Reset(D),
+    Reset,
     /// Run a userspace WireGuard device (started by the daemon if the kernel has no WireGuard)
     #[command(hide = true)]
     WireguardDevice(WireguardDeviceArgs),
@@ -252,51 +246,12 @@ pub(super) struct WireguardDeviceArgs {
     pub(super) control: PathBuf,
 }
 
-/// The definition of the command line, with the global options added to each command.
-#[must_use]
-pub fn command<D: Args>() -> clap::Command {
-    command_of::<D>(Edition::Full)
-}
-
-pub(super) fn command_of<D: Args>(edition: Edition) -> clap::Command {
-    let root = help::describe(edition.adapt(Cli::<D>::command()), &GROUPS);
-    let globals: Vec<Arg> =
-        Globals::augment_args(clap::Command::new("globals")).get_arguments().cloned().collect();
-    root.mut_subcommands(|subcommand| {
-        if ["daemon", "reset"].contains(&subcommand.get_name()) {
-            subcommand
-        } else {
-            with_globals(subcommand, &globals)
-        }
-    })
-}
-
-fn with_globals(command: clap::Command, globals: &[Arg]) -> clap::Command {
-    let mut command = command.mut_subcommands(|subcommand| with_globals(subcommand, globals));
-    if command.has_subcommands() && !command.is_args_conflicts_with_subcommands_set() {
-        return command;
-    }
-    for global in globals {
-        let is_same_option = |other: &Arg| {
-            other.get_id() == global.get_id() || other.get_long() == global.get_long()
-        };
-        if command.get_arguments().any(is_same_option) {
-            continue;
-        }
-        let short = global.get_short();
-        let is_short_taken = command.get_arguments().any(|argument| argument.get_short() == short);
-        let arg = if is_short_taken { global.clone().short(None) } else { global.clone() };
-        command = command.arg(arg);
-    }
-    command
-}
-
 /// Passes `--dry-run` on to a command. Returns `false` for one that might change something and has no dry run.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "a command is refused unless it is known to be safe"
 )]
-fn pass_dry_run<D: Args>(command: &mut Command<D>) -> bool {
+fn pass_dry_run(command: &mut Command) -> bool {
     let option = match command {
         Command::Up(args) => &mut args.flags.dry_run,
         Command::Create(args) => &mut args.flags.dry_run,
@@ -329,7 +284,7 @@ fn pass_dry_run<D: Args>(command: &mut Command<D>) -> bool {
 }
 
 /// Builds the arguments from the parsed command line.
-pub(super) fn parse<D: Args>(matches: &ArgMatches) -> Result<Cli<D>, clap::Error> {
+pub(super) fn parse(matches: &ArgMatches, definition: Definition) -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
     if cli.compose.dry_run && !pass_dry_run(&mut cli.command) {
         let name = matches.subcommand_name().unwrap_or_default();
@@ -347,26 +302,15 @@ pub(super) fn parse<D: Args>(matches: &ArgMatches) -> Result<Cli<D>, clap::Error
     }
     cli.globals.merge(globals_after_command(innermost));
     if let Command::Doctor(doctor) = &mut cli.command {
-        doctor.options.daemon_settings = daemon_settings::<D>(innermost);
+        doctor.daemon_settings = definition.given_settings(innermost);
     }
     Ok(cli)
-}
-
-/// The options of the daemon's settings that the command line has, such as `--config`.
-fn daemon_settings<D: Args>(matches: &ArgMatches) -> Vec<String> {
-    let settings = D::augment_args(clap::Command::new("settings"));
-    let is_given = |arg: &&Arg| {
-        let id = arg.get_id().as_str();
-        let is_known = matches.try_contains_id(id).unwrap_or(false);
-        is_known && matches.value_source(id) == Some(ValueSource::CommandLine)
-    };
-    let names = settings.get_arguments().filter(is_given).filter_map(Arg::get_long);
-    names.map(|name| format!("--{name}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command;
 
     #[derive(Args, Debug)]
     struct DaemonArgs {
@@ -374,8 +318,14 @@ mod tests {
         config: Option<String>,
     }
 
-    fn parse_line(line: &str) -> Cli<DaemonArgs> {
-        parse(&command::<DaemonArgs>().get_matches_from(line.split_whitespace())).unwrap()
+    fn try_parse_line(line: &str) -> Result<Cli, clap::Error> {
+        let definition = Definition::with_daemon::<DaemonArgs>();
+        let arguments: Vec<_> = line.split_whitespace().map(Into::into).collect();
+        parse(&definition.parse(&arguments).unwrap(), definition)
+    }
+
+    fn parse_line(line: &str) -> Cli {
+        try_parse_line(line).unwrap()
     }
 
     #[test]
@@ -406,8 +356,7 @@ mod tests {
         for line in
             ["fizz --dry-run volume rm data", "fizz --dry-run run web", "fizz --dry-run reset"]
         {
-            let matches = command::<DaemonArgs>().get_matches_from(line.split(' '));
-            assert!(parse::<DaemonArgs>(&matches).is_err(), "{line}");
+            assert!(try_parse_line(line).is_err(), "{line}");
         }
     }
 
@@ -447,7 +396,7 @@ mod tests {
     fn doctor_gets_the_names_of_the_daemons_settings() {
         let settings_in = |line: &str| {
             let Command::Doctor(doctor) = parse_line(line).command else { panic!("not doctor") };
-            doctor.options.daemon_settings
+            doctor.daemon_settings
         };
         assert_eq!(settings_in("fizz doctor --config /x --strict"), ["--config"]);
         assert!(settings_in("fizz doctor --strict").is_empty());
@@ -455,8 +404,9 @@ mod tests {
 
     #[test]
     fn the_daemon_gets_its_own_arguments() {
-        let cli = parse_line("fizz daemon --config /x");
-        let Command::Daemon(daemon) = cli.command else { panic!("not daemon") };
+        let arguments = ["fizz", "daemon", "--config", "/x"].map(Into::into);
+        let action = crate::invoke::<DaemonArgs>(arguments, |_| panic!("not doctor"));
+        let crate::MainAction::Daemon(daemon) = action else { panic!("not daemon") };
         assert_eq!(daemon.config.as_deref(), Some("/x"));
     }
 }

@@ -77,7 +77,7 @@ pub(super) struct NamesArgs {
 
 /// `fizz completion`.
 pub(super) fn completion(invocation: &Invocation, args: &CompletionArgs) -> Result<(), CliError> {
-    invocation.output.bytes(script(&invocation.clap_command, args.shell).as_bytes())
+    invocation.output.bytes(script(&invocation.definition.build(), args.shell).as_bytes())
 }
 
 fn script(clap_command: &clap::Command, shell: Shell) -> String {
@@ -96,7 +96,9 @@ fn script(clap_command: &clap::Command, shell: Shell) -> String {
 
 /// `fizz complete-names`: the candidates for the last word, one per line. After any error there are none.
 pub(super) async fn names(invocation: &Invocation, args: NamesArgs) -> Result<(), CliError> {
-    let Some(cursor) = Cursor::find(&invocation.clap_command, args.words) else { return Ok(()) };
+    let Some(cursor) = Cursor::find(&invocation.definition.build(), args.words) else {
+        return Ok(());
+    };
     let client = cursor.globals.client(None);
     let names = tokio::time::timeout(NAMES_TIMEOUT, cursor.names(&client)).await;
     let names = names.unwrap_or_default();
@@ -261,7 +263,7 @@ async fn projects(client: &Client) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::command;
+    use crate::command;
 
     #[derive(Args, Debug)]
     struct DaemonArgs {}

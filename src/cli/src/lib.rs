@@ -7,6 +7,7 @@ mod compose_options;
 mod containers;
 mod context;
 mod data;
+mod definition;
 mod deployment;
 mod dry_run;
 mod edition;
@@ -30,11 +31,12 @@ mod version;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
-use args::Command;
-pub use args::command;
-use clap::error::ErrorKind;
+use args::{Cli, Command};
+use clap::{ArgMatches, error::ErrorKind};
 pub use cluster::doctor::Examine;
-use edition::Edition;
+use cluster::doctor::LocalExamination;
+use definition::Definition;
+pub use definition::command;
 use error::CliError;
 use futures_util::future::LocalBoxFuture;
 use globals::Globals;
@@ -69,95 +71,91 @@ pub fn invoke<D: clap::Args>(
     arguments: impl IntoIterator<Item = OsString>,
     examine: Examine<D>,
 ) -> MainAction<D> {
-    invoke_edition(Edition::Full, arguments.into_iter().collect(), examine)
+    let definition = Definition::with_daemon::<D>();
+    let (cli, matches) = match parse(definition, &Vec::from_iter(arguments)) {
+        Ok(parsed) => parsed,
+        Err(code) => return MainAction::Done(code),
+    };
+    let settings = || D::from_arg_matches(matches.subcommand().map_or(&matches, |(_, it)| it));
+    let refuse = |error| MainAction::Done(report(&error));
+    if let Command::Daemon = cli.command {
+        return settings().map_or_else(refuse, MainAction::Daemon);
+    }
+    if let Command::Reset = cli.command {
+        return settings().map_or_else(refuse, MainAction::Reset);
+    }
+    if let Command::WireguardDevice(args::WireguardDeviceArgs { name, control }) = cli.command {
+        return MainAction::WireguardDevice { name, control };
+    }
+    let examination = async { examine(settings().map_err(|error| error.to_string())?).await };
+    MainAction::Done(run(definition, cli, Box::pin(examination)))
 }
 
 /// Runs the command line of a binary without the daemon and the lab, as on macOS and Windows.
 #[must_use]
 pub fn run_client() -> ExitCode {
-    #[derive(clap::Args)]
-    struct NoSettings {}
-
-    let examine: Examine<NoSettings> = |_| {
-        let message = "this binary is only a client, so it can't check this machine; select a node with `--context`";
-        Box::pin(std::future::ready(Err(message.to_owned())))
-    };
-    let run = move || match invoke_edition(Edition::Client, std::env::args_os().collect(), examine)
-    {
-        MainAction::Done(code) => code,
-        // `invoke_edition` has refused these.
-        MainAction::Daemon(_) | MainAction::Reset(_) | MainAction::WireguardDevice { .. } => {
-            ExitCode::FAILURE
+    let main = || match parse(Definition::CLIENT, &Vec::from_iter(std::env::args_os())) {
+        Ok((cli, _)) => {
+            let message = "this binary is only a client, so it can't check this machine; select a node with `--context`";
+            run(Definition::CLIENT, cli, Box::pin(std::future::ready(Err(message.to_owned()))))
         }
+        Err(code) => code,
     };
-    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run);
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(main);
     thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::FAILURE)
 }
 
-fn invoke_edition<D: clap::Args>(
-    edition: Edition,
-    arguments: Vec<OsString>,
-    examine: Examine<D>,
-) -> MainAction<D> {
-    let clap_command = args::command_of::<D>(edition);
-    let matches = clap_command.clone().try_get_matches_from(&arguments);
-    let cli = match matches
-        .and_then(|matches| edition.check(&matches).and_then(|()| args::parse::<D>(&matches)))
-    {
-        Ok(cli) => cli,
-        Err(error)
-            if error.kind() == ErrorKind::DisplayHelp
-                && manual::show_page(&clap_command, &arguments) =>
-        {
-            return MainAction::Done(ExitCode::SUCCESS);
+/// Parses the command line. Prints the help or an error instead, and then returns the exit status.
+fn parse(definition: Definition, arguments: &[OsString]) -> Result<(Cli, ArgMatches), ExitCode> {
+    let matches = definition.parse(arguments);
+    matches.and_then(|matches| Ok((args::parse(&matches, definition)?, matches))).map_err(|error| {
+        let root = definition.build();
+        if error.kind() == ErrorKind::DisplayHelp && manual::show_page(&root, arguments) {
+            return ExitCode::SUCCESS;
         }
-        Err(error) => {
-            let error = option_names::with_typed_names(error, &clap_command, &arguments);
-            // clap reports help as an error, too. If printing fails, there is no way to report that.
-            drop(error.print());
-            return MainAction::Done(ExitCode::from(u8::from(error.use_stderr())));
-        }
-    };
-    if let Command::Daemon(daemon) = cli.command {
-        return MainAction::Daemon(daemon);
-    }
-    if let Command::Reset(daemon) = cli.command {
-        return MainAction::Reset(daemon);
-    }
-    if let Command::WireguardDevice(args::WireguardDeviceArgs { name, control }) = cli.command {
-        return MainAction::WireguardDevice { name, control };
-    }
+        report(&option_names::with_typed_names(error, &root, arguments))
+    })
+}
+
+/// Prints an error of clap, which may also be the help.
+fn report(error: &clap::Error) -> ExitCode {
+    // If printing fails, there is no way to report that.
+    drop(error.print());
+    ExitCode::from(u8::from(error.use_stderr()))
+}
+
+/// Runs a command of a client, and prints its error.
+fn run(definition: Definition, cli: Cli, examination: LocalExamination<'_>) -> ExitCode {
     let globals = cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
     cli.compose.warnings().for_each(|warning| output.warn(warning));
-    let status = match run_command((edition, clap_command), globals, output, cli.command, examine) {
+    let status = match run_command(definition, globals, output, cli.command, examination) {
         Ok(()) => 0,
         Err(error) => {
             output.error(&error);
             error::exit_status(&error)
         }
     };
-    MainAction::Done(ExitCode::from(status))
+    ExitCode::from(status)
 }
 
 /// Runs a command on a new async runtime.
-fn run_command<D: clap::Args>(
-    (edition, clap_command): (Edition, clap::Command),
+fn run_command(
+    definition: Definition,
     globals: Globals,
     output: Output,
-    command: Command<D>,
-    examine: Examine<D>,
+    command: Command,
+    examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
     let client = globals.client(Some(output.notifier()));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let mut invocation =
-        Invocation { globals, output, client, edition, clap_command, remote: None };
+    let mut invocation = Invocation { globals, output, client, definition, remote: None };
     let result = runtime.block_on(async {
         invocation.fetch_remote_project().await?;
-        let result = dispatch(&invocation, command, examine).await;
+        let result = dispatch(&invocation, command, examination).await;
         match result {
             // The daemon closes the connections of a token that has become invalid. The refusal explains that.
             Err(error) if error.may_be_lost_connection() => {
@@ -172,10 +170,10 @@ fn run_command<D: clap::Args>(
 }
 
 #[expect(clippy::too_many_lines, reason = "one line for each command")]
-async fn dispatch<D: clap::Args>(
+async fn dispatch(
     invocation: &Invocation,
-    command: Command<D>,
-    examine: Examine<D>,
+    command: Command,
+    examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
     // One future of all commands would be as large as the largest, and slow to compile.
     let work: LocalBoxFuture<'_, Result<(), CliError>> = match command {
@@ -241,7 +239,7 @@ async fn dispatch<D: clap::Args>(
         Command::Uncordon(args) => Box::pin(cluster::drain::uncordon(invocation, args)),
         Command::Rebalance(args) => Box::pin(cluster::rebalance::rebalance(invocation, args)),
         Command::Monitoring(command) => Box::pin(monitoring::run(invocation, command)),
-        Command::Doctor(args) => Box::pin(cluster::doctor::doctor(invocation, *args, examine)),
+        Command::Doctor(args) => Box::pin(cluster::doctor::doctor(invocation, args, examination)),
         #[cfg(target_os = "linux")]
         Command::Lab(command) => Box::pin(lab::lab(invocation, command)),
         Command::Version(args) => Box::pin(version::version(invocation, args)),
@@ -250,7 +248,7 @@ async fn dispatch<D: clap::Args>(
         Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
         Command::DialStdio(args) => Box::pin(context::dial_stdio(args)),
         // `invoke` has returned these to its caller.
-        Command::Daemon(_) | Command::Reset(_) | Command::WireguardDevice(_) => return Ok(()),
+        Command::Daemon | Command::Reset | Command::WireguardDevice(_) => return Ok(()),
     };
     work.await
 }

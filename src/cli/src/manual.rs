@@ -23,7 +23,7 @@ pub(super) struct ManArgs {
 pub(super) fn man(invocation: &Invocation, args: &ManArgs) -> Result<(), CliError> {
     let failed = || CliError::io(format!("can't write man pages to {}", args.directory.display()));
     std::fs::create_dir_all(&args.directory).map_err(failed())?;
-    clap_mangen::generate_to(invocation.clap_command.clone(), &args.directory).map_err(failed())
+    clap_mangen::generate_to(invocation.definition.build(), &args.directory).map_err(failed())
 }
 
 /// For `fizz help COMMAND` on a terminal: shows the command's man page with `man`, and returns whether that succeeded.
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn commands_and_their_subcommands_have_pages() {
-        let clap_command = crate::args::command::<DaemonArgs>();
+        let clap_command = crate::command::<DaemonArgs>();
         let page = |names: &[&str]| {
             let names: Vec<OsString> = names.iter().map(OsString::from).collect();
             render_page(&clap_command, &names).map(|page| String::from_utf8(page).unwrap())

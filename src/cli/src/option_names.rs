@@ -43,7 +43,7 @@ fn typed_alias(arg: &Arg, option: &str, typed_words: &[&str]) -> Option<String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::command;
+    use crate::command;
 
     #[derive(clap::Args, Debug)]
     struct NoSettings {}

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use clap::Args;
 use fizz_client::Route;
 use fizz_wire::{Check, CheckState, Examination, Examiner, Finding, Node};
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 
 use crate::{
     error::CliError,
@@ -18,6 +18,9 @@ use crate::{
 
 /// Examines this machine without a daemon. The argument has the settings that the daemon would use.
 pub type Examine<D> = fn(D) -> BoxFuture<'static, Result<Examination, String>>;
+
+/// The examination of this machine, which begins when it is awaited.
+pub(crate) type LocalExamination<'a> = LocalBoxFuture<'a, Result<Examination, String>>;
 
 /// The width of the column with the state.
 const STATE_CHARS: usize = 13;
@@ -30,16 +33,7 @@ const INDENT: &str = "             ";
 
 /// `fizz doctor`.
 #[derive(Args, Debug)]
-pub(crate) struct DoctorArgs<D: Args> {
-    #[command(flatten)]
-    pub(crate) options: DoctorOptions,
-    #[command(flatten, next_help_heading = "Daemon settings (used when no daemon is running)")]
-    settings: D,
-}
-
-/// The options of `doctor` itself.
-#[derive(Args, Debug)]
-pub(crate) struct DoctorOptions {
+pub(crate) struct DoctorArgs {
     /// The options of the daemon's settings that the command line has.
     #[arg(skip)]
     pub(crate) daemon_settings: Vec<String>,
@@ -60,18 +54,17 @@ pub(crate) struct DoctorOptions {
 }
 
 /// `fizz doctor`: exits with 1 when something failed.
-pub(crate) async fn doctor<D: Args>(
+pub(crate) async fn doctor(
     invocation: &Invocation,
-    args: DoctorArgs<D>,
-    examine: Examine<D>,
+    options: DoctorArgs,
+    local_examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
-    let options = args.options;
     let output = &invocation.output;
     let (examinations, warnings) = match (&options.node, options.all) {
         (Some(node), _) => (vec![examine_node(invocation, node).await?], vec![]),
         (None, true) => examine_all(invocation).await?,
         (None, false) => {
-            (vec![examine_local(invocation, options.local, args.settings, examine).await?], vec![])
+            (vec![examine_local(invocation, options.local, local_examination).await?], vec![])
         }
     };
     if !options.daemon_settings.is_empty()
@@ -104,11 +97,10 @@ pub(crate) async fn doctor<D: Args>(
 }
 
 /// Examines this machine. The daemon does so if it runs, as it can check more than this command.
-async fn examine_local<D: Args>(
+async fn examine_local(
     invocation: &Invocation,
     local: bool,
-    settings: D,
-    examine: Examine<D>,
+    local_examination: LocalExamination<'_>,
 ) -> Result<Examination, CliError> {
     if !local {
         match invocation.client.get(&Route::new(&["doctor"])).await {
@@ -122,7 +114,7 @@ async fn examine_local<D: Args>(
             }
         }
     }
-    examine(settings).await.map_err(CliError::Failed)
+    local_examination.await.map_err(CliError::Failed)
 }
 
 async fn examine_node(invocation: &Invocation, node: &str) -> Result<Examination, CliError> {

@@ -269,7 +269,9 @@ impl Adder<'_> {
             (None, None, Some(_)) => {
                 software::from_cluster(&invocation.client, architecture).await?
             }
-            (None, None, None) => software::from_this_binary(invocation.edition, architecture)?,
+            (None, None, None) => {
+                software::from_this_binary(invocation.definition.edition, architecture)?
+            }
         };
         Ok((facts, files))
     }
