@@ -154,7 +154,6 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
             store.work_queue.enqueue_all();
         }
         Event::ContainerObserved(container, _)
-        | Event::OperationProgressed(container, _)
         | Event::OperationFinished(container, ..)
         | Event::HealthChecked(container, _)
         | Event::Requested(
@@ -167,6 +166,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         }
         Event::TornDown(project, _) => store.work_queue.enqueue(project),
         Event::Requested(..)
+        | Event::OperationProgressed(..)
         | Event::NodeInventory(_)
         | Event::DataReported(_)
         | Event::Datagram(..)

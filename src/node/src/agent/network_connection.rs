@@ -50,13 +50,12 @@ impl ContainerAgent {
                 && local_container.alive
                 && !local_container.is_busy(now.monotonic)
         };
-        let detached = store.containers.of_services(project, services).filter(|container| {
+        let own = store.containers.of_services(project, services).filter(|it| it.node == store.me);
+        let detached = own.filter(|container| {
             let service = store.state.services().get(&container.service);
             let is_wanted =
                 service.is_some_and(|service| service.desired_state == DesiredState::Run);
-            container.node == store.me
-                && is_wanted
-                && self.containers.get(&container.id).is_some_and(may_reconnect)
+            is_wanted && self.containers.get(&container.id).is_some_and(may_reconnect)
         });
         let detached: Vec<ContainerId> = detached.map(|container| container.id).collect();
         for id in detached {

@@ -218,7 +218,8 @@ impl ContainerAgent {
         services: &BTreeSet<ServiceName>,
         now: Now,
     ) {
-        let outdated = store.containers.of_services(project, services).filter(|container| {
+        let own = store.containers.of_services(project, services).filter(|it| it.node == store.me);
+        let outdated = own.filter(|container| {
             let service = store.state.services().get(&container.service);
             let is_starting =
                 container.state == ContainerState::Running && container.has_health_check;
@@ -231,8 +232,7 @@ impl ContainerAgent {
                     && local_container.operation.is_none()
                     && has_verdict(local_container)
             };
-            container.node == store.me
-                && service.is_some_and(|service| !container.has_handled_start_requests(service))
+            service.is_some_and(|service| !container.has_handled_start_requests(service))
                 && container.state.is_up()
                 && !container.stopped_on_request
                 && self.containers.get(&container.id).is_some_and(is_running)

@@ -1,6 +1,8 @@
 //! Whether a node has reported its containers since its last start or failure. Until then, the records of its
 //! containers in the replicated state may still say that they run.
 
+use std::collections::BTreeSet;
+
 use fizz_model::{Millis, MonotonicTime, NodeId, ProjectName};
 
 use crate::{Now, store::Store};
@@ -27,7 +29,9 @@ pub(crate) fn next_node_report_deadline(
     project: &ProjectName,
     now: Now,
 ) -> Option<MonotonicTime> {
-    let mut nodes = store.containers.of_project(project).map(|container| container.node);
+    let mut seen = BTreeSet::new();
+    let nodes = store.containers.of_project(project).map(|container| container.node);
+    let mut nodes = nodes.filter(|node| seen.insert(*node));
     let is_incomplete =
         nodes.any(|node| store.cluster.is_alive(node) && !has_synced(store, node, now.monotonic));
     is_incomplete.then(|| now.monotonic + CHECK_INTERVAL)

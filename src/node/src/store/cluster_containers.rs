@@ -19,11 +19,13 @@ use crate::Placements;
 /// `None` without a container.
 type NodeClaim = Option<(NodeId, Arc<ResourceClaim>)>;
 
+type Records = BTreeMap<ContainerId, Arc<ContainerRecord>>;
+
 /// The containers of the whole cluster.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterContainers {
     tracked: BTreeMap<ContainerId, TrackedContainer>,
-    by_project: BTreeMap<ProjectName, BTreeMap<ServiceName, BTreeSet<ContainerId>>>,
+    by_project: BTreeMap<ProjectName, BTreeMap<ServiceName, Records>>,
     by_name: BTreeSet<(ContainerName, ContainerId)>,
     usage: Usage,
     /// The resource claims that containers have made or released since they were last taken.
@@ -83,7 +85,7 @@ impl ClusterContainers {
             let tracked = TrackedContainer { record: record.clone(), state_since, resource_claim };
             self.usage.add(record.node, tracked.as_placed());
             self.tracked.insert(id, tracked);
-            self.add_to_service(id, &record.service);
+            self.add_to_service(id, record);
             self.by_name.insert((record.name.clone(), id));
         }
         before.map(|tracked| tracked.record)
@@ -124,17 +126,18 @@ impl ClusterContainers {
         claims
     }
 
-    fn add_to_service(&mut self, id: ContainerId, key: &ServiceKey) {
+    fn add_to_service(&mut self, id: ContainerId, record: &Arc<ContainerRecord>) {
+        let key = &record.service;
         let services = self.by_project.entry(key.project.clone()).or_default();
-        services.entry(key.service.clone()).or_default().insert(id);
+        services.entry(key.service.clone()).or_default().insert(id, Arc::clone(record));
     }
 
     fn remove_from_service(&mut self, record: &ContainerRecord) {
         let ServiceKey { project, service } = &record.service;
         let Some(services) = self.by_project.get_mut(project) else { return };
-        if let Some(ids) = services.get_mut(service) {
-            ids.remove(&record.id);
-            if ids.is_empty() {
+        if let Some(records) = services.get_mut(service) {
+            records.remove(&record.id);
+            if records.is_empty() {
                 services.remove(service);
             }
         }
@@ -149,7 +152,7 @@ impl ClusterContainers {
         project: &ProjectName,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
         let services = self.by_project.get(project).into_iter().flatten();
-        services.flat_map(|(_, ids)| ids).filter_map(|id| Some(&self.tracked.get(id)?.record))
+        services.flat_map(|(_, records)| records.values())
     }
 
     /// The containers of some services of a project.
@@ -158,9 +161,11 @@ impl ClusterContainers {
         project: &ProjectName,
         services: &'a BTreeSet<ServiceName>,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
-        let ids_by_service = self.by_project.get(project);
-        let ids = services.iter().filter_map(move |service| ids_by_service?.get(service)).flatten();
-        ids.filter_map(|id| Some(&self.tracked.get(id)?.record))
+        let by_service = self.by_project.get(project);
+        services
+            .iter()
+            .filter_map(move |service| by_service?.get(service))
+            .flat_map(Records::values)
     }
 
     /// The number of a service's containers.
@@ -168,7 +173,7 @@ impl ClusterContainers {
         self.by_project
             .get(project)
             .and_then(|services| services.get(service))
-            .map_or(0, BTreeSet::len)
+            .map_or(0, Records::len)
     }
 
     /// The containers of a service, including those of `fizz run`.
@@ -177,8 +182,7 @@ impl ClusterContainers {
         key: &ServiceKey,
     ) -> impl Iterator<Item = &'a Arc<ContainerRecord>> {
         let services = self.by_project.get(&key.project);
-        let ids = services.and_then(|service| service.get(&key.service)).into_iter().flatten();
-        ids.filter_map(|id| Some(&self.tracked.get(id)?.record))
+        services.and_then(|service| service.get(&key.service)).into_iter().flat_map(Records::values)
     }
 
     /// The containers with a name, on all nodes.
