@@ -41,6 +41,8 @@ struct Shared {
     has_queued: Notify,
     /// Changes when entries of this node were written.
     written: watch::Sender<()>,
+    /// The same, unless they were only samples.
+    written_besides_samples: watch::Sender<()>,
     /// A disk that hangs blocks only the thread that holds this lock.
     database: Arc<tokio::sync::Mutex<Database>>,
     readers: Arc<Semaphore>,
@@ -71,6 +73,7 @@ impl History {
             queue: Mutex::default(),
             has_queued: Notify::new(),
             written: watch::Sender::new(()),
+            written_besides_samples: watch::Sender::new(()),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             failure: Mutex::default(),
         }))
@@ -96,7 +99,12 @@ impl History {
             }
             let result = entries::append(database, shared.me, &entries, now);
             match result {
-                Ok(()) => shared.written.send_replace(()),
+                Ok(()) => {
+                    shared.written.send_replace(());
+                    if entries.iter().any(|entry| entry.kind != Kind::Sample) {
+                        shared.written_besides_samples.send_replace(());
+                    }
+                }
                 Err(_) => {
                     let mut queue = lock(&shared.queue);
                     queue.entries.splice(..0, entries);
@@ -114,6 +122,13 @@ impl History {
     #[must_use]
     pub fn written(&self) -> watch::Receiver<()> {
         self.0.written.subscribe()
+    }
+
+    /// The same, but not for samples, which even a node at rest writes all the time.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn written_besides_samples(&self) -> watch::Receiver<()> {
+        self.0.written_besides_samples.subscribe()
     }
 
     /// What is wrong with the history, and what to do about it. This may wait for the disk.

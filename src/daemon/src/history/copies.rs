@@ -23,6 +23,12 @@ const KINDS: [&[Kind]; 2] = [&[Kind::Audit, Kind::Exit, Kind::Event, Kind::Sampl
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// How long samples wait for a round. A handshake for each would be the largest cost of a node at rest.
+const SAMPLES_DELAY: Duration = Duration::from_secs(30);
+
+/// The delay before a round that has failed is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(
@@ -31,10 +37,11 @@ pub(crate) async fn run(
     cluster: Arc<impl Cluster>,
 ) {
     let send = |node, kinds, cursor| send_all(&history, &*cluster, node, kinds, cursor);
-    send_rounds(history.written(), views, |view| holders(view), send).await;
+    send_rounds(history.written_besides_samples(), views, |view| holders(view), send).await;
 }
 
-/// Calls `send` after each write. Each holder has its own rounds, so that one that hangs does not delay the other.
+/// Calls `send` after each write, and periodically. Each holder has its own rounds, so that one that hangs does not delay
+/// the other.
 async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
     written: watch::Receiver<()>,
     view: watch::Receiver<View>,
@@ -48,8 +55,11 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
         async move {
             let holder = |view: &View| holders(view).get(rank).copied();
             let mut last = None;
-            // Samples cause a round every ten seconds, which also repeats what has failed.
-            while written.changed().await.is_ok() {
+            loop {
+                let delay = if last.is_some() { SAMPLES_DELAY } else { RETRY_DELAY };
+                if let Ok(Err(_)) = timeout(delay, written.changed()).await {
+                    return;
+                }
                 // A holder that was unreachable may have lost entries, so its cursor is forgotten.
                 let previous = last.take();
                 let Some(node) = holder(&view.borrow()) else { continue };
@@ -168,6 +178,22 @@ mod tests {
     async fn a_new_holder_does_not_wait_for_the_round_of_the_old_one() {
         let rounds = rounds(BATCH_TIMEOUT, SECOND * 7 / 4).await;
         assert!(rounds.contains(&(1_750, 2, KINDS[0].len())), "{rounds:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn samples_and_failed_rounds_need_no_other_write() {
+        let written = watch::Sender::new(());
+        let view = watch::Sender::new(vec![NodeId(1)]);
+        let start = Instant::now();
+        let seconds = RefCell::new(vec![]);
+        let send = |_, _, _| {
+            seconds.borrow_mut().push(start.elapsed().as_secs());
+            let fails = seconds.borrow().len() == 2;
+            async move { if fails { Err(String::new()) } else { Ok(CopyCursor::new()) } }
+        };
+        let rounds = send_rounds(written.subscribe(), view.subscribe(), Vec::clone, send);
+        timeout(90 * SECOND, rounds).await.unwrap_err();
+        assert_eq!(seconds.into_inner(), [10, 40, 51, 81]);
     }
 
     #[tokio::test(start_paused = true)]
