@@ -13,6 +13,7 @@ mod copies;
 mod daemon;
 mod dns;
 mod doctor;
+mod firewall;
 mod harness;
 mod ingress;
 mod lab;

@@ -41,12 +41,11 @@ pub(super) async fn list(
     states: StateFlags,
 ) -> io::Result<Vec<InetResponseHeader>> {
     let mut sockets = vec![];
-    for (family, any_socket) in [(AF_INET, SocketId::new_v4()), (AF_INET6, SocketId::new_v6())] {
-        let dump = vec![request(family, protocol, states.clone(), any_socket)];
-        for message in exchange(namespace, NETLINK_SOCK_DIAG, RequestKind::Dump, dump).await? {
-            if let SockDiagMessage::InetResponse(socket) = message {
-                sockets.push(socket.header);
-            }
+    let families = [(AF_INET, SocketId::new_v4()), (AF_INET6, SocketId::new_v6())];
+    let dumps = families.map(|(family, any)| request(family, protocol, states.clone(), any));
+    for message in exchange(namespace, NETLINK_SOCK_DIAG, RequestKind::Dump, dumps.into()).await? {
+        if let SockDiagMessage::InetResponse(socket) = message {
+            sockets.push(socket.header);
         }
     }
     Ok(sockets)

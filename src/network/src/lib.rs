@@ -6,6 +6,8 @@
 
 pub mod udp_flows;
 mod address_marks;
+#[doc(hidden)]
+pub mod changes;
 mod diag;
 pub mod dns;
 pub mod echo;

@@ -8,7 +8,10 @@ use std::{
     fs::{self, File},
     io,
     net::SocketAddr,
-    os::fd::{AsRawFd, RawFd},
+    os::{
+        fd::{AsRawFd, RawFd},
+        unix::fs::MetadataExt,
+    },
     path::{Path, PathBuf},
     thread,
 };
@@ -30,6 +33,9 @@ use super::error::{LinkError, NetworkError};
 
 /// The directory of the named namespaces (ip-netns(8)).
 const NAMED_DIR: &str = "/run/netns";
+
+/// The namespace of the thread that opens this path.
+const CURRENT: &str = "/proc/thread-self/ns/net";
 
 /// The type of the file system that namespaces' files are on (`NSFS_MAGIC` of linux/magic.h).
 const NSFS_MAGIC: FsType = FsType(0x6e73_6673);
@@ -65,8 +71,7 @@ impl Namespace {
             }
             File::create(&path)?;
             unshare(CloneFlags::CLONE_NEWNET)?;
-            let current = Some("/proc/thread-self/ns/net");
-            Ok(mount(current, &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+            Ok(mount(Some(CURRENT), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
         });
         created.map_err(|error| NetworkError::Refused { operation, error })?;
         Ok(path)
@@ -89,7 +94,7 @@ impl Namespace {
 
     /// The namespace of this thread.
     pub fn current() -> Result<Self, NetworkError> {
-        Self::open(Path::new("/proc/thread-self/ns/net"))
+        Self::open(Path::new(CURRENT))
     }
 
     /// Opens a TCP connection from this namespace.
@@ -102,11 +107,20 @@ impl Namespace {
         self.0.as_raw_fd()
     }
 
-    /// Runs a function on a temporary thread in this namespace, and returns its result.
+    /// Whether this thread is known to be in this namespace.
+    fn is_current(&self) -> bool {
+        let files = self.0.metadata().ok().zip(fs::metadata(CURRENT).ok());
+        files.is_some_and(|(own, current)| own.dev() == current.dev() && own.ino() == current.ino())
+    }
+
+    /// Runs a function in this namespace, and returns its result.
     pub(super) fn run<T: Send>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<T> {
+        if self.is_current() {
+            return work();
+        }
         let reactor = runtime::Handle::current();
         on_new_thread(|| {
             setns(&self.0, CloneFlags::CLONE_NEWNET)?;

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use fizz_cluster::{
     state::IpAllocation,
     topology::{AddressLayout, Mesh, RESOLVER, TopologyView, gateway},
 };
+use fizz_io::lock;
 use fizz_model::ContainerId;
 use fizz_network::{Gateway, Namespace, NetworkError, VethPair};
 use fizz_node::NodeView;
@@ -118,7 +119,7 @@ impl Attachments {
         let netns_cookie = namespace.cookie().map_err(|error| error.to_string())?;
         let attachment =
             Attachment { container, namespace: namespace_path.to_owned(), netns_cookie };
-        self.attached.lock().unwrap_or_else(PoisonError::into_inner).insert(address, attachment);
+        lock(&self.attached).insert(address, attachment);
         self.has_attached.notify_one();
         Ok(())
     }
@@ -134,7 +135,7 @@ impl Attachments {
         &self,
         view: &watch::Receiver<Arc<NodeView>>,
     ) -> (Arc<NodeView>, BTreeMap<Ipv4Addr, Attachment>) {
-        let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attachments = lock(&self.attached);
         // This view has all of them, as a container is attached after its address is in the replicated state.
         let view = view.borrow().clone();
         let is_allocated =
@@ -148,7 +149,7 @@ impl Attachments {
     /// Only the eBPF programs use them. A kernel that does not support the programs has no cookies.
     pub(super) fn netns_cookies(&self, topology: &TopologyView<'_>) -> BTreeMap<Ipv4Addr, u64> {
         let current: BTreeSet<&Ipv4Addr> = topology.addresses().values().collect();
-        let mut attachments = self.attached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attachments = lock(&self.attached);
         attachments.retain(|address, _| current.contains(address));
         attachments
             .iter()

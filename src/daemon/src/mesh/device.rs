@@ -3,13 +3,14 @@
 use std::{
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use fizz_cluster::{
     gossip::Epoch,
     topology::{MTU_BYTES_MIN, Mesh, WIREGUARD_BYTES},
 };
+use fizz_io::lock;
 use fizz_model::PublicKey;
 use fizz_network::{
     Namespace, NetworkError, host,
@@ -105,7 +106,7 @@ impl MeshDevice {
         match new_key {
             Ok(Ok(key)) => {
                 info!(epoch = %key_epoch, "rotated the mesh device's key");
-                *self.key.lock().unwrap_or_else(PoisonError::into_inner) = key;
+                *lock(&self.key) = key;
                 return true;
             }
             Ok(Err(error)) => warn!(%error, "can't rotate the mesh device's key"),
@@ -144,7 +145,7 @@ impl MeshDevice {
     }
 
     fn key(&self) -> MeshKey {
-        self.key.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.key).clone()
     }
 
     fn desired<'a>(&self, mesh: &'a Mesh, secret: &'a SecretKey) -> DesiredDevice<'a> {

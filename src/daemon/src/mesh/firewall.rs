@@ -9,7 +9,7 @@ use std::{
 use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
 use fizz_model::{ServiceKey, spec::Protocol};
 use fizz_network::{
-    firewall::{self, FirewallError, Forwarding, ImportRule, Rules},
+    firewall::{self, FirewallError, Forwarding, ImportRule, Rules, Table},
     host::{self, HostLink},
 };
 use fizz_node::NodeView;
@@ -24,6 +24,8 @@ pub(crate) type ImportPorts = BTreeMap<ServiceKey, Option<BTreeSet<u16>>>;
 #[derive(Default)]
 pub(super) struct FirewallTables {
     rules: Option<Rules>,
+    /// What the kernel has, unless a change has failed or another program has changed the ruleset.
+    loaded: Option<Table>,
     /// The floating addresses that are being handed over.
     deferred: Vec<IpAddr>,
     /// The generation of the whole ruleset at the last check of other firewalls.
@@ -46,11 +48,18 @@ impl FirewallTables {
         if self.rules.is_none() {
             forwarding.restrict().await?;
         }
-        firewall::apply_and_defer(&rules, &deferred).await?;
+        let table = rules.table(&deferred);
+        if is_unchanged && self.loaded.as_ref() == Some(&table) {
+            self.rules = Some(rules);
+            return Ok(());
+        }
+        firewall::load(&table, self.loaded.take().filter(|_| is_unchanged).as_ref()).await?;
+        self.loaded = Some(table);
         self.rules = Some(rules);
         self.deferred = deferred;
         if is_unchanged {
-            self.generation = firewall::generation().ok();
+            // Any further change is that of another program.
+            self.generation = self.generation.map(|generation| generation.wrapping_add(1));
         }
         self.check_ruleset().await;
         Ok(())
@@ -70,6 +79,7 @@ impl FirewallTables {
             return false;
         }
         self.generation = generation;
+        self.loaded = None;
         if matches!(firewall::table_exists(), Ok(false)) {
             warn!("the firewall tables were removed; restoring them");
             self.rules = None;

@@ -16,6 +16,7 @@ use fizz_cluster::{
 use fizz_model::{NodeId, spec::Protocol};
 use fizz_network::{
     Namespace, NetworkError,
+    changes::Interfaces,
     host::{self, HostLink},
     ingress::{
         AttachPoint, BackendHealth, BackendStats, DesiredIngress, FailedBackend, Ingress,
@@ -156,7 +157,7 @@ impl IngressPrograms {
         view: &NodeView,
         topology: &TopologyView<'_>,
         mut pools: BTreeMap<PublishedPort, Pool>,
-        links: &[HostLink],
+        Interfaces { links, addresses }: &Interfaces,
     ) -> Result<(), IngressProgramsError> {
         let Some(programs) = &mut self.programs else { return Ok(()) };
         pools.retain(|_, pool| !needs_firewall(view, pool));
@@ -164,6 +165,8 @@ impl IngressPrograms {
             links.iter().map(|link| (link.name.as_str(), link.index)).collect();
         let index_of = |name: &str| indexes.get(name).copied();
         let containers = topology.addresses().iter();
+        let containers =
+            containers.filter(|(_, address)| topology.is_in_blocks_of(view.me, **address));
         let container_links: BTreeMap<Ipv4Addr, u32> = containers
             .filter_map(|(id, address)| Some((*address, index_of(&container_link(*id))?)))
             .collect();
@@ -177,7 +180,9 @@ impl IngressPrograms {
             host_netns_cookie: self.host_netns_cookie,
             mesh: (index_of(MESH).unwrap_or(0), mtu),
             gateways: topology.gateways().clone(),
-            local_addresses: host::all_addresses()
+            local_addresses: addresses
+                .iter()
+                .copied()
                 .filter(|address| !address.is_loopback())
                 .chain(floating_addresses)
                 .collect(),

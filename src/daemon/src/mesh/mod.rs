@@ -23,7 +23,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -33,10 +33,11 @@ use fizz_cluster::{
     state::ClusterState,
     topology::{AddressLayout, Isolation, Mesh, TopologyView, zone::AddressOrder},
 };
-use fizz_io::tick;
+use fizz_io::{lock, tick};
 use fizz_model::{ClusterId, ContainerId, NodeId};
 use fizz_network::{
     Namespace, NetworkError,
+    changes::{InterfaceCache, RulesetChanges},
     firewall::Forwarding,
     host,
     wireguard::{self, PeerStatus},
@@ -78,9 +79,12 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The interval of a full resync, which reverts changes by other programs.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The interval of checking the firewall. Without this node's tables there is no isolation, and another firewall that
-/// was just started drops the mesh's packets.
+/// The shortest time between two checks of the firewall, which follow changes of the ruleset. Without this node's tables
+/// there is no isolation, and another firewall that was just started drops the mesh's packets.
 const FIREWALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay before a configuration that has failed is applied again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Configures this node's network for the mesh. Cheap to clone.
 #[derive(Clone)]
@@ -257,8 +261,9 @@ impl MeshController {
         let mut has_loaded_programs = false;
         let mut underlay = UnderlayWatch::new(&self.0.host, self.0.settings.clone(), self.0.plan);
         let mut import_ports = self.0.import_ports.subscribe();
-        let (mut resync, mut firewall_check) =
-            (new_interval(RESYNC_INTERVAL), new_interval(FIREWALL_CHECK_INTERVAL));
+        let mut resync = new_interval(RESYNC_INTERVAL);
+        let mut firewall_check = new_interval(FIREWALL_CHECK_INTERVAL);
+        let ruleset = RulesetChanges::subscribe();
         loop {
             let run = activity.begin_run();
             let view = views.borrow_and_update().clone();
@@ -266,18 +271,8 @@ impl MeshController {
                 (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
             }
             let start = Instant::now();
-            match self.apply(&view, &mut applied, &mut dns).await {
-                Ok(()) => applied.last_error = None,
-                Err(error) => {
-                    applied.inputs = None;
-                    let error = error.to_string();
-                    // Logged once, not for each attempt.
-                    if applied.last_error.as_ref() != Some(&error) {
-                        error!(%error, "can't configure the mesh; retrying");
-                    }
-                    applied.last_error = Some(error);
-                }
-            }
+            let result = self.apply(&view, &mut applied, &mut dns).await;
+            applied.note_result(result);
             let cooldown = Cooldown::after(start);
             if !has_loaded_programs {
                 *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
@@ -306,7 +301,8 @@ impl MeshController {
                 // The configuration depends on the host's addresses.
                 () = underlay.addresses_changed() => (applied.inputs, applied.next_underlay_check) = (None, None),
                 Ok(()) = import_ports.changed() => applied.inputs = None,
-                _ = firewall_check.tick() => if applied.firewall.check_ruleset().await {
+                () = tokio::time::sleep(RETRY_DELAY), if applied.inputs.is_none() => {}
+                () = ruleset.next(firewall_check.tick()) => if applied.firewall.check_ruleset().await {
                     applied.inputs = None;
                 },
                 _ = resync.tick() => {
@@ -364,7 +360,7 @@ impl MeshController {
         inner.has_published_ports.send_replace(!pools.is_empty());
         let mut programs = inner.programs.lock().await;
         programs.update_port_conflicts(&inner.daemon_ports, view, &topology, &pools).await;
-        let links = host::all_links(&inner.host).await?;
+        let interfaces = applied.interfaces.get().await?;
         let published = programs.firewall_ports(view, &pools);
         let rules = firewall::desired_rules(
             &inner.daemon_ports.members,
@@ -372,7 +368,7 @@ impl MeshController {
             &topology,
             &pools,
             published,
-            &links,
+            &interfaces.links,
             inner.import_ports.borrow().as_ref(),
         );
         let Isolation { local_containers, ipv4_only, .. } = &rules.isolation;
@@ -387,14 +383,20 @@ impl MeshController {
         let (_, deferred) = view.claimed_addresses();
         applied.firewall.apply(rules, Vec::from_iter(deferred), &inner.forwarding).await?;
         let udp_backends = ingress::udp_backends(&pools, topology.plan());
-        let ingress_result =
-            programs.apply(inner.device.mtu(), &inner.attachments, view, &topology, pools, &links);
+        let ingress_result = programs.apply(
+            inner.device.mtu(),
+            &inner.attachments,
+            view,
+            &topology,
+            pools,
+            interfaces,
+        );
         if ingress_result.is_ok() {
             programs.set_udp_backends(&inner.host, udp_backends).await;
         }
         drop(programs);
         let dns_result = dns.apply(&topology).await;
-        *inner.dns_status.lock().unwrap_or_else(PoisonError::into_inner) = dns.status();
+        *lock(&inner.dns_status) = dns.status();
         // Containers may start even if the DNS server has failed.
         inner.attachments.set_configured(local_containers);
         ingress_result?;
@@ -408,7 +410,7 @@ impl MeshController {
 
     /// The state of the DNS server.
     pub(super) fn dns_status(&self) -> DnsStatus {
-        self.0.dns_status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0.dns_status).clone()
     }
 
     /// The device's status of all peers.
@@ -449,9 +451,23 @@ struct AppliedState {
     inputs: Option<Arc<NodeView>>,
     mesh: Option<Mesh>,
     firewall: FirewallTables,
+    interfaces: InterfaceCache,
     last_error: Option<String>,
     /// When to check the underlay next. `None`: at once.
     next_underlay_check: Option<Instant>,
+}
+
+impl AppliedState {
+    /// After an error, the configuration is applied again. The error is logged once, and not for each attempt.
+    fn note_result(&mut self, result: Result<(), MeshError>) {
+        let previous = self.last_error.take();
+        let Err(error) = result else { return };
+        self.inputs = None;
+        self.last_error = Some(error.to_string());
+        if self.last_error != previous {
+            error!(%error, "can't configure the mesh; retrying");
+        }
+    }
 }
 
 /// An interval with the [common ticks](tick) of a period.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use fizz_cluster::topology::zone::{DnsName, Resolvers};
+use fizz_io::lock;
 use fizz_model::MonotonicTime;
 use hickory_resolver::{
     net::{DnsError, NetError},
@@ -23,7 +24,6 @@ use tracing::debug;
 use super::{
     cache::Cache,
     limits::{Limits, Refusal},
-    lock::lock,
     message::{Request, Response},
     upstreams::{LoopingResolvers, Upstreams},
 };

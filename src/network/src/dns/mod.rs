@@ -15,7 +15,6 @@ mod cache;
 mod error;
 mod forward;
 mod limits;
-mod lock;
 mod message;
 mod resolv_conf;
 mod ports;

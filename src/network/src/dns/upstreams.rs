@@ -17,7 +17,7 @@ use std::{
 };
 
 use fizz_cluster::topology::zone::{DnsName, Resolvers};
-use fizz_io::tick;
+use fizz_io::{lock, tick};
 use futures_util::future::join_all;
 use hickory_resolver::{
     Resolver, TokioResolver,
@@ -38,7 +38,6 @@ use tracing::{debug, info, warn};
 
 use super::{
     client::send_query,
-    lock::lock,
     resolv_conf::{UPSTREAMS_MAX, parse_nameservers, parse_search_domains},
 };
 
@@ -49,7 +48,7 @@ const SERVICE_RESOLVERS_MAX: usize = 256;
 const RESOLV_CONF_BYTES_MAX: u64 = 64 << 10;
 
 /// The interval of the checks for changes of the file, which changes when a machine changes networks.
-const RESOLV_CONF_INTERVAL_MILLIS: u64 = 1000;
+const RESOLV_CONF_INTERVAL_MILLIS: u64 = 2000;
 
 /// The interval of the checks whether a resolver forwards queries back to this server.
 const PROBE_INTERVAL_SECONDS: u64 = 60;

@@ -1,6 +1,6 @@
 //! Network isolation and published ports as nftables(8) rules.
 //!
-//! The table `fizz` belongs to this node alone, and is replaced as a whole in one transaction of the kernel. So it is
+//! The table `fizz` belongs to this node alone, and each of its changes is one transaction of the kernel. So it is
 //! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
 mod bridged;
@@ -9,6 +9,7 @@ mod host_firewalls;
 mod imports;
 mod presence;
 mod rules;
+mod table;
 
 use std::{process::Stdio, time::Duration};
 
@@ -19,6 +20,7 @@ pub use host_firewalls::{accept_in_host_firewalls, remove_from_host_firewalls};
 pub use imports::{ImportRule, RELAY_ADDRESS};
 pub use presence::{generation, table_exists};
 pub use rules::Rules;
+pub use table::Table;
 
 /// The longest wait for a program: `nft` may wait for another process that changes tables, and `firewall-cmd` for its daemon.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,17 +48,22 @@ pub enum FirewallError {
 
 /// Replaces this node's table.
 pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
-    apply_and_defer(rules, &[]).await
+    load(&rules.table(&[]), None).await
 }
 
-/// Replaces this node's table, and drops the first packets of connections to some addresses. Clients send them again.
+/// Loads this node's table. If the kernel is known to have the `current` one, only the elements that differ are changed
+/// where that suffices: every container of a shared network changes the tables of all nodes.
 #[doc(hidden)]
-pub async fn apply_and_defer(
-    rules: &Rules,
-    deferred: &[std::net::IpAddr],
-) -> Result<(), FirewallError> {
-    let text = rules.text() + &rules::deferral(deferred);
-    run("nft", &["-f", "-"], &text).await.map(drop)
+pub async fn load(table: &Table, current: Option<&Table>) -> Result<(), FirewallError> {
+    if let Some(update) = current.and_then(|current| table.update_from(current)) {
+        match run("nft", &["-f", "-"], &update).await {
+            Ok(_) => return Ok(()),
+            Err(error) => {
+                tracing::debug!(%error, "can't update the firewall's table; replacing it")
+            }
+        }
+    }
+    run("nft", &["-f", "-"], &table.replacement()).await.map(drop)
 }
 
 /// Removes this node's table, if it exists.
@@ -64,7 +71,7 @@ pub async fn remove() -> Result<(), FirewallError> {
     if matches!(table_exists(), Ok(false)) {
         return Ok(());
     }
-    run("nft", &["-f", "-"], &Rules::delete_table()).await.map(drop)
+    run("nft", &["-f", "-"], table::DELETION).await.map(drop)
 }
 
 /// All tables of nftables as JSON (libnftables-json(5)).

@@ -18,6 +18,7 @@ use ipnet::IpNet;
 use super::{
     bridged,
     imports::{self, ImportRule},
+    table::{Table, elements},
 };
 use crate::dns;
 
@@ -64,7 +65,7 @@ const NON_EPHEMERAL_PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
 type NetworkSet = BTreeSet<NetworkName>;
 
 /// The chain that drops the first packets of connections to these addresses, before published ports are translated.
-pub(super) fn deferral(addresses: &[IpAddr]) -> String {
+fn deferral(addresses: &[IpAddr]) -> String {
     if addresses.is_empty() {
         return String::new();
     }
@@ -74,48 +75,75 @@ pub(super) fn deferral(addresses: &[IpAddr]) -> String {
         let _ = writeln!(rules, "    {family} daddr {address} ct state new drop");
     }
     format!(
-        r"table inet fizz {{
-  chain handover {{
+        r"  chain handover {{
     type filter hook prerouting priority mangle; policy accept;
 {rules}  }}
-}}
 "
     )
 }
 
 impl Rules {
-    /// Deletes the table. Creating it first avoids an error if it does not exist.
-    pub(super) fn delete_table() -> String {
-        "table inet fizz\ndelete table inet fizz\n".to_owned()
-    }
-
     /// The ruleset in the syntax of nft(8).
     #[must_use]
     pub fn text(&self) -> String {
-        let (isolation, filters, nat_chains) =
-            (self.isolation(), self.filters(), self.nat_chains());
-        let (antispoof, dns_redirect) = (self.source_filter(), self.dns_redirect());
-        format!(
-            "{delete_table}table inet fizz {{\n{antispoof}{isolation}{filters}{dns_redirect}{nat_chains}}}\n",
-            delete_table = Self::delete_table(),
-        )
+        self.table(&[]).replacement()
+    }
+
+    /// The table with these rules, which also drops the first packets of connections to the `deferred` addresses. Clients
+    /// send them again.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn table(&self, deferred: &[IpAddr]) -> Table {
+        let body = [
+            self.source_filter(),
+            self.isolation(),
+            self.filters(),
+            self.dns_redirect(),
+            self.nat_chains(),
+            deferral(deferred),
+        ];
+        let mut table = Table::new(body.concat());
+        self.add_container_sets(&mut table, 4, &|address| address.to_string());
+        self.add_container_sets(&mut table, 6, &|address| self.plan.v6(*address).to_string());
+        table
+    }
+
+    /// Adds the sets and maps that list containers, for one IP version. `text` gives a container's address in it.
+    fn add_container_sets(
+        &self,
+        table: &mut Table,
+        version: u8,
+        text: &dyn Fn(&Ipv4Addr) -> String,
+    ) {
+        let mut add =
+            |name: &str, element_type: &str, elements: &mut dyn Iterator<Item = String>| {
+                let element_type = element_type.replace("ADDRESS", &format!("ipv{version}_addr"));
+                table.add_set(format!("{name}{version}"), element_type, elements);
+            };
+        let Isolation { networks, local_containers, internal_only, .. } = &self.isolation;
+        for (index, containers) in networks.values().enumerate() {
+            add(&format!("net{index}_"), "ADDRESS", &mut containers.iter().map(text));
+        }
+        add("internal", "ADDRESS", &mut internal_only.iter().map(text));
+        let mut links = self.links.iter().map(|(it, link)| format!("\"{link}\" . {}", text(it)));
+        add("antispoof", "ifname . ADDRESS", &mut links);
+        let mut pairs = local_containers.keys().map(|address| format!("{0} . {0}", text(address)));
+        add("hairpin", "ADDRESS . ADDRESS", &mut pairs);
+        let chains = self.isolation_chains();
+        let mut verdicts = local_containers.iter().filter_map(|(address, network_set)| {
+            Some(format!("{} : jump isolate{}", text(address), chains.get(network_set)?))
+        });
+        add("local", "ADDRESS : verdict", &mut verdicts);
     }
 
     /// Drops packets with a spoofed source address: a container may send only from its own addresses, and no host outside
     /// has an address of the cluster.
     fn source_filter(&self) -> String {
-        let v4_elements =
-            elements(self.links.iter().map(|(address, link)| format!("\"{link}\" . {address}")));
-        let v6_links = self.links.iter().map(|(address, link)| (self.plan.v6(*address), link));
-        let v6_elements =
-            elements(v6_links.map(|(address, link)| format!("\"{link}\" . {address}")));
         let (container_link, mesh, gateway) =
             (self.any_container_link(), &self.mesh, &self.gateway_link);
         let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
         format!(
-            r#"  set antispoof4 {{ type ifname . ipv4_addr; {v4_elements} }}
-  set antispoof6 {{ type ifname . ipv6_addr; {v6_elements} }}
-  chain antispoof {{
+            r#"  chain antispoof {{
     type filter hook prerouting priority raw; policy accept;
     iifname {{ "lo", "{gateway}", "{mesh}" }} return
     iifname != {container_link} ip saddr {v4} drop
@@ -303,25 +331,18 @@ impl Rules {
         format!("{from}-{to}")
     }
 
-    /// For each network, the set of its containers. For each combination of networks that a local container has, a chain
-    /// that accepts packets from the containers of these networks and from the nodes.
+    /// The combinations of networks that local containers have, each with the number of its chain.
+    fn isolation_chains(&self) -> BTreeMap<&NetworkSet, usize> {
+        let network_sets: BTreeSet<_> = self.isolation.local_containers.values().collect();
+        network_sets.into_iter().zip(0..).collect()
+    }
+
+    /// For each of these combinations, a chain that accepts packets from the containers of its networks and from the nodes.
     fn isolation(&self) -> String {
-        let mut text = String::new();
+        let mut text = self.gateways();
         let network_indexes: BTreeMap<&NetworkName, usize> =
             self.isolation.networks.keys().enumerate().map(|(index, name)| (name, index)).collect();
-        for (index, containers) in self.isolation.networks.values().enumerate() {
-            self.write_sets(&mut text, &format!("net{index}_"), containers.iter().copied());
-        }
-        text += &self.gateways();
-        self.write_sets(&mut text, "internal", self.isolation.internal_only.iter().copied());
-        let network_sets: BTreeSet<&NetworkSet> =
-            self.isolation.local_containers.values().collect();
-        let chains: BTreeMap<&NetworkSet, usize> = network_sets
-            .into_iter()
-            .enumerate()
-            .map(|(index, network_set)| (network_set, index))
-            .collect();
-        for (network_set, index) in &chains {
+        for (network_set, index) in self.isolation_chains() {
             let mut accept_rules = String::new();
             for network_index in
                 network_set.iter().filter_map(|network| network_indexes.get(network))
@@ -334,32 +355,6 @@ impl Rules {
                 "  chain isolate{index} {{\n{accept_rules}    ip saddr @nodes4 accept\n    ip6 saddr @nodes6 accept\n    drop\n  }}\n"
             );
         }
-        let local_verdicts = |convert: &dyn Fn(Ipv4Addr) -> IpAddr| {
-            let containers = self.isolation.local_containers.iter();
-            elements(containers.filter_map(|(address, network_set)| {
-                Some(format!("{} : jump isolate{}", convert(*address), chains.get(network_set)?))
-            }))
-        };
-        let _ = writeln!(
-            text,
-            "  map local4 {{ type ipv4_addr : verdict; {} }}\n  map local6 {{ type ipv6_addr : verdict; {} }}",
-            local_verdicts(&|address| IpAddr::V4(address)),
-            local_verdicts(&|address| IpAddr::V6(self.plan.v6(address))),
-        );
-        let hairpin_pairs = |convert: &dyn Fn(Ipv4Addr) -> IpAddr| {
-            elements(
-                self.isolation
-                    .local_containers
-                    .keys()
-                    .map(|address| format!("{0} . {0}", convert(*address))),
-            )
-        };
-        let _ = writeln!(
-            text,
-            "  set hairpin4 {{ type ipv4_addr . ipv4_addr; {} }}\n  set hairpin6 {{ type ipv6_addr . ipv6_addr; {} }}",
-            hairpin_pairs(&|address| IpAddr::V4(address)),
-            hairpin_pairs(&|address| IpAddr::V6(self.plan.v6(address))),
-        );
         let containers = self.plan.v6_block(self.plan.overlay());
         let _ = writeln!(
             text,
@@ -380,20 +375,6 @@ impl Rules {
         format!(
             "  set nodes4 {{ type ipv4_addr; {v4_elements} }}\n  set nodes6 {{ type ipv6_addr; {v6_elements} }}\n"
         )
-    }
-
-    /// Writes one set for each address family.
-    fn write_sets(
-        &self,
-        text: &mut String,
-        name: &str,
-        addresses: impl Iterator<Item = Ipv4Addr> + Clone,
-    ) {
-        let v6_elements =
-            elements(addresses.clone().map(|address| self.plan.v6(address).to_string()));
-        let v4_elements = elements(addresses.map(|address| address.to_string()));
-        let _ = writeln!(text, "  set {name}4 {{ type ipv4_addr; {v4_elements} }}");
-        let _ = writeln!(text, "  set {name}6 {{ type ipv6_addr; {v6_elements} }}");
     }
 
     /// Rules that translate static addresses from Compose files to the containers' own, for containers of the same network.
@@ -510,15 +491,6 @@ impl Rules {
         }
         text + if pool.source_ranges.is_empty() { "" } else { "    drop\n" }
     }
-}
-
-/// The elements of a set; empty sets have no `elements`.
-fn elements(items: impl Iterator<Item = String>) -> String {
-    let items: Vec<String> = items.collect();
-    if items.is_empty() {
-        return String::new();
-    }
-    format!("elements = {{ {} }};", items.join(", "))
 }
 
 fn list<T: ToString>(items: impl Iterator<Item = T>) -> String {
