@@ -39,6 +39,7 @@ use crate::{
     },
     host::systemd,
     persistence::commits::{Commits, FailedWrite},
+    view_schedule::{ViewSchedule, ViewUpdate},
 };
 
 /// The largest number of events in one batch.
@@ -50,9 +51,6 @@ const STEP_TIME_MAX: Millis = Millis(10);
 
 /// The shortest time between two ticks, so that a node whose next tick is always due does not keep a CPU core busy.
 const TICK_INTERVAL: Millis = Millis(2);
-
-/// The shortest time between two views that differ only in the round-trip times to other members (the cluster's nodes).
-const VIEW_INTERVAL: Millis = Millis(1_000);
 
 /// How long a commit may still take when the loop has ended. The disk may hang.
 const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +94,7 @@ pub(super) struct EventLoop {
 pub(super) enum DeferredAction {
     /// Publish this view of the node.
     PublishView(Arc<NodeView>),
-    /// Publish this view, which only the passing of time has caused. If only its measurements are new, no task is woken.
+    /// Publish this view. If only its measurements are new, no task is woken.
     RefreshView(Arc<NodeView>),
     /// Carry out this effect.
     Effect(Effect),
@@ -193,7 +191,8 @@ impl EventLoop {
         restart: CancellationToken,
     ) -> StopReason {
         let mut replies = PendingReplies::default();
-        let (mut last_tick, mut last_view) = (MonotonicTime::default(), MonotonicTime::default());
+        let mut last_tick = MonotonicTime::default();
+        let mut views = ViewSchedule::default();
         let mut watchdog = self.watchdog.map(|interval| (interval, Instant::now()));
         let mut batch = VecDeque::new();
         loop {
@@ -238,7 +237,7 @@ impl EventLoop {
                 batch.push_back(Event::Tick);
                 last_tick = now;
             }
-            if self.handle_batch(&mut batch, &mut last_view, &mut replies)
+            if self.handle_batch(&mut batch, &mut views, &mut replies)
                 == Some(StopReason::LeftCluster)
             {
                 return StopReason::LeftCluster;
@@ -290,20 +289,19 @@ impl EventLoop {
     fn handle_batch(
         &mut self,
         batch: &mut VecDeque<Event>,
-        last_view: &mut MonotonicTime,
+        views: &mut ViewSchedule,
         replies: &mut PendingReplies,
     ) -> Option<StopReason> {
         let start = self.clock.now().monotonic;
         let event_count = batch.len();
-        let mut view_changed = false;
+        let mut update = ViewUpdate::Keep;
         let mut deferred = vec![];
         while let Some(event) = batch.pop_front() {
-            // Frequent events such as ticks and datagrams change the view only if they have effects.
-            view_changed |= !changes_view_by_effects_only(&event);
+            update = update.max(ViewUpdate::after_event(&event));
             for effect in self.node.handle(event, self.clock.now()) {
+                update = update.max(ViewUpdate::after_effect(&effect));
                 if let Effect::Persist(updates) = effect {
                     self.commits.persist(updates);
-                    view_changed = true;
                 } else if let Effect::Send { to, datagram, once_durable: false } = effect {
                     self.send(to, &datagram);
                 } else if let Effect::Send { .. } = effect {
@@ -312,7 +310,6 @@ impl EventLoop {
                     deferred
                         .extend(Some(effect).filter(|_| self.commits.outage_reason().is_none()));
                 } else {
-                    view_changed = true;
                     deferred.push(effect);
                 }
             }
@@ -321,16 +318,11 @@ impl EventLoop {
             }
         }
         self.metrics.record_loop_iteration((event_count - batch.len()) as u64);
-        let mut actions = vec![];
-        if view_changed || *last_view + VIEW_INTERVAL <= start {
-            *last_view = start;
-            let publish = if view_changed {
-                DeferredAction::PublishView
-            } else {
-                DeferredAction::RefreshView
-            };
-            actions.push(publish(Arc::new(self.node.view())));
-        }
+        let mut actions = match views.next(update, start) {
+            ViewUpdate::Keep => vec![],
+            ViewUpdate::Refresh => vec![DeferredAction::RefreshView(Arc::new(self.node.view()))],
+            ViewUpdate::Publish => vec![DeferredAction::PublishView(Arc::new(self.node.view()))],
+        };
         actions.extend(deferred.into_iter().map(DeferredAction::Effect));
         let mut stop_reason = None;
         for action in actions {
@@ -434,19 +426,6 @@ impl EventLoop {
 
 fn is_tick(event: &Event) -> bool {
     matches!(event, Event::Tick)
-}
-
-/// Whether an event can change the view only through its effects.
-fn changes_view_by_effects_only(event: &Event) -> bool {
-    matches!(
-        event,
-        Event::Tick
-            | Event::RuntimeFound(_)
-            | Event::Datagram(..)
-            | Event::Persisted(_)
-            | Event::WritesFetched(..)
-            | Event::FetchEnded(..)
-    )
 }
 
 async fn wait_for_watchdog(watchdog: Option<(Duration, Instant)>) {

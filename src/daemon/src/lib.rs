@@ -38,7 +38,6 @@ mod http;
 pub mod identity;
 mod images;
 mod listeners;
-mod lock;
 mod members;
 mod mesh;
 mod node_handle;
@@ -50,6 +49,7 @@ pub mod store;
 pub mod stream;
 pub mod tasks;
 mod upgrade;
+mod view_schedule;
 
 use std::{io::Write as _, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 

@@ -10,6 +10,7 @@ use std::{
 use fizz_alerts::{Report, id_with_kind};
 use fizz_api::Alerts;
 use fizz_cluster::state::{RebootRecord, RebootStage};
+use fizz_io::lock;
 use fizz_model::WallTime;
 use fizz_node::{
     NodeView, Refusal, Request,
@@ -20,7 +21,7 @@ use tokio::{process::Command, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::{clock::Clock, duty::Duty, lock::lock, node_handle::NodeHandle, services::Services};
+use crate::{clock::Clock, duty::Duty, node_handle::NodeHandle, services::Services};
 
 /// The pause between two steps. It also lets the other nodes learn of a stage before the machine goes down.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +42,7 @@ impl Duty for Rebooter {
     type Item = ();
 
     const DEBOUNCE: Duration = Duration::from_millis(200);
+    const LIST_INTERVAL: Option<Duration> = Some(Duration::from_secs(10));
 
     fn list(&self, view: &NodeView) -> Option<Vec<()>> {
         let is_ready = view.cluster.as_ref().is_none_or(|cluster| cluster.ready);

@@ -9,7 +9,7 @@ mod undelivered;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use fizz_alerts::{
 };
 use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
-use fizz_io::tick;
+use fizz_io::{lock, tick};
 use fizz_model::{ChannelName, RuntimeId, WallTime};
 use fizz_node::NodeView;
 use fizz_runtime::Runtime;
@@ -107,7 +107,7 @@ impl AlertManager {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.memory.0)
     }
 
     async fn main_process(&self, id: &RuntimeId) -> Option<MainProcess> {

@@ -3,10 +3,11 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use fizz_alerts::Undelivered;
+use fizz_io::lock;
 use fizz_model::{ChannelName, WallTime};
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
@@ -95,7 +96,7 @@ impl UndeliveredAlerts {
     }
 
     fn edit<T>(&self, edit: impl FnOnce(&mut Vec<Channel>) -> T) -> T {
-        edit(&mut self.wanted.lock().unwrap_or_else(PoisonError::into_inner))
+        edit(&mut lock(&self.wanted))
     }
 }
 

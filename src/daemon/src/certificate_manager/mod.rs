@@ -14,12 +14,13 @@ use std::{
 };
 
 use fizz_cluster::state::CertificateKind;
+use fizz_io::lock;
 use fizz_model::{HostName, MonotonicTime, WallTime};
 use fizz_node::{CertificateSource, Issuer, NodeView};
 pub(super) use store::CertificateStore;
 use tokio_util::sync::CancellationToken;
 
-use crate::{duty::Duty, lock::lock};
+use crate::duty::Duty;
 
 /// How many orders and checks run at the same time. A host has at most one.
 const JOBS_MAX: usize = 4;

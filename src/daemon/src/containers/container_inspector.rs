@@ -9,6 +9,7 @@ use std::{
 };
 
 use fizz_cluster::state::Template;
+use fizz_io::lock;
 use fizz_model::{
     ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
     spec::{HealthSpec, ProjectSpec, is_node_local_volume},
@@ -121,7 +122,7 @@ impl ContainerInspector {
         let images = locally_built_images(&view);
         let (missing, path_status) =
             tokio::join!(self.missing_images(&images), self.update_path_status(&advertised));
-        let image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+        let image_presence = lock(&self.image_presence);
         for image in &images {
             let Some(resource) = local_image_key(image) else { continue };
             let was_present = image_presence.get(image).and_then(|entry| entry.1);
@@ -139,12 +140,12 @@ impl ContainerInspector {
     /// Checks the advertised paths, and returns their status.
     async fn update_path_status(&self, advertised: &BTreeSet<String>) -> PathStatus {
         let known_network_paths = {
-            let path_status = self.path_status.lock().unwrap_or_else(PoisonError::into_inner);
+            let path_status = lock(&self.path_status);
             path_status.network_paths.clone()
         };
         let paths = advertised.iter().filter(|text| is_path(text)).cloned().collect();
         let new_status = data_paths::inspect(paths, &known_network_paths).await;
-        let mut path_status = self.path_status.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut path_status = lock(&self.path_status);
         if let Some(new_status) = new_status {
             let missing = new_status.missing.or_else(|| path_status.missing.take());
             *path_status = PathStatus { missing, ..new_status };
@@ -156,8 +157,7 @@ impl ContainerInspector {
     /// have.
     async fn missing_images(&self, images: &BTreeSet<ImageId>) -> BTreeSet<ImageId> {
         let mut due: Vec<(Option<Instant>, ImageId)> = {
-            let mut image_presence =
-                self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut image_presence = lock(&self.image_presence);
             image_presence.retain(|image, _| images.contains(image));
             images
                 .iter()
@@ -175,7 +175,7 @@ impl ContainerInspector {
                     Ok(found) => {
                         self.record_image_query(&image, Some(found.is_some()));
                         if found.is_none() {
-                            missing.lock().unwrap_or_else(PoisonError::into_inner).insert(image);
+                            lock(missing).insert(image);
                         }
                     }
                     Err(error) => {
@@ -192,7 +192,7 @@ impl ContainerInspector {
 
     /// Records that the runtime is asked for an image, or its answer.
     fn record_image_query(&self, image: &ImageId, is_present: Option<bool>) {
-        let mut image_presence = self.image_presence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut image_presence = lock(&self.image_presence);
         let previous = image_presence.get(image).and_then(|entry| entry.1);
         image_presence.insert(image.clone(), (Instant::now(), is_present.or(previous)));
     }
@@ -238,8 +238,7 @@ impl ContainerInspector {
         &self,
         image: &ImageId,
     ) -> Result<Option<HealthSpec>, RuntimeError> {
-        let cached =
-            self.image_health.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned();
+        let cached = lock(&self.image_health).get(image).cloned();
         if let Some(cached) = cached {
             return Ok(cached);
         }
@@ -251,7 +250,7 @@ impl ContainerInspector {
                 return Ok(None);
             }
         };
-        let mut cache = self.image_health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.image_health);
         if HEALTH_CHECK_CACHE_MAX <= cache.len() {
             cache.clear();
         }

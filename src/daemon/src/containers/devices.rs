@@ -3,9 +3,10 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
+use fizz_io::lock;
 use fizz_model::{Device, NVIDIA_GPU};
 use fizz_runtime::{Runtime, RuntimeError, RuntimeInfo};
 use fizz_scheduler::NodeDevices;
@@ -49,7 +50,7 @@ impl DeviceDiscovery {
     }
 
     fn log_new_problems(&self, problems: &[String]) {
-        let mut logged = self.logged_problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = lock(&self.logged_problems);
         for problem in problems.iter().filter(|problem| !logged.contains(problem)) {
             warn!(problem, "ignoring the devices of a CDI spec");
         }

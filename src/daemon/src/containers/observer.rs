@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
+use fizz_io::tick;
 use fizz_model::{ContainerId, NodeId, RuntimeId};
 use fizz_node::{Event, NodeInventory, NodeView};
 use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
@@ -158,7 +159,7 @@ impl Observer {
                     } else {
                         self.report_runtime(&runtime, self.query_inventory().await?).await?;
                         pending.extend(next_share(self.running_containers(), &mut last_inspected));
-                        next_check = Instant::now() + CHECK_INTERVAL;
+                        next_check = Instant::now() + tick::until_next(CHECK_INTERVAL);
                     }
                 }
             }

@@ -1,13 +1,13 @@
 //! Passes the API's calls to the modules that carry them out.
 
 use fizz_cluster::state::{RepositoryRecord, SealedSecret};
+use fizz_io::lock;
 use fizz_model::{ProjectName, ProjectSelector, git::GitUrl};
 use fizz_runtime::Credentials;
 use fizz_wire as wire;
 use futures_util::future::BoxFuture;
 
 use super::{Delivery, failure::Failure, image_report, plan, repository};
-use crate::lock::lock;
 
 impl fizz_api::Delivery for Delivery {
     fn prepare_repository<'a>(

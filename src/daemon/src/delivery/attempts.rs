@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use fizz_client::error::problem_text;
 use fizz_cluster::state::{Failures, SourceRecord, SourceSecret, SourceStage, SourceStatusRecord};
+use fizz_io::lock;
 use fizz_model::{
     ContentHash, Millis, ProjectName,
     git::{GitRef, GitUrl},
@@ -20,7 +21,7 @@ use super::{
     Delivery, export::SharedRoot, failure::Failure, job::Outcome, loader::BUILD_TIME_MAX, log::Log,
     polls::References,
 };
-use crate::{duty::Duty, lock::lock};
+use crate::duty::Duty;
 
 const ATTEMPTS_MAX: usize = 4;
 

@@ -12,11 +12,11 @@ use std::{
 
 use fizz_client::project::Export;
 use fizz_git::{Commit, Git, GitError, MEMORY, NOBODY};
+use fizz_io::lock;
 use fizz_model::{NodeId, git::GitUrl};
 use tokio::sync::OnceCell;
 
 use super::failure::Failure;
-use crate::lock::lock;
 
 /// `/var/tmp` is on a disk, unlike `/tmp` of many systems.
 fn parent() -> PathBuf {

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fizz_cluster::state::Change;
+use fizz_io::lock;
 use fizz_model::ProjectName;
 use fizz_node::{NodeView, Request, sources::SourceRequest};
 use tokio::time::sleep;
@@ -10,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::Delivery;
-use crate::{duty::Duty, lock::lock, redaction::Redactor};
+use crate::{duty::Duty, redaction::Redactor};
 
 /// How long a failure must last. Right after a deployment, a node may still report that of the version before.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);

@@ -2,10 +2,9 @@
 
 use std::{collections::VecDeque, sync::Mutex};
 
+use fizz_io::lock;
 use fizz_model::WallTime;
 use fizz_wire::SourceLog;
-
-use crate::lock::lock;
 
 const LINES_MAX: usize = 1_000;
 const LINE_CHARS_MAX: usize = 500;

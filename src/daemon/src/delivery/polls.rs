@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use fizz_cluster::state::{Change, PollRecord};
+use fizz_io::lock;
 use fizz_model::git::{GitRef, GitUrl};
 use fizz_node::{
     NodeView,
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Delivery;
-use crate::{duty::Duty, lock::lock};
+use crate::duty::Duty;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 

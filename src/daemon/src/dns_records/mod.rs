@@ -12,6 +12,7 @@ use std::{
 pub(crate) use client::set_challenge;
 use fizz_cluster::state::{DnsConflict, DnsProviderRecord};
 use fizz_dns::{Change, DnsError, DnsErrorKind, Zone};
+use fizz_io::lock;
 use fizz_model::{HostName, Millis};
 use fizz_node::{
     NodeView, Request,
@@ -23,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::{
-    clock::Clock, duty::Duty, lock::lock, node_handle::NodeHandle, services::Services,
+    clock::Clock, duty::Duty, node_handle::NodeHandle, services::Services,
     shared_vault::SharedVault,
 };
 

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::tick;
 use fizz_node::NodeView;
 use futures_util::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use tokio::{
@@ -107,7 +108,9 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
         let cooldown = Cooldown::after(now);
         // An item that is due but has not started needs no timer: it waits for a run to end, or for another list.
         let next_runs = listed.values().filter_map(|state| state.next_run.filter(|at| now < *at));
-        let wake = next_runs.chain(D::LIST_INTERVAL.map(|interval| now + interval)).min();
+        let next_list =
+            D::LIST_INTERVAL.map(|interval| Instant::now() + tick::until_next(interval));
+        let wake = next_runs.chain(next_list).min();
         let next_view = async {
             let changed = views.changed().await;
             cooldown.wait(D::DEBOUNCE).await;

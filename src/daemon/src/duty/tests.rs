@@ -160,5 +160,8 @@ async fn changes_of_the_view_are_debounced() {
 
 #[tokio::test(start_paused = true)]
 async fn a_list_that_depends_on_the_time_is_read_at_its_interval() {
-    assert_eq!(record::<0, 5>(&[(7, Time(&["a"]))], 25).await, "11 +a, 21 -a, 25 stop");
+    // The common ticks have any phase.
+    let log = record::<0, 5>(&[(7, Time(&["a"]))], 25).await;
+    let mut expected = (7..=12).map(|start| format!("{start} +a, {} -a, 25 stop", start + 10));
+    assert!(expected.any(|expected| expected == log), "{log}");
 }

@@ -16,6 +16,7 @@ use std::{
 
 use fizz_api as api;
 use fizz_federation::{Invitation, PrivateKey};
+use fizz_io::lock;
 use fizz_model::federation::Roster;
 use fizz_node::NodeView;
 use fizz_relay::{LinkError, Supervisor};
@@ -26,7 +27,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{config::Config, lock::lock};
+use crate::config::Config;
 pub(super) use gateway::GatewayLoop;
 
 /// How long an invitation is tried, as the gateways of its cluster may just be starting, and the pause between attempts.

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use fizz_io::lock;
 use fizz_model::ServiceKey;
 use fizz_node::NodeView;
 use fizz_runtime::Runtime;
@@ -18,7 +19,6 @@ use tracing::{info, warn};
 use crate::{
     duty::Duty,
     hook::{Hook, HookError},
-    lock::lock,
     node_handle::NodeHandle,
     services::Services,
     shared_vault::SharedVault,

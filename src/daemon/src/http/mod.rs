@@ -14,12 +14,12 @@ use std::{
     collections::BTreeSet,
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use fizz_api::EventLog;
-use fizz_io::tick;
+use fizz_io::{lock, tick};
 use fizz_model::{NodeId, NodeName};
 use fizz_node::{ApiEvent, EventSubject, NodeView};
 use fizz_proxy::{self as proxy, Routes, Supervisor};
@@ -130,7 +130,7 @@ impl HttpController {
 
 impl Inner {
     fn state(&self) -> ProxyState {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.state).clone()
     }
 }
 
@@ -242,6 +242,6 @@ impl HttpLoop {
             };
             event_log::publish(&self.log, &self.inner.name, event, self.clock.now().wall);
         }
-        *self.inner.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *lock(&self.inner.state) = state;
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use fizz_cluster::gossip::{PACKET_BYTES_MAX, SEAL_BYTES};
 use fizz_node::Event;
 use nix::sys::socket::{setsockopt, sockopt};
-use tokio::io::Interest;
+use tokio::io::{Interest, unix::AsyncFd};
 use tracing::debug;
 
 /// The size of the kernel's queue, in which datagrams wait during a step of the event loop. Further ones are dropped.
@@ -27,32 +27,28 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// Receives the datagrams of other members. A node without a cluster has no socket, and receives none.
-pub(crate) struct Datagrams(Option<Socket>);
-
-struct Socket {
-    /// Reads from this one don't depend on when Tokio has last polled the socket.
-    direct: UdpSocket,
-    registered: tokio::net::UdpSocket,
-}
+pub(crate) struct Datagrams(Option<AsyncFd<UdpSocket>>);
 
 impl Datagrams {
     /// Registers the socket with the current runtime.
     pub(crate) fn new(socket: Option<&UdpSocket>) -> io::Result<Self> {
         let Some(socket) = socket else { return Ok(Self(None)) };
-        let registered = tokio::net::UdpSocket::from_std(socket.try_clone()?)?;
-        Ok(Self(Some(Socket { direct: socket.try_clone()?, registered })))
+        let socket = socket.try_clone()?;
+        // SAFETY: the socket keeps its descriptor open until it is dropped, and nothing replaces it in the `AsyncFd`.
+        let registered = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
+        Ok(Self(Some(registered)))
     }
 
     /// Waits for the next datagram. `None` if it is unusable.
     pub(crate) async fn next(&self) -> Option<Event> {
-        let Some(Socket { direct, registered }) = &self.0 else { return pending().await };
-        let received = registered.async_io(Interest::READABLE, || receive(direct)).await;
+        let Some(socket) = &self.0 else { return pending().await };
+        let received = socket.async_io(Interest::READABLE, receive).await;
         received.inspect_err(|error| debug!(%error, "can't receive a datagram")).ok()?
     }
 
-    /// The next datagram, if one has arrived.
+    /// The next datagram, if one has arrived. This does not depend on when Tokio has last polled the socket.
     pub(crate) fn try_next(&self) -> Option<Event> {
-        receive(&self.0.as_ref()?.direct).ok()?
+        receive(self.0.as_ref()?.get_ref()).ok()?
     }
 }
 

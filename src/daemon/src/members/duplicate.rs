@@ -36,7 +36,7 @@ const MARKER_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// How often a running daemon checks whether it is cut off because of another one.
-const WATCH_INTERVAL: Duration = Duration::from_secs(3);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A daemon that must be held.
 pub(crate) struct Hold {

@@ -21,7 +21,7 @@ use fizz_cluster::{
     gossip::{Epoch, Keyring},
     state::{self, ClusterState, CodecError, Row, StateUpdate, WriterId},
 };
-use fizz_io::atomic_file;
+use fizz_io::{atomic_file, lock};
 use fizz_model::{ClusterId, WallTime};
 use rand_core::{OsRng, RngCore};
 use redb::{Database, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
@@ -29,10 +29,7 @@ use tracing::warn;
 use zeroize::Zeroizing;
 
 use super::identity::SECRETS_KEY_FILE;
-use crate::{
-    lock::lock,
-    persistence::{database::DatabaseFile, disk},
-};
+use crate::persistence::{database::DatabaseFile, disk};
 pub use error::StoreError;
 pub use tables::Credentials;
 use tables::{

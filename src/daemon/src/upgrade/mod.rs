@@ -17,6 +17,7 @@ use std::{
 
 use fizz_api::Cluster as _;
 use fizz_cluster::state::UpgradeRecord;
+use fizz_io::lock;
 use fizz_model::{BlobDigest, WallTime};
 use fizz_node::{Request, UpgradeRequest, UpgradeStep};
 use tokio::time::sleep;
@@ -28,7 +29,6 @@ use super::{
 };
 use crate::{
     activity::Activity,
-    lock::lock,
     node_handle::NodeHandle,
     services::Services,
     upgrade::binaries::{BinaryStore, Failure},

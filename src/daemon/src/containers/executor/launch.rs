@@ -95,7 +95,9 @@ impl ExecutorState {
                     self.connect(launch, id).await?;
                 }
                 self.write_files(launch).await?;
-                self.claim_name(launch, id).await?;
+                if observed.is_some_and(|container| container.name != launch.name.as_str()) {
+                    self.claim_name(launch, id).await?;
+                }
                 self.attach_to_mesh(launch).await?;
                 if let Err(error) = self.runtime.start(id).await {
                     return Err(with_port_users(launch, runtime_failure(error)).await);
@@ -193,10 +195,6 @@ impl ExecutorState {
     /// still has the final name, as in a `start-first` update, it is renamed first.
     async fn claim_name(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
         let runtime = &self.runtime;
-        let observed = runtime.observe(id).await.map_err(runtime_failure)?;
-        if observed.is_none_or(|container| container.name == launch.name.as_str()) {
-            return Ok(());
-        }
         match (runtime.rename(id, &launch.name).await, &launch.replaced_container) {
             (Err(RuntimeError::Conflict(_)), Some(replaced)) => {
                 let old_name = format!("{}-{}", launch.name, short_id(&replaced.0));

@@ -1,10 +1,8 @@
 //! The image pulls in progress. Containers that wait for the same image share one pull.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
+use fizz_io::lock;
 use fizz_model::ImageId;
 use fizz_node::Failure;
 use futures_util::{
@@ -19,7 +17,7 @@ pub(super) struct SharedPulls(Mutex<BTreeMap<PullKey, WeakShared<Pull>>>);
 impl SharedPulls {
     /// Returns the pull in progress for this key, or a new one from `start_pull`.
     pub(super) fn join(&self, key: PullKey, start_pull: impl FnOnce() -> Pull) -> Shared<Pull> {
-        let mut pulls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pulls = lock(&self.0);
         let in_progress =
             |shared: &WeakShared<Pull>| shared.upgrade().filter(|pull| pull.peek().is_none());
         pulls.retain(|_, pull| in_progress(pull).is_some());

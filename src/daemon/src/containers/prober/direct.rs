@@ -8,12 +8,12 @@ use std::{
     collections::BTreeMap,
     error::Error,
     net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
 use bytes::Bytes;
-use fizz_io::http_client;
+use fizz_io::{http_client, lock};
 use fizz_model::RuntimeId;
 use fizz_network::Namespace;
 use fizz_runtime::Runtime;
@@ -129,7 +129,7 @@ impl DirectChecks {
     }
 
     fn passes(&self) -> MutexGuard<'_, BTreeMap<RuntimeId, Pass>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

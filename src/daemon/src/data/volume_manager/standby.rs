@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fizz_io::lock;
 use fizz_model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime};
 use fizz_node::{VolumeRequest, VolumeTask};
 use futures_util::future::OptionFuture;
@@ -14,7 +15,6 @@ use super::{Refresh, VolumeManager};
 use crate::{
     containers::{paused_pass::PausedPass, pauses::wait_for_turn},
     data::volume_pass::PassKind,
-    lock::lock,
 };
 
 /// The longest time for which containers are paused.
