@@ -8,7 +8,6 @@ use super::{
     cluster, completion,
     compose_options::ComposeOptions,
     context,
-    definition::Definition,
     globals::{Globals, globals_after_command},
     manual, version,
 };
@@ -59,7 +58,7 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     ("Other", "daemon reset lab version completion"),
 ];
 
-/// All commands. `D` is the type of the daemon's arguments, of which this module knows nothing.
+/// All commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Create and start containers
@@ -283,8 +282,11 @@ fn pass_dry_run(command: &mut Command) -> bool {
     true
 }
 
-/// Builds the arguments from the parsed command line.
-pub(super) fn parse(matches: &ArgMatches, definition: Definition) -> Result<Cli, clap::Error> {
+/// Builds the arguments from the parsed command line. `given_settings` finds the daemon's settings among them.
+pub(super) fn parse(
+    matches: &ArgMatches,
+    given_settings: impl Fn(&ArgMatches) -> Vec<String>,
+) -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
     if cli.compose.dry_run && !pass_dry_run(&mut cli.command) {
         let name = matches.subcommand_name().unwrap_or_default();
@@ -302,7 +304,7 @@ pub(super) fn parse(matches: &ArgMatches, definition: Definition) -> Result<Cli,
     }
     cli.globals.merge(globals_after_command(innermost));
     if let Command::Doctor(doctor) = &mut cli.command {
-        doctor.daemon_settings = definition.given_settings(innermost);
+        doctor.daemon_settings = given_settings(innermost);
     }
     Ok(cli)
 }
@@ -310,7 +312,7 @@ pub(super) fn parse(matches: &ArgMatches, definition: Definition) -> Result<Cli,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command;
+    use crate::{command, definition::Definition};
 
     #[derive(Args, Debug)]
     struct DaemonArgs {
@@ -321,7 +323,7 @@ mod tests {
     fn try_parse_line(line: &str) -> Result<Cli, clap::Error> {
         let definition = Definition::with_daemon::<DaemonArgs>();
         let arguments: Vec<_> = line.split_whitespace().map(Into::into).collect();
-        parse(&definition.parse(&arguments).unwrap(), definition)
+        definition.parse(&arguments).map(|(cli, _)| cli)
     }
 
     fn parse_line(line: &str) -> Cli {

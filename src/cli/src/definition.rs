@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use clap::{Arg, ArgMatches, Args, Command, CommandFactory, parser::ValueSource};
 
 use crate::{
-    args::{Cli, GROUPS},
+    args::{self, Cli, GROUPS},
     edition::Edition,
     globals::Globals,
     help,
@@ -43,7 +43,7 @@ impl Definition {
 
     /// Parses a command line. Building the whole definition takes longer than most commands do, so only errors and help
     /// get it.
-    pub(crate) fn parse(self, arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    pub(crate) fn parse(self, arguments: &[OsString]) -> Result<(Cli, ArgMatches), clap::Error> {
         let is_named = |command: &Command| {
             let mut names = command.get_all_aliases().chain([command.get_name()]);
             names.any(|name| arguments.iter().any(|argument| argument == name))
@@ -51,11 +51,11 @@ impl Definition {
         let matches = self.with_options(is_named).try_get_matches_from(arguments);
         let matches = matches.or_else(|_| self.build().try_get_matches_from(arguments))?;
         self.edition.check(&matches)?;
-        Ok(matches)
+        Ok((args::parse(&matches, |matches| self.given_settings(matches))?, matches))
     }
 
     /// The options of the daemon's settings that a command line has, such as `--config`.
-    pub(crate) fn given_settings(self, matches: &ArgMatches) -> Vec<String> {
+    fn given_settings(self, matches: &ArgMatches) -> Vec<String> {
         let settings = (self.add_settings)(Command::new("settings"));
         let given = settings.get_arguments().filter(|arg| {
             matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)

@@ -107,8 +107,7 @@ pub fn run_client() -> ExitCode {
 
 /// Parses the command line. Prints the help or an error instead, and then returns the exit status.
 fn parse(definition: Definition, arguments: &[OsString]) -> Result<(Cli, ArgMatches), ExitCode> {
-    let matches = definition.parse(arguments);
-    matches.and_then(|matches| Ok((args::parse(&matches, definition)?, matches))).map_err(|error| {
+    definition.parse(arguments).map_err(|error| {
         let root = definition.build();
         if error.kind() == ErrorKind::DisplayHelp && manual::show_page(&root, arguments) {
             return ExitCode::SUCCESS;
