@@ -98,7 +98,8 @@ pub(super) struct StreamPermit {
 /// The state that handlers share. Each request has its own copy with the projects that its client may see.
 #[derive(Clone)]
 pub(super) struct App {
-    pub(super) backend: DaemonHandle,
+    /// In an `Arc`, as each layer of the router copies the state of all layers within it, for each request.
+    pub(super) backend: Arc<DaemonHandle>,
     pub(super) limits: Arc<Limits>,
     /// Cancelled when the server stops.
     pub(super) shutdown: CancellationToken,
@@ -134,15 +135,13 @@ impl App {
         let streams = Arc::new(Semaphore::new(limits.streams_max));
         let shutdown = CancellationToken::new();
         let projects = ProjectSelector::all();
-        let (limits, rights, responders) =
-            (Arc::new(limits), Arc::new(rights), Arc::new(responders));
         Self {
-            backend,
-            limits,
+            backend: Arc::new(backend),
+            limits: Arc::new(limits),
             shutdown,
             document,
-            rights,
-            responders,
+            rights: Arc::new(rights),
+            responders: Arc::new(responders),
             projects,
             delivery: None,
             is_automatic: false,

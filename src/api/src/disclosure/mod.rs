@@ -8,7 +8,7 @@
 mod other_projects;
 mod places;
 
-use std::io;
+use std::{io, sync::Arc};
 
 use axum::{
     body::Body,
@@ -83,7 +83,7 @@ impl Format {
 
 /// The filter of one response.
 struct Filter {
-    backend: DaemonHandle,
+    backend: Arc<DaemonHandle>,
     projects: ProjectSelector,
     hides_values: bool,
     places: &'static [Place],
