@@ -36,11 +36,13 @@ const THREADS_MAX: usize = 8;
 /// How long a node may take to answer, and the interval of checking. A container runtime takes a minute when many start
 /// at once. A runtime that exits is noticed much earlier.
 const READY_TIMEOUT: Duration = Duration::from_secs(180);
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const READY_INTERVAL: Duration = Duration::from_millis(200);
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many checks must find that a node's daemon or runtime has ended before it is restarted. The node may be
 /// restarting it already.
-const ENDED_CHECKS_MAX: u32 = 20;
+const ENDED_CHECKS_MAX: u32 = 5;
 
 /// How often a program that has ended is restarted. Docker gives up when its containerd takes more than 15 s to start.
 /// And a program that was killed just before the node was told to start it may still have run then.
@@ -48,6 +50,7 @@ const RESTARTS_MAX: u32 = 2;
 
 /// How many checks a killed process may take to end: 10 s in all.
 const KILL_CHECKS_MAX: u32 = 400;
+const KILL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// How many of the last lines of each log an error shows.
 const LOG_LINES_MAX: usize = 10;
@@ -176,7 +179,7 @@ pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Err
     loop {
         // A daemon that was stopped by a signal accepts the connection, but never answers.
         let route = Route::new(&["version"]);
-        let version = tokio::time::timeout(POLL_INTERVAL * 40, client.get::<Version>(&route)).await;
+        let version = tokio::time::timeout(REQUEST_TIMEOUT, client.get::<Version>(&route)).await;
         let is_ready = version.is_ok_and(|answer| match answer {
             Ok(version) => version.runtime.is_some(),
             // The daemon of a cloned node gets no further.
@@ -205,7 +208,7 @@ pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Err
         } else if deadline < Instant::now() {
             "is not responding"
         } else {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(READY_INTERVAL).await;
             continue;
         };
         return Err(Error::Failed(format!("node {node} {problem}{}", last_log_lines(paths, node))));
@@ -274,7 +277,7 @@ fn kill_all(processes: Vec<Process>, thaw: impl Fn()) -> Result<(), Error> {
                 process.pid
             )));
         }
-        sleep(POLL_INTERVAL);
+        sleep(KILL_INTERVAL);
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use super::{
 /// all share this machine's cores.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const CONVERGENCE_TIME_PER_NODE: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How many nodes join at the same time. Each member then changes its network once for several of them. With many more, the
 /// others leave the first node too little CPU time to answer.

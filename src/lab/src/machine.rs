@@ -193,6 +193,8 @@ impl Machine<'_> {
         let (stdout, stderr) = log.map_err(Error::io(format!("can't write {}", path.display())))?;
         // The environment of the command that booted the node would take precedence over the node's configuration.
         command.env_clear().env("PATH", search_path()).env("HOME", "/root");
+        // Engines are written in Go, and start programs for each container that spend much of their time on garbage collection.
+        command.envs(std::env::var_os("GOGC").map(|percent| ("GOGC", percent)));
         command.envs((name == "fizz").then_some(("TMPDIR", TEMPORARY_DIR)));
         let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
         let child = child.map_err(Error::io(format!("can't start {name}")))?;

@@ -11,7 +11,7 @@ use super::{
     record::LabPaths,
 };
 
-/// The processes that hold the namespaces of the lab's running nodes and of its switch, and all processes of root.
+/// The processes that hold the namespaces of the lab's running nodes and of its switch, and those for [`inspect_node`].
 pub fn namespace_holders(
     paths: &LabPaths,
 ) -> Result<(BTreeMap<Role, Process>, Vec<ProcessInfo>), Error> {

@@ -3,7 +3,7 @@
 //! A *namespace holder* is the process that keeps the namespaces of a node or of the switch alive; on a node it is the
 //! init process. Its command line is `fizz lab machine LAB ROLE`, where the role is the name of the node, or `switch`.
 
-use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt, path::Path};
+use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt};
 
 use nix::{
     sys::signal::{Signal, kill},
@@ -64,7 +64,7 @@ impl Process {
     }
 }
 
-/// All processes of root.
+/// The processes of root that may be namespace holders or daemons.
 pub(crate) fn list() -> io::Result<Vec<ProcessInfo>> {
     let entries = fs::read_dir("/proc")?.flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -97,15 +97,19 @@ fn parse_role(command_line: &[String], lab: &LabName) -> Option<Role> {
     }
 }
 
-/// Reads a process, if it exists and belongs to root.
+/// Reads a process, if it runs `fizz lab` or `fizz daemon` and belongs to root.
 fn read_process(pid: i32) -> Option<ProcessInfo> {
-    let dir = format!("/proc/{pid}");
     // Any user can start a process with any command line, so only root's processes are trusted.
-    if fs::metadata(&dir).ok()?.uid() != 0 {
+    if fs::metadata(format!("/proc/{pid}")).ok()?.uid() != 0 {
+        return None;
+    }
+    let read_command_line = || fs::read(format!("/proc/{pid}/cmdline")).ok();
+    if !matches!(read_command_line()?.split(|byte| *byte == 0).nth(1)?, b"lab" | b"daemon") {
         return None;
     }
     let (process, parent, state) = stat(pid)?;
-    let command_line = fs::read(Path::new(&dir).join("cmdline")).ok()?;
+    // It is read again, as the id may have belonged to another process at first.
+    let command_line = read_command_line()?;
     let command_line =
         command_line.split(|byte| *byte == 0).map(|arg| String::from_utf8_lossy(arg).into_owned());
     let mut command_line: Vec<String> = command_line.collect();
