@@ -42,7 +42,9 @@ impl InterfaceCache {
             let groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR;
             self.notifications = subscribe(NETLINK_ROUTE, groups).ok();
         }
-        let interfaces = match self.cached.take().filter(|_| !has_changed) {
+        // No addresses at all may mean that they could not be read.
+        let cached = self.cached.take().filter(|it| !has_changed && !it.addresses.is_empty());
+        let interfaces = match cached {
             Some(cached) => cached,
             None => Interfaces {
                 links: host::all_links(&Namespace::current()?).await?,

@@ -1,7 +1,7 @@
 //! Network namespaces (network_namespaces(7)), and how to run code in one.
 //!
 //! A socket belongs to the namespace of the thread that made it, and then works from any thread. So a temporary
-//! thread enters the namespace, makes the socket there and ends. All other threads of the daemon stay in the host's
+//! thread enters another namespace, makes the socket there and ends. All other threads of the daemon stay in the host's
 //! namespace.
 
 use std::{

@@ -153,13 +153,15 @@ impl GatewayLoop {
             } else {
                 (POLL_INTERVAL, REFRESH_INTERVAL)
             };
+            let is_active =
+                self.last_chosen.is_some() || self.may_have_relay || view.state.has_neighbours();
             tokio::select! {
                 changed = views.changed() => match changed {
                     Ok(()) => sleep(pause).await,
                     Err(_) => return,
                 },
                 Ok(()) = resolved.changed() => self.config = None,
-                () = sleep(interval), if self.last_chosen.is_some() || view.state.has_neighbours() => {}
+                () = sleep(interval), if is_active => {}
             }
         }
     }

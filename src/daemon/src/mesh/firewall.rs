@@ -71,22 +71,25 @@ impl FirewallTables {
     }
 
     /// Checks whether another program has changed the host's ruleset. If so, the host's other firewalls get rules that
-    /// accept the mesh's packets. Returns true if this node's tables no longer exist and must be set again, as after
-    /// another program has loaded a complete ruleset.
+    /// accept the mesh's packets. Returns true if this node's tables may no longer exist and must be set again, as
+    /// after another program has loaded a complete ruleset.
     pub(super) async fn check_ruleset(&mut self) -> bool {
         let generation = firewall::generation().ok();
-        if self.rules.is_none() || self.generation == generation {
+        if self.rules.is_none() || (generation.is_some() && self.generation == generation) {
             return false;
         }
         self.generation = generation;
         self.loaded = None;
-        if matches!(firewall::table_exists(), Ok(false)) {
-            warn!("the firewall tables were removed; restoring them");
-            self.rules = None;
-            return true;
+        match firewall::table_exists() {
+            Ok(true) => {
+                firewall::accept_in_host_firewalls(CONTAINER_INTERFACE_PREFIX, MESH).await;
+                return false;
+            }
+            Ok(false) => warn!("the firewall tables were removed; restoring them"),
+            Err(error) => warn!(%error, "can't check the firewall tables; setting them again"),
         }
-        firewall::accept_in_host_firewalls(CONTAINER_INTERFACE_PREFIX, MESH).await;
-        false
+        self.rules = None;
+        true
     }
 }
 

@@ -403,7 +403,7 @@ impl MeshController {
         // If the DNS server has failed, no client is routed by DNS, so the state counts as applied.
         inner.applied.send_replace(Some(Arc::clone(&view.state)));
         dns_result?;
-        // Tables that were removed meanwhile are set again at the next check.
+        // Tables that were removed meanwhile are set again after `RETRY_DELAY`.
         applied.inputs = applied.firewall.are_set().then(|| Arc::clone(view));
         Ok(())
     }
