@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs the checks and tests on a fresh Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all]
+# Runs the checks and tests on a fresh Debian or Ubuntu with a Rust toolchain: sudo tests/run.sh [--all] [STEP...]
 #
 # By default, it runs everything except the tests in DEEP, on Docker, with fewer seeds. With --all, it adds those tests,
 # all seeds, and more tests on Podman and containerd, which takes much longer. docs/testing.md describes both forms.
+# With names of steps as it prints them, or patterns such as 'newest *', it builds and then runs only those steps.
 #
 # It installs missing packages, builds once, and leaves nothing else behind. It ends with a list of the slowest tests.
 # The last line is the total: `N passed, N failed`.
@@ -13,6 +14,8 @@ DISK_GIB=8
 CARGO_DENY=0.20.2
 # With `--sparse` and `--inplace` this version writes wrong bytes, and reports success.
 OLD_RSYNC=3.2.7
+# For the compiler's allocator, jemalloc. Page faults are expensive, above all in virtual machines.
+HUGE_PAGES=MALLOC_CONF=thp:always,metadata_thp:always
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
     shellcheck:shellcheck flake8:flake8 mypy:mypy npm:npm chromium:chromium
@@ -133,14 +136,12 @@ DEEP=(
     cluster::delivery::{registry_access,rights,sops,variables,webhooks}::
 )
 
-running='' beside='' all='' e2e='' not_deep=() skipped=()
+running='' beside='' all='' e2e='' not_deep=() skipped=() selected=()
 
 main() {
-    case "$*" in
-        '') ;;
-        --all) all=yes ;;
-        *) die "takes --all or nothing, and got: $*" ;;
-    esac
+    [[ ${1:-} != --all ]] || { all=yes && shift; }
+    [[ " $*" != *" -"* ]] || die "takes --all and then the names of steps, and got: $*"
+    selected=("$@")
     local cpu
     cpu=$(cpu_of_machine)
     need_root
@@ -153,6 +154,8 @@ main() {
     trap 'exit 130' INT TERM HUP
     # A failure reports its own location. A hundred lines of backtrace would hide the next failure.
     export CARGO_TERM_COLOR=never RUST_BACKTRACE=0 CARGO_PROFILE_DEV_DEBUG=0 FIZZ_REQUIRE_CONSOLE=1
+    # Each container starts several Go programs, which would spend a third of their CPU time on garbage collection.
+    export GOGC=800
     # CI builds only once, so it needs no incremental cache.
     [[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=0
     for name in "${DEEP[@]}"; do not_deep+=(--skip "$name"); done
@@ -165,15 +168,12 @@ main() {
     check "format" as_user cargo fmt --check
     check "shell scripts" shell_scripts
     check "python scripts" python_scripts
-    step "build and lints" build || {
-        echo "0 passed, 1 failed"
-        exit 1
-    }
-    count 1 0
+    required "build and lints" build
     e2e=$PWD/$(binaries | grep '/e2e-')
     export FIZZ_E2E_CLIENT=$PWD/target/debug/fizz-client
     if [[ -n $all ]]; then full_run; else short_run; fi
 
+    report_selection
     echo
     slowest
     echo "$SECONDS s in total, and $(($(cpu_of_machine) - cpu)) s of the machine's CPU time"
@@ -243,7 +243,7 @@ full_run() {
     begin_beside other_tests
     other_builds
     tests "library" as_user tests/library.sh
-    check "optimised build" simulator --no-run
+    required "optimised build" simulator --no-run
     end_beside
 
     begin_beside deep_checks
@@ -329,7 +329,7 @@ at_full_depth() {
 }
 
 simulator() {
-    as_user cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
+    as_user env "$HUGE_PAGES" cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
 }
 
 # Clippy is the compiler, so one pass gives both the lints and the binaries. Its output is less optimised than rustc's,
@@ -350,7 +350,7 @@ EOF
 }
 
 compiled() {
-    as_user env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
+    as_user env "$HUGE_PAGES" RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
 }
 
 # Runs rustdoc's lints and the examples in the documentation. `cargo doc` would check every dependency again. For the
@@ -438,7 +438,7 @@ newest_engines() {
     tests "newest builds" "${newest[@]}" "$e2e" "${TIMES[@]}" runtime::images:: stacks::builds:: \
         cluster::delivery::builds::
     tests "like buildx" "${newest[@]}" tests/differential/builds.py target/debug/fizz
-    if find_compose; then
+    if is_selected "like compose" && find_compose; then
         tests "like compose" "${newest[@]}" tests/differential/commands.py target/debug/fizz target/docker-compose --seeds 0 200
     fi
 }
@@ -553,13 +553,46 @@ step() {
     return $status
 }
 
+# Whether a step is to run. Notes the patterns that select it.
+is_selected() {
+    local pattern status=$((${#selected[@]} != 0))
+    for pattern in "${selected[@]}"; do
+        # shellcheck disable=SC2053 # It is a pattern.
+        [[ $1 != $pattern ]] || { echo "$pattern" >>"$work/patterns" && status=0; }
+    done
+    return $status
+}
+
+# A pattern that has selected nothing is a failure.
+report_selection() {
+    local pattern
+    ((${#selected[@]} == 0)) || echo "the steps that were not named" >>"$work/untested"
+    for pattern in "${selected[@]}"; do
+        ! grep -qsxF -- "$pattern" "$work/patterns" || continue
+        echo "no step is named '$pattern'; some steps need --all" >>"$work/complaints"
+        count 0 1
+    done
+}
+
+# A step that the later ones need. It runs whichever steps are selected.
+required() {
+    is_selected "$1" || true
+    step "$@" || {
+        echo "0 passed, 1 failed"
+        exit 1
+    }
+    count 1 0
+}
+
 # A step that is one check.
 check() {
+    is_selected "$1" || return 0
     if step "$@"; then count 1 0; else count 0 1; fi
 }
 
 # A step that counts its own tests, as cargo's test runner and the corpus do.
 tests() {
+    is_selected "$1" || return 0
     local status=0 counts
     step "$@" || status=$?
     counts=$(sed -nE 's/^(test result: [a-zA-Z]+\. )?([0-9]+) passed[;,] ([0-9]+) failed.*/\2 \3/p' "$work/${1// /-}.log")

@@ -8,6 +8,7 @@
 use std::{
     fmt, fs,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 #[path = "tidy/cycles.rs"]
@@ -122,7 +123,7 @@ const TOP_LEVEL: &[&str] = &[
 
 #[test]
 fn modules_of_one_crate_have_no_import_cycles() {
-    assert_no_violations(cycles::import_cycles(&read_sources(Path::new("src"))));
+    assert_no_violations(cycles::import_cycles(&SOURCES));
 }
 
 #[test]
@@ -164,18 +165,14 @@ fn every_file_is_documented_and_short() {
 /// The compiler ignores such a file, so its tests would not run.
 #[test]
 fn every_rust_file_is_a_module_or_a_target() {
-    let sources = read_sources(Path::new("."));
-    assert_no_violations(modules::check_declared(&sources));
+    assert_no_violations(modules::check_declared(&SOURCES));
 }
 
 #[test]
 fn no_file_has_leftovers_or_paths_of_this_machine() {
     let checkout_paths = checkout_paths();
     assert_no_violations(
-        read_sources(Path::new("."))
-            .iter()
-            .flat_map(|source| check_leftovers(source, &checkout_paths))
-            .collect(),
+        SOURCES.iter().flat_map(|source| check_leftovers(source, &checkout_paths)).collect(),
     );
 }
 
@@ -212,10 +209,10 @@ impl fmt::Display for Violation {
 
 /// Applies a rule to every Rust file of a folder.
 fn check_files(folder: &Path, rule: impl Fn(&Source) -> Vec<Violation>) {
-    let sources = read_sources(folder)
-        .into_iter()
-        .filter(|source| source.file.extension() == Some("rs".as_ref()));
-    assert_no_violations(sources.flat_map(|source| rule(&source)).collect());
+    let sources = SOURCES.iter().filter(|source| {
+        source.file.starts_with(folder) && source.file.extension() == Some("rs".as_ref())
+    });
+    assert_no_violations(sources.flat_map(rule).collect());
 }
 
 fn assert_no_violations(mut violations: Vec<Violation>) {
@@ -281,15 +278,18 @@ fn check_size(source: &Source) -> Vec<Violation> {
 fn check_leftovers(source: &Source, checkout_paths: &[String]) -> Vec<Violation> {
     let mut violations = vec![];
     for (number, line) in (1..).zip(source.text.lines()) {
-        let words = || line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '!');
+        let has_word = |word: &str| {
+            let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '!');
+            line.contains(word) && words.any(|other| other == word)
+        };
         for marker in [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("X", "XX")] {
-            if words().any(|word| word == marker) {
+            if has_word(marker) {
                 let message = format!("`{marker}`: do it now, or file an issue");
                 violations.push(Violation::at(source, number, message));
             }
         }
         for macro_name in [concat!("to", "do!"), concat!("unimple", "mented!")] {
-            if words().any(|word| word == macro_name) {
+            if has_word(macro_name) {
                 let message = format!("`{macro_name}` panics later; write it now, or leave it out");
                 violations.push(Violation::at(source, number, message));
             }
@@ -325,12 +325,14 @@ fn checkout_paths() -> Vec<String> {
         .collect()
 }
 
-/// All text files below a folder that people write.
-fn read_sources(folder: &Path) -> Vec<Source> {
+/// All text files that people write.
+static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
+
+fn read_sources() -> Vec<Source> {
     const EXTENSIONS: &[&str] =
         &["rs", "sh", "md", "toml", "yaml", "yml", "py", "c", "h", "service", "js", "ts", "tsx"];
     let mut files = vec![];
-    find_files(folder, &mut files);
+    find_files(Path::new("."), &mut files);
     files.sort();
     let files = files.into_iter().filter(|file| match file.extension() {
         Some(extension) => EXTENSIONS.iter().any(|known| extension == *known),

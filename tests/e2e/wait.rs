@@ -18,28 +18,34 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// to have time for what the test waits for.
 const PAUSE_PER_CHECK: u32 = 3;
 
+/// A condition that takes longer than [`SHORT_WAIT`] gets longer pauses, up to a limit. Several tests wait at any time, and
+/// their checks would otherwise keep a core busy.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
+const LONG_PAUSE_PER_CHECK: u32 = 10;
+const LONG_PAUSE_MAX: Duration = Duration::from_millis(700);
+
 /// Checks a condition until it is met or [`TIMEOUT`] has passed, and returns whether it was met.
 pub(crate) fn poll_until(mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + TIMEOUT;
-    while Instant::now() < deadline {
+    let first_check = Instant::now();
+    while first_check.elapsed() < TIMEOUT {
         let started = Instant::now();
         if condition() {
             return true;
         }
-        sleep(pause_after(started));
+        sleep(pause_after(started.elapsed(), first_check.elapsed()));
     }
     false
 }
 
 /// Like [`poll_until`], for an asynchronous condition.
 pub(crate) async fn poll_until_async(mut condition: impl AsyncFnMut() -> bool) -> bool {
-    let deadline = Instant::now() + TIMEOUT;
-    while Instant::now() < deadline {
+    let first_check = Instant::now();
+    while first_check.elapsed() < TIMEOUT {
         let started = Instant::now();
         if condition().await {
             return true;
         }
-        tokio::time::sleep(pause_after(started)).await;
+        tokio::time::sleep(pause_after(started.elapsed(), first_check.elapsed())).await;
     }
     false
 }
@@ -53,8 +59,12 @@ pub(crate) fn shell_poll_until(condition: &str) -> String {
     )
 }
 
-fn pause_after(started: Instant) -> Duration {
-    (started.elapsed() * PAUSE_PER_CHECK).max(PAUSE_MIN)
+fn pause_after(check: Duration, waited: Duration) -> Duration {
+    let pause = (check * PAUSE_PER_CHECK).max(PAUSE_MIN);
+    if waited < SHORT_WAIT {
+        return pause;
+    }
+    (check * LONG_PAUSE_PER_CHECK).min(LONG_PAUSE_MAX).max(pause)
 }
 
 /// Sets a flag when dropped, by which threads of a scope know that they must end. If the test fails before, the scope would

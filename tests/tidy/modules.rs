@@ -1,15 +1,18 @@
 //! Finds Rust files that the compiler never reads.
 
-use std::path::{Component, Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Component, Path, PathBuf},
+};
 
 use super::{Violation, source::Source};
 
 /// The Rust files that no `mod` item declares and that no manifest names.
 pub(crate) fn check_declared(sources: &[Source]) -> Vec<Violation> {
-    let declared: Vec<PathBuf> = sources.iter().flat_map(declared_files).collect();
+    let declared: BTreeSet<PathBuf> = sources.iter().flat_map(declared_files).collect();
     let files = sources.iter().map(|source| &source.file);
     files
-        .filter(|file| file.extension() == Some("rs".as_ref()) && !declared.contains(file))
+        .filter(|file| file.extension() == Some("rs".as_ref()) && !declared.contains(*file))
         .map(|file| {
             let message = "nothing declares this file; add a `mod` item, or delete it";
             Violation::new(file.display().to_string(), message)
