@@ -10,6 +10,7 @@ pub(crate) mod executor;
 pub(crate) mod file_servers;
 pub(crate) mod former_primaries;
 pub(crate) mod leftovers;
+mod liveness;
 pub(crate) mod main_process;
 pub(crate) mod observer;
 pub(crate) mod paused_pass;

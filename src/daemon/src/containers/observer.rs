@@ -12,11 +12,14 @@ use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
 use futures_util::{StreamExt, stream::BoxStream};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until},
 };
 use tracing::{debug, info, warn};
 
-use super::container_inspector::ContainerInspector;
+use super::{
+    container_inspector::ContainerInspector,
+    liveness::{ANSWER_TIMEOUT, while_answering},
+};
 use crate::{activity::Activity, evidence::SharedEvidence, services::Services};
 
 /// Events of a container within this time cause a single inspection.
@@ -28,14 +31,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of checks within which each running container is inspected.
 const CHECKS_PER_ROUND: usize = 6;
 
-/// How long the runtime may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name of a container that does not exist. Every runtime answers a request for it at once.
+const MISSING_CONTAINER: &str = "fizz-liveness-check";
 
 /// After this time all containers are listed a second time, to catch changes made before the event stream was live.
 const SECOND_LIST_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of attempts to list containers while they keep changing.
-const LIST_ATTEMPTS_MAX: u32 = 4;
+const LIST_ATTEMPTS_MAX: u32 = 5;
 
 /// The shortest and the longest delay before the next attempt to reach the runtime. It doubles with each attempt.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
@@ -176,17 +179,14 @@ impl Observer {
     /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its
     /// event stream. Podman starts several programs to answer, which takes long on a busy machine.
     async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
-        let info =
-            timeout(ANSWER_TIMEOUT, self.runtime.info()).await.map_err(|_| timeout_error())??;
+        let info = self.ask(self.runtime.info()).await?;
         // Without a runtime the version is empty, which leaves a trailing space.
         Ok(format!("{} {}", info.name, info.version).trim_end().into())
     }
 
     /// Asks for the node's volumes, images, devices and taken ports, as there are no events for these.
     async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
-        let inventory = timeout(ANSWER_TIMEOUT, self.inspector.runtime_inventory())
-            .await
-            .map_err(|_| timeout_error())??;
+        let inventory = self.ask(self.inspector.runtime_inventory()).await?;
         Ok(self.inspector.with_paths_and_images(inventory).await)
     }
 
@@ -200,33 +200,44 @@ impl Observer {
         self.send(Event::NodeInventory(inventory)).await
     }
 
-    /// Lists all containers. Repeats it if there were changes meanwhile, which the list may or may not have.
+    /// Lists all containers. Repeats it if there were changes meanwhile, which the list may or may not have. If
+    /// they go on, their `pending` inspections correct the list.
     async fn list_containers(
         &self,
         stream: &mut BoxStream<'static, Result<RuntimeEvent, RuntimeError>>,
         pending: &mut BTreeMap<ContainerId, RuntimeId>,
     ) -> Result<Event, Disconnected> {
-        for _ in 0..LIST_ATTEMPTS_MAX {
+        let start = Instant::now();
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
             let mut changed = false;
-            let mut inspection =
-                pin!(timeout(ANSWER_TIMEOUT, self.inspector.inspect_all(self.node)));
+            let mut inspection = pin!(self.ask(self.inspector.inspect_all(self.node)));
             let (listed, image_health_checks) = loop {
                 tokio::select! {
-                    answer = &mut inspection => break answer.map_err(|_| timeout_error())??,
+                    answer = &mut inspection => break answer?,
                     event = stream.next() => {
                         changed = true;
                         record_event(pending, event)?;
                     }
                 }
             };
-            if !changed {
+            // Another attempt of a slow runtime would have changes, too, and prolong its outage.
+            if !changed || LIST_ATTEMPTS_MAX <= attempts || ANSWER_TIMEOUT <= start.elapsed() {
                 debug!(containers = listed.len(), "listed the containers");
                 return Ok(Event::ContainersListed(listed, image_health_checks));
             }
         }
-        // Containers change all the time. Later events correct this list.
-        let (listed, image_health_checks) = self.inspector.inspect_all(self.node).await?;
-        Ok(Event::ContainersListed(listed, image_health_checks))
+    }
+
+    /// Waits for requests to the runtime, each of which has its own timeout.
+    async fn ask<T>(
+        &self,
+        requests: impl Future<Output = Result<T, RuntimeError>>,
+    ) -> Result<T, Disconnected> {
+        let missing = RuntimeId(MISSING_CONTAINER.into());
+        let answer = while_answering(requests, || self.runtime.observe(&missing)).await;
+        Ok(answer.ok_or_else(timeout_error)??)
     }
 
     async fn send(&self, event: Event) -> Result<(), Disconnected> {

@@ -1,0 +1,50 @@
+//! Tells a runtime that is busy from one that hangs.
+//!
+//! Work of many requests has no time limit as a whole: it grows with the number of containers, and Docker describes a
+//! container only once its start has ended. Taking that for an outage would fail over containers that run.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+/// How long the runtime may take to answer a trivial request.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Waits for `work`, and sends trivial requests meanwhile. `None` once one of them gets no answer.
+pub(super) async fn while_answering<T, Ping: Future>(
+    work: impl Future<Output = T>,
+    ping: impl Fn() -> Ping,
+) -> Option<T> {
+    let hangs = async {
+        sleep(PING_INTERVAL).await;
+        while timeout(ANSWER_TIMEOUT, ping()).await.is_ok() {
+            sleep(PING_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        output = work => Some(output),
+        () = hangs => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_work_is_awaited_for_as_long_as_the_runtime_answers() {
+        for (answers_until, expected) in [(999, (true, 100)), (0, (false, 11)), (50, (false, 61))] {
+            let start = Instant::now();
+            let seconds = || start.elapsed().as_secs();
+            let ping =
+                || sleep(Duration::from_secs(if seconds() < answers_until { 9 } else { 999 }));
+            let output = while_answering(sleep(Duration::from_secs(100)), ping).await;
+            assert_eq!((output.is_some(), seconds()), expected);
+        }
+    }
+}
