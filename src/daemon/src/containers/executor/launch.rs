@@ -48,7 +48,7 @@ impl ExecutorState {
         };
         // A runtime mounts the volumes when it creates a container, as it copies the image's files into them.
         self.probe_nfs_and_cifs_servers(launch).await?;
-        let permit = self.worker_permits.acquire().await.ok();
+        let permit = self.workers.acquire().await;
         if !should_exist(&self.node.views.borrow(), launch) {
             return Ok(());
         }
@@ -73,8 +73,8 @@ impl ExecutorState {
         };
         let was_running = {
             let _permit = match permit {
-                Some(permit) => Ok(permit),
-                None => self.worker_permits.acquire().await,
+                Some(permit) => Some(permit),
+                None => self.workers.acquire().await,
             };
             if !should_run(&self.node.views.borrow(), launch) {
                 return Ok(());

@@ -20,15 +20,15 @@ mod secrets;
 mod sandbox;
 mod shared_pulls;
 mod start_check;
+mod workers;
 
-use std::{num::NonZero, sync::Arc};
+use std::sync::Arc;
 
 use fizz_api::EventLog;
 use fizz_model::{ContainerId, Millis, NodeId, RuntimeId, spec::HookSpec};
 use fizz_node::{Effect, Event, Failure, Observation};
 use fizz_registry::NodeImages;
 use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
-use tokio::sync::Semaphore;
 
 pub(crate) use login::Logins;
 
@@ -41,17 +41,13 @@ use crate::{
 use failure::{permanent_failure, runtime_failure};
 use files::MountFiles;
 use shared_pulls::SharedPulls;
+use workers::Workers;
 
 /// The largest number of concurrent operations. Most of them wait for images or for containers to stop.
 const OPERATIONS_MAX: usize = 512;
 
 /// How many services have their images pulled ahead of a failover at the same time.
 const PREFETCHES_MAX: usize = 4;
-
-/// How many containers are created, started or removed at the same time, for each core and at most. Each of these
-/// operations loads the runtime, which must not slow down the running containers.
-const WORKERS_PER_CORE: usize = 4;
-const WORKERS_MAX: usize = 32;
 
 /// Carries out effects. Cheap to clone.
 #[derive(Clone)]
@@ -80,8 +76,7 @@ struct ExecutorState {
     container_locks: KeyedLocks<ContainerId>,
     /// Each network and volume has one operation at a time.
     resource_locks: KeyedLocks<String>,
-    /// Limits how many containers are created, started or removed at the same time.
-    worker_permits: Semaphore,
+    workers: Workers,
     tasks: Tasks,
     prefetches: Tasks,
 }
@@ -117,7 +112,7 @@ impl Executor {
             pulls: SharedPulls::default(),
             container_locks: KeyedLocks::default(),
             resource_locks: KeyedLocks::default(),
-            worker_permits: Semaphore::new(worker_count()),
+            workers: Workers::of_machine(),
             tasks: tasks.group(OPERATIONS_MAX),
             prefetches: tasks.group(PREFETCHES_MAX),
         }))
@@ -276,7 +271,7 @@ impl ExecutorState {
         id: Option<RuntimeId>,
         volumes: bool,
     ) -> Result<(), Failure> {
-        let _permit = self.worker_permits.acquire().await;
+        let _permit = self.workers.acquire().await;
         let runtime = &self.runtime;
         let id = match id {
             Some(id) => Some(id),
@@ -311,12 +306,6 @@ impl ExecutorState {
         // When the daemon stops, events are no longer received.
         let _ = self.node.events.send(event).await;
     }
-}
-
-/// How many containers are created, started or removed at the same time.
-fn worker_count() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    (cores * WORKERS_PER_CORE).min(WORKERS_MAX)
 }
 
 /// Treats an object that does not exist as removed.
