@@ -5,13 +5,19 @@
 
 use std::time::Duration;
 
+use fizz_node::NodeView;
 use tokio::time::{Instant, sleep_until};
 
 /// How many times as long as a run its cooldown is.
 const RUN_TIME_FACTOR: u32 = 4;
 
-/// The longest cooldown, which is the longest time by which a change is delayed.
+/// The longest cooldown that follows from the time of a run.
 const COOLDOWN_MAX: Duration = Duration::from_millis(500);
+
+/// The cooldown for each replica of the cluster, and the number that count. A large cluster gets one second, as with
+/// kube-proxy's `minSyncPeriod`.
+const COOLDOWN_PER_REPLICA: Duration = Duration::from_millis(1);
+const REPLICAS_MAX: u32 = 1_000;
 
 /// The cooldown after a run, in which further changes are collected.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +34,15 @@ impl Cooldown {
     /// The same for work that may be delayed for longer.
     pub(crate) fn after_at_most(run_start: Instant, max: Duration) -> Self {
         Self { end: Instant::now() + (run_start.elapsed() * RUN_TIME_FACTOR).min(max) }
+    }
+
+    /// Extends the cooldown in a cluster with many replicas, where some of them change all the time.
+    pub(crate) fn for_size_of(self, view: &NodeView) -> Self {
+        let services = view.state.services().iter();
+        let replicas = services.map(|(_, service)| service.replicas).fold(0, u32::saturating_add);
+        Self {
+            end: self.end.max(Instant::now() + COOLDOWN_PER_REPLICA * replicas.min(REPLICAS_MAX)),
+        }
     }
 
     /// Waits until the cooldown is over, and at least for `debounce`.

@@ -104,8 +104,8 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
                 }
             }
         }
+        let cooldown = Cooldown::after(now).for_size_of(&view);
         drop(view);
-        let cooldown = Cooldown::after(now);
         // An item that is due but has not started needs no timer: it waits for a run to end, or for another list.
         let next_runs = listed.values().filter_map(|state| state.next_run.filter(|at| now < *at));
         let next_list =

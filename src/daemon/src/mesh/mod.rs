@@ -263,6 +263,7 @@ impl MeshController {
         let mut import_ports = self.0.import_ports.subscribe();
         let mut resync = new_interval(RESYNC_INTERVAL);
         let mut firewall_check = new_interval(FIREWALL_CHECK_INTERVAL);
+        let mut cooldown = Cooldown::after(Instant::now());
         let ruleset = RulesetChanges::subscribe();
         loop {
             let run = activity.begin_run();
@@ -270,10 +271,13 @@ impl MeshController {
             if self.0.device.renew_key(key_epoch(&view)).await {
                 (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
             }
-            let start = Instant::now();
-            let result = self.apply(&view, &mut applied, &mut dns).await;
-            applied.note_result(result);
-            let cooldown = Cooldown::after(start);
+            // Most views have no changes for the network.
+            if applied.inputs.as_ref().is_none_or(|last| !last.has_same_topology(&view)) {
+                let start = Instant::now();
+                let result = self.apply(&view, &mut applied, &mut dns).await;
+                applied.note_result(result);
+                cooldown = Cooldown::after(start).for_size_of(&view);
+            }
             if !has_loaded_programs {
                 *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
                 (has_loaded_programs, applied.inputs) = (true, None);
@@ -341,10 +345,6 @@ impl MeshController {
         dns: &mut DnsService,
     ) -> Result<(), MeshError> {
         let inner = &*self.0;
-        // Most views have no changes for the network.
-        if applied.inputs.as_ref().is_some_and(|last| last.has_same_topology(view)) {
-            return Ok(());
-        }
         let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
         let topology =
             TopologyView::new(inner.plan, inner.me, &view.state, &view.projects, &unreachable);
