@@ -76,8 +76,12 @@ pub(super) struct NamesArgs {
 }
 
 /// `fizz completion`.
-pub(super) fn completion(invocation: &Invocation, args: &CompletionArgs) -> Result<(), CliError> {
-    invocation.output.bytes(script(&invocation.definition.build(), args.shell).as_bytes())
+pub(super) fn completion(
+    invocation: &Invocation,
+    root: &clap::Command,
+    args: &CompletionArgs,
+) -> Result<(), CliError> {
+    invocation.output.bytes(script(root, args.shell).as_bytes())
 }
 
 fn script(clap_command: &clap::Command, shell: Shell) -> String {
@@ -95,8 +99,12 @@ fn script(clap_command: &clap::Command, shell: Shell) -> String {
 }
 
 /// `fizz complete-names`: the candidates for the last word, one per line. After any error there are none.
-pub(super) async fn names(invocation: &Invocation, args: NamesArgs) -> Result<(), CliError> {
-    let Some(cursor) = Cursor::find(&invocation.definition.build(), args.words) else {
+pub(super) async fn names(
+    invocation: &Invocation,
+    root: clap::Command,
+    args: NamesArgs,
+) -> Result<(), CliError> {
+    let Some(cursor) = Cursor::find(&root, args.words) else {
         return Ok(());
     };
     let client = cursor.globals.client(None);

@@ -9,7 +9,7 @@ use fizz_model::git::default_folder;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use super::{definition::Definition, error::CliError, globals::Globals, output::Output};
+use super::{edition::Edition, error::CliError, globals::Globals, output::Output};
 
 /// One run of `fizz`: its global options, its output and its client.
 #[derive(Debug)]
@@ -20,8 +20,8 @@ pub(super) struct Invocation {
     pub(super) output: Output,
     /// The client of the daemon that the command uses.
     pub(super) client: Client,
-    /// The command line of this binary.
-    pub(super) definition: Definition,
+    /// What this binary contains.
+    pub(super) edition: Edition,
     /// The repository that `-f` names, and the folder on the nodes for the data of its project.
     pub(super) remote: Option<(Checkout, PathBuf)>,
 }

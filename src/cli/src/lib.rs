@@ -151,10 +151,11 @@ fn run_command(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let mut invocation = Invocation { globals, output, client, definition, remote: None };
+    let mut invocation =
+        Invocation { globals, output, client, edition: definition.edition, remote: None };
     let result = runtime.block_on(async {
         invocation.fetch_remote_project().await?;
-        let result = dispatch(&invocation, command, examination).await;
+        let result = dispatch(&invocation, definition, command, examination).await;
         match result {
             // The daemon closes the connections of a token that has become invalid. The refusal explains that.
             Err(error) if error.may_be_lost_connection() => {
@@ -171,6 +172,7 @@ fn run_command(
 #[expect(clippy::too_many_lines, reason = "one line for each command")]
 async fn dispatch(
     invocation: &Invocation,
+    definition: Definition,
     command: Command,
     examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
@@ -242,9 +244,13 @@ async fn dispatch(
         #[cfg(target_os = "linux")]
         Command::Lab(command) => Box::pin(lab::lab(invocation, command)),
         Command::Version(args) => Box::pin(version::version(invocation, args)),
-        Command::Completion(args) => return completion::completion(invocation, &args),
-        Command::Man(args) => return manual::man(invocation, &args),
-        Command::CompleteNames(args) => Box::pin(completion::names(invocation, args)),
+        Command::Completion(args) => {
+            return completion::completion(invocation, &definition.build(), &args);
+        }
+        Command::Man(args) => return manual::man(definition.build(), &args),
+        Command::CompleteNames(args) => {
+            Box::pin(completion::names(invocation, definition.build(), args))
+        }
         Command::DialStdio(args) => Box::pin(context::dial_stdio(args)),
         // `invoke` has returned these to its caller.
         Command::Daemon | Command::Reset | Command::WireguardDevice(_) => return Ok(()),

@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 
-use super::{error::CliError, invocation::Invocation};
+use super::error::CliError;
 
 /// `fizz man`.
 #[derive(Args, Debug)]
@@ -20,10 +20,10 @@ pub(super) struct ManArgs {
 }
 
 /// `fizz man`.
-pub(super) fn man(invocation: &Invocation, args: &ManArgs) -> Result<(), CliError> {
+pub(super) fn man(root: clap::Command, args: &ManArgs) -> Result<(), CliError> {
     let failed = || CliError::io(format!("can't write man pages to {}", args.directory.display()));
     std::fs::create_dir_all(&args.directory).map_err(failed())?;
-    clap_mangen::generate_to(invocation.definition.build(), &args.directory).map_err(failed())
+    clap_mangen::generate_to(root, &args.directory).map_err(failed())
 }
 
 /// For `fizz help COMMAND` on a terminal: shows the command's man page with `man`, and returns whether that succeeded.

@@ -89,7 +89,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     if !args.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
-            None if invocation.definition.edition == Edition::Client => {
+            None if invocation.edition == Edition::Client => {
                 return Err(CliError::Usage(NO_FILE.to_owned()));
             }
             None => std::env::current_exe().map_err(CliError::io("can't find the fizz binary"))?,

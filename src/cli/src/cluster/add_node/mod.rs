@@ -269,9 +269,7 @@ impl Adder<'_> {
             (None, None, Some(_)) => {
                 software::from_cluster(&invocation.client, architecture).await?
             }
-            (None, None, None) => {
-                software::from_this_binary(invocation.definition.edition, architecture)?
-            }
+            (None, None, None) => software::from_this_binary(invocation.edition, architecture)?,
         };
         Ok((facts, files))
     }
