@@ -14,8 +14,6 @@ DISK_GIB=8
 CARGO_DENY=0.20.2
 # With `--sparse` and `--inplace` this version writes wrong bytes, and reports success.
 OLD_RSYNC=3.2.7
-# For the compiler's allocator, jemalloc. Page faults are expensive, above all in virtual machines.
-HUGE_PAGES=MALLOC_CONF=thp:always,metadata_thp:always
 PACKAGES=(
     cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
     shellcheck:shellcheck flake8:flake8 mypy:mypy npm:npm chromium:chromium
@@ -329,7 +327,7 @@ at_full_depth() {
 }
 
 simulator() {
-    as_user env "$HUGE_PAGES" cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
+    as_user cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
 }
 
 # Clippy is the compiler, so one pass gives both the lints and the binaries. Its output is less optimised than rustc's,
@@ -350,7 +348,7 @@ EOF
 }
 
 compiled() {
-    as_user env "$HUGE_PAGES" RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
+    as_user env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
 }
 
 # Runs rustdoc's lints and the examples in the documentation. `cargo doc` would check every dependency again. For the
