@@ -23,7 +23,7 @@ const KINDS: [&[Kind]; 2] = [&[Kind::Audit, Kind::Exit, Kind::Event, Kind::Sampl
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// How long samples wait for a round. A handshake for each would be the largest cost of a node at rest.
+/// How long samples wait for a round. A node at rest would otherwise make a handshake for each.
 const SAMPLES_DELAY: Duration = Duration::from_secs(30);
 
 /// The delay before a round that has failed is repeated.
