@@ -11,20 +11,19 @@ use fizz::{
     topology::{AddressLayout, Isolation, zone::NetworkName},
 };
 use futures_util::FutureExt;
-use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::{network::Netns, wait::TIMEOUT};
+use crate::{
+    network::{Netns, in_netns},
+    wait::TIMEOUT,
+};
 
 /// Runs a future on a new thread in a namespace.
 fn run_in(netns: &Netns, work: impl Future<Output = ()> + Send) {
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            setns(netns.file(), CloneFlags::CLONE_NEWNET).unwrap();
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(work);
-        });
+    in_netns(&netns.file(), || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.unwrap().block_on(work);
     });
 }
 
