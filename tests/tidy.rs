@@ -102,6 +102,12 @@ const IO_NAMES: &[&str] = &[
     "thread_rng",
 ];
 
+/// The crates whose types are meant for JSON, and not for postcard.
+const JSON_CRATES: &[&str] = &["cli", "registry", "runtime", "wire"];
+
+/// The attributes of serde that need a self-describing format. With them, postcard writes what it cannot read.
+const JSON_ATTRIBUTES: &[&str] = &["flatten", "skip_serializing_if", "tag", "untagged"];
+
 /// Lines of code in a file, without comments, blank lines and tests.
 const CODE_LINES_MAX: usize = 500;
 
@@ -143,6 +149,11 @@ fn nothing_deploys_around_the_checks() {
         let message = "this skips admission, confinement and preflight; use `api::Deployer`";
         sends.map(|(line, _)| Violation::at(source, line, message.to_owned())).collect()
     });
+}
+
+#[test]
+fn types_for_binary_formats_have_a_fixed_layout() {
+    check_files(Path::new("src"), check_layout);
 }
 
 #[test]
@@ -257,6 +268,20 @@ fn find_violations(
 
 fn has_prefix(path: &[String], prefix: &[&str]) -> bool {
     path.len() >= prefix.len() && path.iter().zip(prefix).all(|(a, b)| a == b)
+}
+
+fn check_layout(source: &Source) -> Vec<Violation> {
+    if source.crate_name().is_some_and(|name| JSON_CRATES.contains(&name)) {
+        return vec![];
+    }
+    let violation = |(offset, _)| {
+        let (before, rest) = source.text.split_at(offset);
+        let mut words = rest.split(")]").next()?.split(['(', ',', ' ', '\n']);
+        let word = words.find(|word| JSON_ATTRIBUTES.contains(word))?;
+        let message = format!("postcard cannot read a type with `{word}`; remove the attribute");
+        Some(Violation::at(source, before.matches('\n').count() + 1, message))
+    };
+    source.text.match_indices("#[serde(").filter_map(violation).collect()
 }
 
 fn check_module_doc(source: &Source) -> Vec<Violation> {
@@ -405,6 +430,17 @@ mod tests {
                 "{code}"
             );
         }
+    }
+
+    #[test]
+    fn a_field_may_be_left_out_only_in_json() {
+        let text = "#[serde(rename = \"tag\")]\n#[serde(\n    default,\n    skip_serializing_if = \"f\"\n)]\n";
+        let violations = check_layout(&file("src/model/src/id.rs", text));
+        assert_eq!(
+            Vec::from_iter(violations.iter().map(|it| &it.place)),
+            ["src/model/src/id.rs:2"]
+        );
+        assert_eq!(check_layout(&file("src/wire/src/id.rs", text)), []);
     }
 
     #[test]

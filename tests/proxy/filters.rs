@@ -143,6 +143,11 @@ async fn only_the_authentication_service_decides_who_a_user_is() {
     assert_lines(&allowed, &["POST /b HTTP/1.1", "remote-user: ann", "x-forwarded-user: ann"]);
     assert_lines(&allowed, &["set-cookie: session=new; Path=/"]);
     assert!(!allowed.contains("forged") && !allowed.contains("private"), "{allowed}");
+
+    proxy.routes.routes[0].filters.forward_auth.as_mut().unwrap().copy_cookies.clear();
+    proxy.apply().await;
+    let allowed = send(&proxy, "GET /b", "cookie: session=ann\r\n").await;
+    assert!(allowed.contains("remote-user: ann") && !allowed.contains("set-cookie"), "{allowed}");
 }
 
 #[tokio::test]

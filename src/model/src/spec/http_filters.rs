@@ -92,7 +92,7 @@ pub struct ForwardAuth {
     /// The headers of its response that replace those of the request, in lower case.
     pub copy_headers: Vec<String>,
     /// The cookies of its response that the client gets with the replica's response.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub copy_cookies: Vec<String>,
 }
 
