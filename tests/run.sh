@@ -240,7 +240,7 @@ short_run() {
 full_run() {
     begin_beside other_tests
     other_builds
-    tests "library" as_user tests/library.sh
+    tests "library" compiled tests/library.sh
     required "optimised build" simulator --no-run
     end_beside
 
@@ -270,7 +270,7 @@ other_tests() {
 }
 
 other_builds() {
-    tests "docs and doctests" documents
+    tests "docs and doctests" compiled env RUSTDOC="$PWD/tests/rustdoc.sh" cargo test --locked --doc
     check "benches" measures
 }
 
@@ -349,27 +349,6 @@ EOF
 
 compiled() {
     as_user env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings__CLIPPY_HACKERY__ "$@"
-}
-
-# Runs rustdoc's lints and the examples in the documentation. `cargo doc` would check every dependency again. For the
-# examples, cargo passes the existing build to rustdoc, and the wrapper uses it for the lints, too.
-documents() {
-    install -m 755 /dev/stdin "$work/rustdoc" <<'EOF'
-#!/usr/bin/env bash
-set -eu
-[[ " $* " == *" --test "* ]] || exec rustdoc "$@"
-words=() before=
-for word in "$@"; do
-    [[ $word == --test || $word == --test-run-directory || $before == --test-run-directory ]] || words+=("$word")
-    before=$word
-done
-# Links to private items are valid, because those items are documented, too. With --check, no pages are written.
-RUSTC_BOOTSTRAP=1 rustdoc "${words[@]}" -Z unstable-options --check --document-private-items \
-    -D warnings -A rustdoc::private_intra_doc_links
-# Most crates have no examples.
-if grep -rqE --include '*.rs' '//[/!] *```' "$CARGO_MANIFEST_DIR/src"; then exec rustdoc "$@"; fi
-EOF
-    compiled env RUSTDOC="$work/rustdoc" cargo test --locked --doc
 }
 
 # Needs root, to start engines in their own namespaces. A test waits for half of its time, so two run on each core.

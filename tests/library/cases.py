@@ -5,6 +5,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from release import Release
 from rules import compare
 
 # The released code, today's code, and the changes that must be reported.
@@ -20,8 +21,8 @@ CASES = [
     ("pub struct S(u8); impl S { pub fn f(&self) {} }", "pub struct S(u8); impl S { pub fn f(&mut self) {} }", "S ~f()"),
     ("pub struct S(u8); pub fn f(s: S) {}", "pub struct T(u8); pub type S = T; pub fn f(s: T) {}", ""),
     ("pub struct S(u8);", "pub mod m { pub struct T(u8); } pub use m::T as S;", ""),
-    ("#[derive(Clone)] pub struct S(u8);", "pub struct S(u8);", "S -impl:core::clone::Clone"),
-    ("pub struct S(u8);", "pub struct S(std::sync::mpsc::Receiver<u8>);", "S -impl:core::marker::Sync"),
+    ("#[derive(Clone)] pub struct S(u8);", "pub struct S(u8);", "S -impl:std::clone::Clone"),
+    ("pub struct S(u8);", "pub struct S(std::sync::mpsc::Receiver<u8>);", "S -impl:std::marker::Sync"),
     ("pub struct S { pub a: u8 }", "pub struct S { pub a: u8, pub b: u8 }", "S +b"),
     ("pub struct S { pub a: u8 }", "pub struct S { pub a: u8, b: u8 }", "S -(exhaustive)"),
     ("pub struct S { pub a: u8, b: u8 }", "pub struct S { pub a: u8, b: u8, pub c: u8 }", ""),
@@ -39,7 +40,9 @@ CASES = [
 def check_cases() -> Iterator[tuple[str, list[str]]]:
     """Yields the name of each case, and its complaints."""
     with tempfile.TemporaryDirectory() as work:
-        changes = compare(describe(Path(work, "released"), 0), describe(Path(work, "now"), 1))
+        stored = Path(work, "stored")
+        Release.describe(describe(Path(work, "released"), 0)).write(stored)
+        changes = compare(Release.read(stored), describe(Path(work, "now"), 1))
     for index, (released, now, expected) in enumerate(CASES):
         module = f"case{index}::"
         found = " ".join(

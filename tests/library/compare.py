@@ -1,9 +1,7 @@
 #!/usr/bin/env python3
-"""Compares two folders of rustdoc's JSON, and fails for each break that breaks.txt does not list. tests/library.sh runs it.
+"""Compares the library with its last release, and fails for each break that breaks.txt does not list."""
 
-    tests/library/compare.py RELEASED NOW
-"""
-
+import argparse
 import gc
 import sys
 from collections import defaultdict
@@ -12,9 +10,11 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from cases import check_cases
+from release import Release
 from rules import compare
 
 BREAKS = Path(__file__).with_name("breaks.txt")
+RELEASED = Path(__file__).parent.with_name("released") / "library.json.deflate"
 
 
 def read_breaks() -> dict[str, set[str]]:
@@ -26,9 +26,9 @@ def read_breaks() -> dict[str, set[str]]:
     return breaks
 
 
-def check_library(released: Path, now: Path) -> Iterator[tuple[str, list[str]]]:
+def check_library(now: Path) -> Iterator[tuple[str, list[str]]]:
     """Yields each path, and its complaints."""
-    found = compare(released, now)
+    found = compare(Release.read(RELEASED), now)
     accepted = read_breaks()
     for path in sorted(found.keys() | accepted.keys()):
         changes = found.get(path, {})
@@ -38,11 +38,15 @@ def check_library(released: Path, now: Path) -> Iterator[tuple[str, list[str]]]:
 
 
 def main() -> int:
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path, help="rustdoc's JSON of all crates, which tests/library.sh creates")
+    parser.add_argument("--record", action="store_true", help="first store this API as that of the last release")
+    args = parser.parse_args()
     # Looking for cycles among the millions of objects from the JSON would take most of the time.
     gc.disable()
-    results = [*check_cases(), *check_library(Path(sys.argv[1]), Path(sys.argv[2]))]
+    if args.record:
+        Release.describe(args.folder).write(RELEASED)
+    results = [*check_cases(), *check_library(args.folder)]
     failed = [(name, complaints) for name, complaints in results if complaints]
     for name, complaints in failed:
         print(name, *complaints, sep="\n    ")

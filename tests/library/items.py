@@ -43,7 +43,7 @@ class Item:
                 item = self.crate.find(child.inner["id"])
                 name = child.inner["name"]
             if item is None:
-                yield name, "::".join(self.crate.paths[child.inner["id"]][0]), child.is_hidden
+                yield name, self.crate.foreign_path(child.inner["id"]), child.is_hidden
             elif item.kind == "module":
                 prefix = "" if child.kind == "use" and child.inner["is_glob"] else f"{name}::"
                 for path, inner, hidden in item.exports((*parents, self)):
@@ -65,6 +65,11 @@ class Crate:
     def find(self, id: int) -> Item | None:
         """Returns the item that this crate refers to, if one of the workspace's crates defines it."""
         return self.items.get(id) or self.workspace.get(self.paths.get(id))
+
+    def foreign_path(self, id: int) -> str:
+        """Returns the path of a dependency's item, without what differs between versions of the standard library."""
+        crate, *modules, name = self.paths[id][0]
+        return "::".join(["std", *modules[:1], name] if crate in ("alloc", "core", "std") else [crate, *modules, name])
 
 
 def is_own(item: dict) -> bool:

@@ -4,20 +4,19 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from public_api import EXHAUSTIVE, Entry, PublicApi
+from release import Release
 
 # The name of a change that concerns the path, and not one of its members.
 ITSELF = "itself"
 ADVICE = "is new, so make it private or #[non_exhaustive], or #[doc(hidden)] if another crate must list all its members"
 
 
-def compare(released_folder: Path, folder: Path) -> dict[str, dict[str, str]]:
+def compare(released: Release, folder: Path) -> dict[str, dict[str, str]]:
     """Returns each path that was checked, with an explanation for each of its changes that is not allowed."""
-    released = PublicApi(released_folder)
-    promised = {path: entry for path, entry in released.entries.items() if not entry.is_hidden}
-    now = PublicApi(folder, set(released.names.values())).entries
-    changes = {path: dict(breaks(entry, now.get(path))) for path, entry in promised.items()}
+    now = PublicApi(folder, set(released.names)).entries
+    changes = {path: dict(breaks(entry, now.get(path))) for path, entry in released.promised.items()}
     for path, entry in now.items():
-        if path not in promised and not entry.is_hidden:
+        if path not in released.promised and not entry.is_hidden:
             changes[path] = {EXHAUSTIVE: f"{entry.location} {ADVICE}"} if EXHAUSTIVE in entry.members else {}
     return changes
 

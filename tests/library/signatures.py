@@ -92,7 +92,7 @@ class Scope:
         arguments = self.arguments(path["args"]["angle_bracketed"]) if path["args"] else []
         item = self.crate.find(path["id"])
         if item is None:
-            return "::".join(self.crate.paths[path["id"]][0]) + angled(arguments)
+            return self.crate.foreign_path(path["id"]) + angled(arguments)
         if item.kind != "type_alias":
             return self.name(item) + angled(arguments)
         alias = Scope(item.crate, self.name)
