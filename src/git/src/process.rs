@@ -18,6 +18,7 @@ const ERROR_LINES_MAX: usize = 4;
 const ERROR_CHARS_MAX: usize = 600;
 
 /// Kills a process group when it is dropped: `git` starts `ssh` and other helpers.
+#[cfg_attr(not(unix), expect(dead_code, reason = "only Unix has process groups"))]
 struct Group(Option<u32>);
 
 impl Drop for Group {
