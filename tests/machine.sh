@@ -121,7 +121,8 @@ cargo_tool() {
     local root
     root="$(user_cache)/$1-$2"
     if [[ ! -x $root/bin/$1 ]]; then
-        as_user cargo install --quiet --locked --root "$root" --target-dir "$PWD/target/tools" "$1@$2" >&2 || return
+        # It runs for seconds, and optimising it would take minutes.
+        as_user cargo install --quiet --locked --debug --root "$root" --target-dir "$PWD/target/tools" "$1@$2" >&2 || return
         rm -rf target/tools
     fi
     echo "$root/bin/$1"
