@@ -208,7 +208,7 @@ fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_container
     shop.expect_refusal("a", &["--wait"], &["is not finished", "run `fizz up --adopt`"]);
 
     // The new container does not start while somebody runs the old one.
-    shop.nodes.run("a", &["-p", "shop", "stop", "db"]);
+    shop.nodes.run("a", &["-p", "shop", "stop"]);
     shop.docker(&["start", &old_db]);
     shop.expect_events("stop db, start db");
     let mut start = shop.nodes.fizz("a", &["-p", "shop", "start", "db"]);

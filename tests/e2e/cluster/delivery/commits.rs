@@ -38,9 +38,17 @@ fn a_change_to_data_waits_for_an_approval_of_that_commit() {
         let service = web(&format!("volumes: ['{name}:/data']"));
         shop.repository.commit_compose(&format!("{service}volumes: {{{name}: {{}}}}"))
     };
+    let write_to_volume = |name: &str| {
+        shop.exec("web", "echo row >/data/rows");
+        shop.lab.nodes.wait_until("the node has seen the first write", || {
+            let volumes = shop.json(&["volume", "ls"]);
+            let mut volumes = volumes.as_array().unwrap().iter();
+            volumes.any(|it| it["name"] == name && it["data"]["used"] == true)
+        });
+    };
     commit_volume("first");
     shop.add(&[]);
-    shop.exec("web", "echo row >/data/rows");
+    write_to_volume("approved_first");
     assert_contains(&shop.expect_error(&["git", "approve"]), "waits for no approval");
 
     commit_volume("second");
@@ -51,7 +59,7 @@ fn a_change_to_data_waits_for_an_approval_of_that_commit() {
     assert_eq!(shop.exec("web", "ls /data"), "");
     assert!(!shop.lab.status().contains("approved waits"));
 
-    shop.exec("web", "echo row >/data/rows");
+    write_to_volume("approved_second");
     commit_volume("third");
     assert_contains(&shop.expect_sync_error(), "fizz git approve approved");
 }
