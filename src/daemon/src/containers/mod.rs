@@ -13,6 +13,7 @@ pub(crate) mod leftovers;
 mod liveness;
 pub(crate) mod main_process;
 pub(crate) mod observer;
+mod oom_events;
 pub(crate) mod paused_pass;
 pub(crate) mod pauses;
 pub(crate) mod prober;

@@ -19,6 +19,7 @@ use tracing::{debug, info, warn};
 use super::{
     container_inspector::ContainerInspector,
     liveness::{ANSWER_TIMEOUT, while_answering},
+    oom_events::OomEvents,
 };
 use crate::{activity::Activity, evidence::SharedEvidence, services::Services};
 
@@ -121,8 +122,11 @@ impl Observer {
         let runtime = self.query_version().await?;
         let inventory = self.query_inventory().await?;
         let evidence = self.evidence.clone();
+        let mut oom_events = OomEvents::default();
         let count_kill = move |event: &Result<RuntimeEvent, RuntimeError>| {
-            if let Ok(RuntimeEvent { container, kind: RuntimeEventKind::OutOfMemory, .. }) = event {
+            if let Ok(RuntimeEvent { container, kind: RuntimeEventKind::OutOfMemory, .. }) = event
+                && oom_events.record(*container, Instant::now())
+            {
                 evidence.lock().record_oom_kill(*container);
             }
         };
