@@ -305,6 +305,18 @@ impl Connection {
     }
 }
 
+/// This part of the comparison below needs no Traefik.
+#[tokio::test]
+async fn the_proxy_accepts_the_routes_of_any_labels() {
+    let backends = SERVICES.map(|name| (name, unused_address())).into();
+    let mut proxy = Proxy::new([]);
+    let process = proxy.apply().await;
+    for seed in 0..LABEL_SETS / 10 {
+        proxy.routes.routes = fizz_routes(&generate(seed), &backends);
+        assert_eq!(proxy.apply().await, process, "seed {seed}");
+    }
+}
+
 #[tokio::test]
 async fn labels_are_never_more_open_than_under_traefik() {
     let mut backends = BTreeMap::new();
