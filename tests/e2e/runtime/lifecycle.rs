@@ -235,9 +235,9 @@ async fn only_events_of_the_nodes_own_containers_are_reported() {
     let (expected, received) = tokio::join!(actions, received);
     let mut kinds: Vec<_> = received.iter().map(|event| event.2).collect();
     use RuntimeEventKind::{Changed, Ended, Removed, Started};
-    // Docker disconnects a container that has ended from its networks, and may report that before the removal.
-    if kinds.ends_with(&[Ended, Changed, Removed]) {
-        kinds.remove(kinds.len() - 2);
+    // Docker disconnects a container that has ended from its networks, and may report that before or after the end.
+    if kinds.ends_with(&[Ended, Changed, Removed]) || kinds.ends_with(&[Changed, Ended, Removed]) {
+        kinds.splice(kinds.len() - 3.., [Ended, Removed]);
     }
     assert_eq!(kinds, [Changed, Started, Changed, Started, Ended, Removed]);
     let containers: BTreeSet<_> = received.into_iter().map(|event| (event.0, event.1)).collect();

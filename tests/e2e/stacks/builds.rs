@@ -57,9 +57,10 @@ fn two_builds_under_one_name_keep_their_images_and_a_build_secret_is_needed_only
     assert_eq!(["web-1", "worker-1"].map(|name| stack.exec(name, "cat /role")), ["web", "worker"]);
 
     stack.set("DOCKER_BUILDKIT", "0");
+    let step = if is_podman() { "STEP 2/" } else { "Step 2/" };
     stack
         .fizz(&["--progress", "plain", "build", "worker"])
         .expect_success()
-        .stderr_contains(&["Step 2/"]);
+        .stderr_contains(&[step]);
     stack.down();
 }
