@@ -18,7 +18,8 @@ from lab import NUMBERS, RUN_DIR, Lab, execute
 from terminal import run_in_terminal
 from tools import Tools
 
-WAIT_SECONDS_MAX = 180
+# Beside other tests, a new node takes three minutes to pull the image of PostgreSQL.
+WAIT_SECONDS_MAX = 600
 # The names that the certificate of the stand-ins is valid for.
 HOSTS = ("registry-1.docker.io", "s3.example.com", "acme-v02.api.letsencrypt.org")
 MOUNTS = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/certs" /etc/ssl/certs && exec "$@"'
