@@ -283,6 +283,8 @@ observer() {
     else
         tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2
         tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres
+        tests "observer on small disks" "${observe[@]}" --setup start=cluster \
+            --step 'full-disk node=standby' --step 'node-reboot node=owner count=1'
         tests "observer on a site" "${observe[@]}" --seeds 60 --steps 6 --application site
         # The partition ends right after the failover, while the former primary may not know of it yet.
         tests "observer on a split site" "${observe[@]}" --application site \

@@ -55,10 +55,12 @@ class Lab:
         if (RUN_DIR / self.name).exists():
             self.command("down")
 
-    def give_nodes_small_disks(self) -> None:
-        """Gives each node a file system that can be filled. Only this process and its nodes see the mounts."""
+    def up_with_small_disks(self) -> None:
+        """Gives each node a file system that can be filled. Only this process and its lab see the mounts."""
         check_call(LIBC.unshare(CLONE_NEWNS))
         execute("mount", "--make-rprivate", "/")
+        # The lab's switch must be in the new namespace, too, as it boots the nodes that reboot themselves.
+        self.up()
         self.power_off(*NODES)
         for node in NODES:
             image = self.dir / f"{node}.ext4"

@@ -58,9 +58,10 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     deadline = time.monotonic() + settings.seconds_max
     journal.say(f"setup {assignments(plan.setup)}")
     try:
-        lab.up()
         if plan.has("full-disk"):
-            lab.give_nodes_small_disks()
+            lab.up_with_small_disks()
+        else:
+            lab.up()
         shop = settings.application.installation(lab, judge, settings.engine, plan.setup)
         try:
             play(shop, plan, outcome, deadline, settings.application.reports_outages)
