@@ -61,9 +61,11 @@ impl Registry<'_> {
         let activity = self.activities.add(name, run_time_max);
         let task = Box::pin(start(activity.clone()));
         let stopping = self.tasks.stopping();
+        let views = self.views.clone();
         self.tasks.group(1).spawn_graceful(name, async move {
             task.await;
-            if !stopping.is_cancelled() {
+            // When the node restarts, its event loop closes the views just before the tasks are stopped.
+            if !stopping.is_cancelled() && views.has_changed().is_ok() {
                 warn!(name, "a background task has ended");
                 activity.end();
             }
@@ -102,6 +104,13 @@ mod tests {
         let expected =
             [("ends", TaskState::Ended), ("hangs", hanging), ("waits", TaskState::Waiting)];
         assert_eq!(activities.states(), expected.into());
+
+        let mut receiver = views.subscribe();
+        registry.server("follows", async move { while receiver.changed().await.is_ok() {} });
+        drop(views);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(activities.states()["follows"], TaskState::Waiting);
+
         tasks.stop(Duration::from_secs(1)).await;
         assert_eq!(activities.states()["waits"], TaskState::Waiting);
     }
