@@ -104,8 +104,10 @@ fn failed_rollout(project: &ProjectName, failure: &FailedRolloutRecord) -> Condi
         failure.subject,
         outcome.unwrap_or_default()
     );
+    // Only `--since` includes the logs of the containers that the rollback has removed.
+    let hint = format!("see `fizz -p {project} logs --since 24h`, then deploy a fix");
     problem(AlertKind::RolloutFailed, format!("source:{project}"), "rollout", project, title)
-        .because(&*failure.reason, format!("see `fizz -p {project} logs`, then deploy a fix"))
+        .because(&*failure.reason, hint)
 }
 
 fn image_problem(image: &FollowedImage<'_>, now: WallTime) -> Option<Condition> {

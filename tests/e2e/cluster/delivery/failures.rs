@@ -78,6 +78,7 @@ fn a_failed_rollout_returns_all_services_and_its_commit_is_skipped() {
   worker: {{<<: *idle, environment: {{WORD: {word}}}}}
   web:
     <<: *idle
+    command: [sh, -c, 'echo I am {word}; exec sleep 100000']
     environment: {{WORD: {word}}}
     healthcheck: {{test: 'test {word} != bad', interval: 1s, retries: 1}}"
         ))
@@ -89,6 +90,10 @@ fn a_failed_rollout_returns_all_services_and_its_commit_is_skipped() {
     shop.wait_for_word("worker", "one");
     shop.wait_for_word("web", "one");
     shop.lab.wait_for_problem(&format!("unhealthy could not be updated to commit {}", &bad[..7]));
+    shop.lab.wait_for_problem("`fizz -p unhealthy logs --since 24h`");
+    shop.lab.nodes.wait_until("the hint leads to the log of the failed version", || {
+        shop.try_run(&["logs", "--since", "24h"]).is_ok_and(|log| log.contains("I am bad"))
+    });
 
     let versions = shop.history().len();
     let unrelated = shop.repository.commit("Change nothing");
