@@ -173,10 +173,11 @@ impl Simulation {
         Ok(())
     }
 
-    /// The daemon's last check before a start, and before a copy counts.
+    /// The daemon's last check before a start, and before a copy counts. It always reports what it finds.
     fn verify_data(&mut self, index: usize, run_id: u64, names: &[String]) -> Result<(), String> {
         let machine = &self.machines[index];
         let (me, view) = (machine.id, machine.run.as_ref().ok_or("no daemon")?.view.clone());
+        self.report_data(index, run_id);
         let places = self.places(index);
         let Some(loss) =
             names.iter().find_map(|name| view.data(name, me)?.mismatch(&places.finding(name)))
@@ -184,7 +185,6 @@ impl Simulation {
             return Ok(());
         };
         self.counters.count("uses of other data refused");
-        self.report_data(index, run_id);
         Err(format!("{loss:?}"))
     }
 
