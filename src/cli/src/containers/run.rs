@@ -1,6 +1,6 @@
 //! `fizz run`: runs a one-off container of a service, in addition to its replicas.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use clap::Args;
 use fizz_client::{
@@ -38,6 +38,10 @@ use crate::{
     projects::down,
     signals::ShutdownSignals,
 };
+
+/// How long `--rm` waits for the removal, and how often it checks.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `fizz run`.
 #[derive(Args, Clone, Debug, Default)]
@@ -148,7 +152,12 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     }
     let session = attach(invocation, &id).await?;
     match run_session(session, AttachedStreams { tty, stdin: true }, &invocation.output).await? {
-        SessionEnd::Exited(code) => exit_with(code),
+        SessionEnd::Exited(code) => {
+            if args.rm {
+                wait_until_removed(invocation, &id).await?;
+            }
+            exit_with(code)
+        }
         SessionEnd::Signalled(status) => {
             end_container(invocation, &id, args.rm).await?;
             Err(CliError::Exit(status))
@@ -203,6 +212,31 @@ async fn wait_until_created(
             return Err(failed(event.reason.as_deref()));
         }
     }
+}
+
+/// Waits until a container is gone, so that the next command can reuse its name or remove its volumes. If it is not,
+/// that is only a warning, as the command's exit status must remain that of the container.
+async fn wait_until_removed(invocation: &Invocation, id: &str) -> Result<(), CliError> {
+    let route = Route::new(&["containers", id]);
+    let first_error = async {
+        loop {
+            match invocation.client.get::<Container>(&route).await {
+                Ok(_) => tokio::time::sleep(REMOVAL_POLL_INTERVAL).await,
+                Err(error) => return error,
+            }
+        }
+    };
+    let mut signals = ShutdownSignals::new()?;
+    let is_removed = tokio::select! {
+        error = first_error => error.is_not_found(),
+        () = tokio::time::sleep(REMOVAL_TIMEOUT) => false,
+        _ = signals.next() => false,
+    };
+    if !is_removed {
+        let warning = format!("container {id} may not be removed yet; check with `fizz ps -a`");
+        invocation.output.warn(&warning);
+    }
+    Ok(())
 }
 
 /// Waits for the next event of a container, or for a `Gap`, which says that the daemon has dropped events.
