@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsStr,
-    fs::{self, DirEntry},
+    fs::{self, DirEntry, Metadata},
     io::{self, ErrorKind},
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::Path,
@@ -59,10 +59,19 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
     if has_content {
         return Ok(DataFinding::Filled(identity));
     }
-    let metadata = fs::metadata(path)?;
+    Ok(DataFinding::Empty { identity, since: time_of_emptying(&fs::metadata(path)?) })
+}
+
+/// When something empty lost its content. A directory that is unmodified since its creation, as on a new disk, never had
+/// any. It gets the greatest time, so that no container can have emptied it.
+fn time_of_emptying(metadata: &Metadata) -> WallTime {
+    let times = metadata.created().ok().zip(metadata.modified().ok());
+    if metadata.is_dir() && times.is_some_and(|(created, modified)| created == modified) {
+        return WallTime(u64::MAX);
+    }
     let millis =
         metadata.ctime().saturating_mul(1000).saturating_add(metadata.ctime_nsec() / 1_000_000);
-    Ok(DataFinding::Empty { identity, since: WallTime(u64::try_from(millis).unwrap_or_default()) })
+    WallTime(u64::try_from(millis).unwrap_or_default())
 }
 
 /// Whether an entry of a directory is data.

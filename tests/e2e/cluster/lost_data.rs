@@ -142,6 +142,17 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     lab.nodes.shell("a", "mount --bind /run/spare /run/disk");
     assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
 
+    // A new disk is prepared while the service runs, and mounted at the data or in place of its disk.
+    for (preparation, target) in [("touch -t 202001010000 .", "disk/db"), ("mkdir db", "disk")] {
+        let prepare = "mkdir -p /run/new && mount -t tmpfs new /run/new && cd /run/new";
+        lab.nodes.shell("a", &format!("{prepare} && {preparation}"));
+        lab.expect("a", "stop", true, &[]);
+        lab.nodes.shell("a", &format!("mount --bind /run/new /run/{target}"));
+        lab.expect("a", "start", false, &["path /run/disk/db on a had data, but is now empty"]);
+        lab.nodes.shell("a", &format!("umount /run/{target}"));
+        assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
+    }
+
     // A service may empty its own directory. Nobody else may.
     lab.nodes.retry_exec_in_service("a", "db", "rm /d/row");
     lab.expect("a", "restart", true, &[]);

@@ -61,8 +61,10 @@ fn apply_finding(
     let mut record = current.clone();
     match (current.mismatch(&finding), finding) {
         _ if current.condition == DataCondition::Released => {}
-        (Some(DataLoss::Empty), DataFinding::Empty { since, .. })
-            if current.condition == DataCondition::Present =>
+        // A service cannot have emptied a directory on a file system that it has never used.
+        (Some(DataLoss::Empty), DataFinding::Empty { identity, since })
+            if current.condition == DataCondition::Present
+                && current.identity.as_ref().is_none_or(|recorded| *recorded == identity) =>
         {
             record
                 .set_condition(condition_of_emptied(store, name, since, runs_until, now), now.wall);

@@ -107,7 +107,7 @@ pub enum DataFinding {
     Empty {
         /// What it is.
         identity: DataIdentity,
-        /// When its last entry was removed, or it was created.
+        /// When its last entry was removed, or the greatest time if it is known to have never had one.
         since: WallTime,
     },
     /// It has content, or the node cannot look into it.
