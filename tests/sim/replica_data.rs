@@ -60,6 +60,8 @@ pub(crate) struct ReplicaHistory {
     homes: BTreeMap<Slot, (usize, Micros)>,
     /// The replicas without data that the operator has asked for.
     may_share: BTreeSet<Slot>,
+    /// Whether starts are only noted: the rule holds once all members bind replicas.
+    awaits_upgrade: bool,
 }
 
 impl ReplicaHistory {
@@ -108,9 +110,11 @@ impl Simulation {
         self.advance_with_data(4 * SECOND);
         let mut file = File { sharing, replicas: 2 + self.random.below(3) as u32, version: 1 };
         self.allow_sharing(1, file.replicas);
+        self.replica_history().awaits_upgrade = upgrade == Upgrade::AfterDeployment;
         self.command(file.up());
         self.advance_with_data(8 * SECOND);
         if upgrade == Upgrade::AfterDeployment {
+            self.replica_history().awaits_upgrade = false;
             self.counters.count("upgrades with replicas");
             self.machines[0].encoding_max = NEWEST_ENCODING;
             self.reboot(0, SECOND);
@@ -147,6 +151,9 @@ impl Simulation {
         }
         let may_share = history.may_share.remove(&slot);
         let home = history.homes.insert(slot, (index, now));
+        if history.awaits_upgrade {
+            return;
+        }
         if !others.is_empty() && !may_share {
             self.fail(format!("n{index} starts {} on the directory of {others:?}", launch.name));
         } else if let Some((home, _)) = home {
