@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fizz_model::{NodeId, Now};
 
-use super::{Fetched, Gossip, Output};
+use super::{Fetched, Gossip, Output, hold_back::is_held_back};
 use crate::state::{ClusterState, StateUpdate, UnreadableWrites, VersionVector, Write};
 
 /// The outcome of a received write.
@@ -21,7 +21,7 @@ pub(super) enum DeliveryOutcome {
 }
 
 impl Gossip {
-    /// Applies a write, or holds it back if it is about a project.
+    /// Applies a write, or holds it back.
     pub(super) fn receive_write(
         &mut self,
         write: Write,
@@ -38,7 +38,7 @@ impl Gossip {
             write.past.last_sequence(writer_id)
         };
         self.detect_own_lost_writes(last_own_write);
-        if write.change.project().is_some() {
+        if is_held_back(&write.change) {
             self.last_change_at = now.monotonic;
             self.hold_back.hold(write.clone(), now.monotonic);
             return DeliveryOutcome::HeldBack(write);
@@ -71,7 +71,7 @@ impl Gossip {
         }
     }
 
-    /// Delivers the writes about projects that an exchange or a fetch brought. `peer_vector`: the peer's version
+    /// Delivers the held-back writes that an exchange or a fetch brought. `peer_vector`: the peer's version
     /// vector. Returns whether all were delivered; otherwise `peer_vector` must not be merged.
     pub(super) fn deliver_held_back_writes(
         &mut self,

@@ -112,7 +112,7 @@ struct Exchange {
 /// Received writes that were not applied at once.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UndeliveredWrites {
-    /// Writes about projects. They are applied together at the end of the exchange.
+    /// Writes that are held back. They are applied together at the end of the exchange.
     pub(super) held_back_writes: Vec<Write>,
     /// Writes in an encoding version that this member does not read.
     pub(super) unreadable_writes: UnreadableWrites,

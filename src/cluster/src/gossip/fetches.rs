@@ -33,7 +33,7 @@ pub(super) struct Fetch {
     pub(super) is_incomplete: bool,
     /// Whether to fetch again, because of an announcement that arrived after the start.
     pub(super) needs_refetch: bool,
-    /// Received writes about projects. They are applied together at the end.
+    /// Received writes that are held back. They are applied together at the end.
     pub(super) held_back_writes: Vec<Write>,
 }
 

@@ -6,6 +6,9 @@
 //! once all earlier writes of its writer and all its causal predecessors were seen. A deployment is delivered once its
 //! last write has arrived.
 //!
+//! A write that gives up data waits for its writer's earlier writes, too. One of these may record the data's new node,
+//! and a member that knew neither node would take the data for new.
+//!
 //! Superseded writes never arrive. The next exchange brings everything that a peer has, which is delivered at once.
 //! `docs/protocol/state.md`, "Deployments", has the argument.
 
@@ -14,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz_model::{Millis, MonotonicTime, ProjectName};
 
 use crate::state::{
-    Change, ClusterState, Dot, RevisionKey, SealedSecret, SecretPath, VersionVector, Write,
-    WriterId,
+    Change, ClusterState, DataCondition, Dot, RevisionKey, SealedSecret, SecretPath, VersionVector,
+    Write, WriterId,
 };
 
 /// How long a write waits for missing ones before it is dropped. The next exchange brings it again.
@@ -27,6 +30,14 @@ const WAITING_MAX: usize = 4_096;
 /// How long a partial deployment of a peer is ignored. Peers of an earlier release deliver each write by itself. After
 /// this time it is applied nevertheless, as all members must converge.
 const PARTIAL_MAX: Millis = Millis(10_000);
+
+/// Whether a received change goes through the queue.
+pub(super) fn is_held_back(change: &Change) -> bool {
+    if let Change::Data(_, record) = change {
+        return record.as_ref().is_none_or(|record| record.condition == DataCondition::Released);
+    }
+    change.project().is_some()
+}
 
 /// Received writes that are not delivered yet.
 #[derive(Clone, Debug, Default)]
@@ -160,7 +171,7 @@ struct Batch {
 impl Batch {
     /// Adds the writer's next write. Returns the writes that can be delivered now.
     fn add(&mut self, write: &Write, state: &ClusterState) -> Vec<Dot> {
-        let Some(project) = write.change.project() else { return vec![] };
+        let Some(project) = write.change.project() else { return vec![write.dot] };
         // A deployment that was written again without a new version has no revision record after it. Its batch ends
         // with the next write of another project.
         let has_ended = self.deployment.as_ref().is_some_and(|(name, _)| name != project);

@@ -160,7 +160,10 @@ impl TestCluster {
     /// A member that was started writes its new incarnation.
     pub(super) fn write_incarnation(&mut self, index: usize) {
         let record = NodeRecord { incarnation: self.last_incarnation, ..node_record(index) };
-        let change = Change::Node(node_id(index), Some(Arc::new(record)));
+        self.write_change(index, Change::Node(node_id(index), Some(Arc::new(record))));
+    }
+
+    pub(super) fn write_change(&mut self, index: usize, change: Change) {
         let update = Arc::make_mut(&mut self.members[index].state).write(change, self.now.wall);
         self.handle(index, Input::Wrote(update.writes().to_vec()));
     }

@@ -1,6 +1,7 @@
 //! Tests of the gossip between a few members, without a real network.
 
 mod cluster;
+mod data;
 mod deployments;
 mod encoding_versions;
 
