@@ -10,7 +10,10 @@ use std::{
 };
 
 use fizz_cluster::state::ServiceRecord;
-use fizz_model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy};
+use fizz_model::{
+    NodeId, ServiceKey, ServiceName, Slot,
+    spec::{NetworkPartitionMode, PullPolicy},
+};
 use fizz_scheduler::{
     self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
 };
@@ -116,7 +119,20 @@ fn data_node(
     if let Some(node) = advertised.or_else(|| containers.map(|container| container.node).next()) {
         return Some((node, false));
     }
+    if awaits_lost_data(store, parsed, group) {
+        return None;
+    }
     first_node(store, parsed, group).map(|node| (node, true))
+}
+
+/// Whether a colocation group waits for lost data. That is not new, even if no node advertises it.
+fn awaits_lost_data(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> bool {
+    let rules = group.iter().filter_map(|service| parsed.rules.get(service));
+    rules
+        .filter(|rules| rules.on_network_partition() != Some(NetworkPartitionMode::Available))
+        .flat_map(PlacementRules::local_volumes_and_paths)
+        .flat_map(|name| store.state.data_named(name))
+        .any(|(key, _)| store.state.data_loss(key).is_some())
 }
 
 /// The location of a service's volumes, if the node with its built image does not have them: then the service can
@@ -247,7 +263,8 @@ pub(super) fn choose_nodes_for_new_volumes(
     for group in planned_colocation_groups(store, parsed).iter() {
         let is_new =
             group.iter().any(|service| records.contains_key(service) && has_volumes(service))
-                && !group.iter().any(has_data);
+                && !group.iter().any(has_data)
+                && !awaits_lost_data(store, parsed, group);
         if !is_new {
             continue;
         }

@@ -88,11 +88,13 @@ impl PlacementInput {
             return self;
         }
         let mut bindings = directories.bindings;
-        // A container does not keep a replica from data that it would otherwise get. One of several replicas that was
-        // created has data of its own.
+        // Neither a target node nor a container keeps a replica from data that it would otherwise get. One of several
+        // replicas that was created has data of its own.
+        let leaves_no_data =
+            |slot: &Slot| bindings.unclaimed.is_empty() || bindings.bound.contains_key(slot);
+        self.target_nodes.retain(|slot, _| leaves_no_data(slot));
         self.containers.retain(|container| {
-            bindings.unclaimed.is_empty()
-                || bindings.bound.contains_key(&container.slot)
+            leaves_no_data(&container.slot)
                 || (1 < self.record.replicas && container.keep_priority != 0)
         });
         if new == NewReplicas::MayShare {

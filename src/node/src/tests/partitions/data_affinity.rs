@@ -6,7 +6,7 @@ use fizz_scheduler::TakenPortOrName;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::{DeployRequest, DownRequest, NodeInventory, Request};
+use crate::{DeployRequest, DownRequest, NodeInventory, Request, VolumeRequest};
 
 fn db(options: Value) -> Value {
     let mount = json!([{"type": "bind", "source": "/srv/shop/db", "target": "/data"}]);
@@ -113,6 +113,58 @@ fn a_removed_node_keeps_its_name_only_while_a_service_waits_for_its_data() {
         let is_missed = cluster.stuck_reasons(0).contains("/srv/shop/db is stored on n1, which");
         assert_eq!((is_named, is_missed), (has_content, has_content), "{}", cluster.describe());
     }
+}
+
+const PATHS: [&str; 2] = ["/srv/shop/db", "/srv/shop/logs"];
+
+fn mounts() -> Value {
+    PATHS.iter().map(|path| json!({"type": "bind", "source": path, "target": path})).collect()
+}
+
+/// A cluster without bindings, whose second node was removed with both paths of the database.
+fn cluster_with_lost_paths() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    (0..2).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    cluster.upgrade(2, EncodingVersion(10));
+    cluster.advance(20_000);
+    cluster.up(1, db(json!({"volumes": mounts()})));
+    cluster.advance(6_000);
+    PATHS.iter().for_each(|path| cluster.fill_path(1, path));
+    cluster.advance(2_000);
+    cluster.power_off(1);
+    cluster.advance(30_000);
+    cluster.remove_node(0, 1);
+    cluster.upgrade(2, EncodingVersion::NEWEST);
+    cluster.advance(30_000);
+    cluster
+}
+
+#[test]
+fn a_deployment_does_not_take_lost_data_for_new() {
+    let mut cluster = cluster_with_lost_paths();
+    cluster.up(0, db(json!({"volumes": mounts()})));
+    cluster.advance(6_000);
+    let view = cluster.view(0);
+    assert!(view.state.services().iter().all(|(_, service)| service.target_nodes.is_empty()));
+    assert!(view.state.nodes().get(&view.me).unwrap().local_resources.is_empty());
+}
+
+#[test]
+fn a_target_node_does_not_start_a_replica_empty_beside_unclaimed_data() {
+    let mut cluster = cluster_with_lost_paths();
+    // The built image makes the first node the target.
+    let services = db(json!({"volumes": mounts(), "build": {"context": "/srv"}}));
+    let model = json!({"name": "shop", "services": services,
+                       "networks": {"default": {"name": "shop_default"}}});
+    let images = [("db".parse().unwrap(), ImageId(format!("sha256:{}", "a".repeat(64)).into()))];
+    let request = DeployRequest { model, images: images.into(), ..DeployRequest::default() };
+    cluster.request(0, Request::Deploy(Box::new(request)));
+    cluster.advance(6_000);
+    assert!(cluster.view(0).state.services().iter().all(|(_, it)| it.target_nodes.len() == 1));
+    cluster.request(2, Request::Volume(Box::new(VolumeRequest::Restored(PATHS[0].to_owned()))));
+    cluster.advance(60_000);
+    assert_eq!(cluster.start_count(), 1, "{}", cluster.describe());
+    assert!(cluster.stuck_reasons(0).contains(PATHS[1]), "{}", cluster.stuck_reasons(0));
 }
 
 #[test]
