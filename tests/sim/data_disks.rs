@@ -166,7 +166,9 @@ impl Simulation {
             let was_empty = !place.has_content;
             place.has_content |= !launch.no_start;
             if was_empty && !may_be_empty && self.data_disks().used.contains(name) {
-                self.fail(format!("n{index} starts {} on empty {name}", launch.name));
+                let state = self.machines[index].run.as_ref().map(|run| &run.view);
+                let records = state.map(|state| Vec::from_iter(state.data_named(name)));
+                self.fail(format!("n{index} starts {} on empty {name}: {records:?}", launch.name));
             }
         }
         self.places(index).writers.insert(launch.container, (names, now));
@@ -177,13 +179,15 @@ impl Simulation {
     fn verify_data(&mut self, index: usize, run_id: u64, names: &[String]) -> Result<(), String> {
         let machine = &self.machines[index];
         let (me, view) = (machine.id, machine.run.as_ref().ok_or("no daemon")?.view.clone());
-        self.report_data(index, run_id);
         let places = self.places(index);
-        let Some(loss) =
-            names.iter().find_map(|name| view.data(name, me)?.mismatch(&places.finding(name)))
-        else {
-            return Ok(());
-        };
+        let records = || names.iter().filter_map(|name| Some((name, view.data(name, me)?)));
+        let loss = records().find_map(|(name, record)| record.mismatch(&places.finding(name)));
+        let findings =
+            records().map(|(name, record)| (name.clone(), (record.since, places.finding(name))));
+        let report = Box::new(DataReport { findings: findings.collect(), survey: None });
+        let event = SimEvent::DeliverEvent(index, run_id, Event::DataReported(report));
+        self.queue.schedule(self.queue.now, event);
+        let Some(loss) = loss else { return Ok(()) };
         self.counters.count("uses of other data refused");
         Err(format!("{loss:?}"))
     }
