@@ -42,11 +42,14 @@ impl ClusterAdmin {
             (availability.unwrap_or_default(), find_unique_data(me, &view.state, &view.projects))
         };
         if !unique_data.is_empty() {
+            let consequence = match unique_data.len() {
+                1 => "is only on this node, and its service can't run without it. Move it",
+                _ => "are only on this node, and their services can't run without them. Move them",
+            };
             return Err(Refusal::Conflict(format!(
-                "{} only on this node, and {} run without it. Move it with `fizz volume mv`, or use --force: the data \
+                "{} {consequence} with `fizz volume mv`, or use --force: the data \
                  stays on this machine, and the service waits until you restore, adopt or reset it",
-                unique_data.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and "),
-                if unique_data.len() == 1 { "its service can't" } else { "their services can't" },
+                unique_data.join(" and "),
             )));
         }
         self.node.request(Request::SetAvailability(Availability::Draining)).await?;
@@ -149,9 +152,11 @@ fn find_unique_data(
                     && !rules.is_disposable(resource)
             });
             let (project, service) = (&project.name, &service.name);
-            unique_data.extend(unique.map(|resource| {
-                format!("{} of {project}/{service} is", describe_resource(resource))
-            }));
+            unique_data.extend(
+                unique.map(|resource| {
+                    format!("{} of {project}/{service}", describe_resource(resource))
+                }),
+            );
         }
     }
     let own = state.all_data().filter(|(key, data)| key.node == me && data.is_needed());
@@ -159,7 +164,7 @@ fn find_unique_data(
         let service = data.service()?;
         let spec = projects.get(&service.project)?.services.get(&service.service)?;
         let volume = describe_data(&key.name, &data.kind);
-        (!spec.deploy.mode.is_global()).then(|| format!("the {volume} of {service} is"))
+        (!spec.deploy.mode.is_global()).then(|| format!("the {volume} of {service}"))
     }));
     unique_data
 }
@@ -212,7 +217,7 @@ mod tests {
         let projects = BTreeMap::from([(project.name.clone(), Arc::new(project))]);
         let unique_data =
             |local, remote| find_unique_data(NodeId(1), &state([local, remote]), &projects);
-        assert_eq!(unique_data(&["shop_data"], &[]), ["volume `shop_data` of shop/db is"]);
+        assert_eq!(unique_data(&["shop_data"], &[]), ["volume `shop_data` of shop/db"]);
         assert_eq!(unique_data(&["shop_data"], &["shop_data"]), <[&str; 0]>::default());
         assert_eq!(unique_data(&["other"], &[]), <[&str; 0]>::default());
     }
