@@ -121,6 +121,8 @@ DEEP=(
     cluster::backups::a_backup_restores
     # The simulator has partitions with singletons, and nodes that leave.
     cluster::stateful_services::a_singleton cluster::stateful_services::a_node_leaves
+    # It waits for a node's periodic look at its data.
+    cluster::stateful_services::a_killed_service
     # remote:: has contexts with unreachable nodes.
     cluster::contexts::a_context_skips
     # It waits for a TCP keepalive. The file's other test forwards the same command.

@@ -84,6 +84,32 @@ fn a_node_leaves_after_its_containers_have_moved_and_not_while_it_has_the_only_c
     drop(spread);
 }
 
+fn wait_for_outage(nodes: &Nodes, node: &str, service: &str, cause: &str) {
+    nodes.wait_until("the status has the outage and its cause", || {
+        let status = nodes.fizz(node, &["status"]).output().unwrap().stdout;
+        let status = String::from_utf8(status).unwrap();
+        status.contains(&format!("{service} is down")) && status.contains(cause)
+    });
+}
+
+#[test]
+fn a_killed_service_that_cannot_start_again_is_down() {
+    let nodes = start_cluster();
+    let _file = deploy(&nodes, "killed", "    volumes: ['/run/killed:/data']\n");
+    nodes.shell("a", "echo row > /run/killed/table");
+    // The node looks at the data before each start.
+    nodes.run("a", &["-p", "killed", "restart", "one"]);
+    nodes.run("a", &["-p", "killed", "kill", "one"]);
+    nodes.wait_until("it has ended", || running_nodes(&nodes, "killed").is_empty());
+    nodes.shell("a", "rm -r /run/killed");
+    nodes.wait_until("the loss is known", || {
+        let status = nodes.fizz("a", &["status"]).output().unwrap().stdout;
+        String::from_utf8(status).unwrap().contains("/run/killed is lost")
+    });
+    assert!(!nodes.fizz("a", &["-p", "killed", "start", "one"]).output().unwrap().status.success());
+    wait_for_outage(&nodes, "a", "killed/one", "can't be placed");
+}
+
 #[test]
 fn a_singleton_stops_on_a_partitioned_node_before_it_starts_on_another() {
     let nodes = start_cluster();
@@ -97,6 +123,7 @@ fn a_singleton_stops_on_a_partitioned_node_before_it_starts_on_another() {
         assert!(running_on.len() < 2 && !running_on.contains(&first_node), "{running_on:?}");
         running_on.len() == 1
     });
+    wait_for_outage(&nodes, first_node, "single/one", "waits for a majority");
     let second_node = only_node(&nodes, "single");
     nodes.lab("heal", &[]);
     nodes.wait_for_members(first_node, &[("a", "alive"), ("b", "alive"), ("c", "alive")]);

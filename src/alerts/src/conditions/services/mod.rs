@@ -139,15 +139,12 @@ impl Service<'_> {
                 .or_else(|| self.missing_replicas()),
         };
         let cron = self.spec.and_then(|spec| spec.x_fizz.cron.as_ref());
-        let is_killed = |it: &&ContainerRecord| it.stopped_on_request && self.stays_ended(it);
         let has_converged =
             self.view.ready.contains(self.key) || self.is_only_held_on_draining_node();
         let verdict = problem.map(Verdict::from).or_else(|| self.irregular_schedule(cron?));
         match verdict.or_else(|| self.unproven_replicas()) {
             Some(verdict) => verdict,
-            None if cron.is_none() && self.live.iter().any(is_killed) => {
-                Verdict::Stopped("it was killed")
-            }
+            None if cron.is_none() && self.is_killed() => Verdict::Stopped("it was killed"),
             None if has_converged && self.has_stopped_replica() => {
                 Verdict::Stopped("a replica was stopped")
             }
@@ -197,6 +194,11 @@ impl Service<'_> {
             && (container.stopped_on_request || !self.restarts_always())
     }
 
+    /// Whether a user has killed a container. One that its node has stopped, or that is to start again, does not count.
+    fn is_killed(&self) -> bool {
+        self.live.iter().any(|it| it.stopped_on_request && self.stays_ended(it))
+    }
+
     fn name_and_node(&self, container: &ContainerRecord) -> String {
         format!("{} on {}", container.name, self.view.name_of(container.node))
     }
@@ -216,8 +218,7 @@ impl Service<'_> {
 
     /// Why the service will not become ready, unless that is because a user has killed its containers.
     fn stuck_reason(&self) -> Option<&str> {
-        let is_killed = self.live.iter().any(|it| it.state.has_ended() && it.stopped_on_request);
-        self.view.stuck.get(self.key).filter(|_| !is_killed).map(AsRef::as_ref)
+        self.view.stuck.get(self.key).filter(|_| !self.is_killed()).map(AsRef::as_ref)
     }
 
     fn failed_rollout(&self) -> Option<Condition> {
