@@ -60,7 +60,7 @@ pub(crate) struct ReplicaHistory {
     homes: BTreeMap<Slot, (usize, Micros)>,
     /// The replicas without data that the operator has asked for.
     may_share: BTreeSet<Slot>,
-    /// Whether starts are only noted: the rule holds once all members bind replicas.
+    /// Whether starts are ignored: the rule holds once all members bind replicas.
     awaits_upgrade: bool,
 }
 
@@ -114,7 +114,7 @@ impl Simulation {
         self.command(file.up());
         self.advance_with_data(8 * SECOND);
         if upgrade == Upgrade::AfterDeployment {
-            self.replica_history().awaits_upgrade = false;
+            self.begin_replica_history();
             self.counters.count("upgrades with replicas");
             self.machines[0].encoding_max = NEWEST_ENCODING;
             self.reboot(0, SECOND);
@@ -134,6 +134,19 @@ impl Simulation {
         self.data_disks().replicas.get_or_insert_default()
     }
 
+    /// Counts the present containers as first starts. Without bindings, a replica may briefly have run elsewhere, too.
+    fn begin_replica_history(&mut self) {
+        let state = self.machines[0].run.as_ref().unwrap().view.clone();
+        for container in state.containers() {
+            let index = self.machines.iter().position(|it| it.id == container.node).unwrap();
+            let history = self.replica_history();
+            history.users.entry(index).or_default().insert(container.slot);
+            history.homes.insert(container.slot, (index, 0));
+            history.may_share.remove(&container.slot);
+        }
+        self.replica_history().awaits_upgrade = false;
+    }
+
     /// Checks the start of a replica on a machine with the volumes that it mounts.
     pub(crate) fn check_replica_start(&mut self, index: usize, launch: &Launch, names: &[String]) {
         let (slot, now) = (launch.slot, self.queue.now);
@@ -141,7 +154,7 @@ impl Simulation {
         if history.sharing == Some("per_replica") && names != [format!("{VOLUME}-{slot}")] {
             return self.fail(format!("n{index} starts {} on {names:?}", launch.name));
         }
-        if history.sharing.is_some() {
+        if history.sharing.is_some() || history.awaits_upgrade {
             return;
         }
         let users = history.users.entry(index).or_default();
@@ -151,9 +164,6 @@ impl Simulation {
         }
         let may_share = history.may_share.remove(&slot);
         let home = history.homes.insert(slot, (index, now));
-        if history.awaits_upgrade {
-            return;
-        }
         if !others.is_empty() && !may_share {
             self.fail(format!("n{index} starts {} on the directory of {others:?}", launch.name));
         } else if let Some((home, _)) = home {
