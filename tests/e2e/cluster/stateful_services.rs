@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use super::{TempFile, nodes::Nodes};
+use super::{TempFile, monitoring::status, nodes::Nodes};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -86,8 +86,7 @@ fn a_node_leaves_after_its_containers_have_moved_and_not_while_it_has_the_only_c
 
 fn wait_for_outage(nodes: &Nodes, node: &str, service: &str, cause: &str) {
     nodes.wait_until("the status has the outage and its cause", || {
-        let status = nodes.fizz(node, &["status"]).output().unwrap().stdout;
-        let status = String::from_utf8(status).unwrap();
+        let (_, status) = status(nodes, node);
         status.contains(&format!("{service} is down")) && status.contains(cause)
     });
 }
@@ -102,10 +101,7 @@ fn a_killed_service_that_cannot_start_again_is_down() {
     nodes.run("a", &["-p", "killed", "kill", "one"]);
     nodes.wait_until("it has ended", || running_nodes(&nodes, "killed").is_empty());
     nodes.shell("a", "rm -r /run/killed");
-    nodes.wait_until("the loss is known", || {
-        let status = nodes.fizz("a", &["status"]).output().unwrap().stdout;
-        String::from_utf8(status).unwrap().contains("/run/killed is lost")
-    });
+    nodes.wait_until("the loss is known", || status(&nodes, "a").1.contains("/run/killed is lost"));
     assert!(!nodes.fizz("a", &["-p", "killed", "start", "one"]).output().unwrap().status.success());
     wait_for_outage(&nodes, "a", "killed/one", "can't be placed");
 }

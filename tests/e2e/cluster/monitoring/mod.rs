@@ -8,7 +8,7 @@ mod receiver;
 use super::nodes::Nodes;
 
 /// The exit status and the output of `fizz status`.
-fn status(nodes: &Nodes, node: &str) -> (i32, String) {
+pub(super) fn status(nodes: &Nodes, node: &str) -> (i32, String) {
     let output = nodes.fizz(node, &["status"]).output().unwrap();
     (
         output.status.code().unwrap(),
