@@ -6,9 +6,7 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeRecord};
-use fizz_model::{
-    ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime, spec::NetworkPartitionMode,
-};
+use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
 use fizz_reconcile::Step;
 
 use super::{ContainerAgent, job::save_completed_job_slots};
@@ -60,8 +58,9 @@ impl ContainerAgent {
         steps: &mut Vec<(ServiceName, Step)>,
         now: Now,
     ) {
-        let Some(rules) = store.projects.rules_of(key) else { return };
-        let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available);
+        let Some(parsed) = store.projects.get(&key.project) else { return };
+        let Some(rules) = parsed.rules.get(&key.service) else { return };
+        let is_available = parsed.prefers_availability(&key.service);
         let is_blocking = |volume: &VolumeRecord| {
             !volume.is_usable_on(store.me) && (!is_available || is_owner_alive(store, volume))
         };

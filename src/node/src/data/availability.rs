@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use fizz_cluster::state::{DataCondition, DataKey, DataRecord};
 use fizz_model::{
     NodeId, ServiceKey, Slot,
-    spec::{NetworkPartitionMode, VolumeSharing, replica_volume_name},
+    spec::{VolumeSharing, replica_volume_name},
 };
 use fizz_scheduler::ReplicaBindings;
 
@@ -63,8 +63,7 @@ impl<'a> DataNeeds<'a> {
                 };
             }
         }
-        let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available)
-            && !parsed.has_standby(&service.service);
+        let is_available = parsed.prefers_availability(&service.service);
         Some(Self {
             store,
             service,

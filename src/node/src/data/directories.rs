@@ -7,7 +7,7 @@ use std::{
 };
 
 use fizz_cluster::state::{BindingKey, ServiceRecord};
-use fizz_model::{NodeId, ServiceKey, Slot, spec::NetworkPartitionMode};
+use fizz_model::{NodeId, ServiceKey, Slot};
 use fizz_scheduler::{BoundData, MountedData, ReplicaBindings};
 
 use super::{
@@ -36,12 +36,11 @@ impl Directories {
         record: &ServiceRecord,
     ) -> Self {
         let mut directories = Self { replicas: record.replicas, ..Self::default() };
-        let rules = parsed.rules.get(&key.service).filter(|rules| rules.has_local_data());
-        let Some((rules, spec)) = rules.zip(parsed.spec.services.get(&key.service)) else {
+        let has_data = parsed.rules.get(&key.service).is_some_and(|rules| rules.has_local_data());
+        let Some(spec) = parsed.spec.services.get(&key.service).filter(|_| has_data) else {
             return directories;
         };
-        let is_available = rules.on_network_partition() == Some(NetworkPartitionMode::Available)
-            && !parsed.has_standby(&key.service);
+        let is_available = parsed.prefers_availability(&key.service);
         let is_awaited =
             |node: &NodeId| !is_available || *node == store.me || store.cluster.is_alive(*node);
         directories.data = exclusive_data(store, spec, &parsed.spec);

@@ -10,10 +10,7 @@ use std::{
 };
 
 use fizz_cluster::state::ServiceRecord;
-use fizz_model::{
-    NodeId, ServiceKey, ServiceName, Slot,
-    spec::{NetworkPartitionMode, PullPolicy},
-};
+use fizz_model::{NodeId, ServiceKey, ServiceName, Slot, spec::PullPolicy};
 use fizz_scheduler::{
     self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
 };
@@ -127,9 +124,9 @@ fn data_node(
 
 /// Whether a colocation group waits for lost data. That is not new, even if no node advertises it.
 fn awaits_lost_data(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> bool {
-    let rules = group.iter().filter_map(|service| parsed.rules.get(service));
-    rules
-        .filter(|rules| rules.on_network_partition() != Some(NetworkPartitionMode::Available))
+    let waiting = group.iter().filter(|service| !parsed.prefers_availability(service));
+    waiting
+        .filter_map(|service| parsed.rules.get(service))
         .flat_map(PlacementRules::local_volumes_and_paths)
         .flat_map(|name| store.state.data_named(name))
         .any(|(key, _)| store.state.data_loss(key).is_some())

@@ -10,9 +10,7 @@ use std::{
 use fizz_cluster::state::{
     ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord,
 };
-use fizz_model::{
-    ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot, spec::NetworkPartitionMode,
-};
+use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
 use fizz_scheduler::{
     Count, ExistingContainer, PlacementGroup, PlacementRequest, PlacementRules, ReplicaBindings,
@@ -350,9 +348,7 @@ pub(crate) fn node_bound_volumes<'a>(
         let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
         let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
         let binds = |record: &&Arc<VolumeRecord>| {
-            rules.on_network_partition() != Some(NetworkPartitionMode::Available)
-                || parsed.has_standby(service)
-                || is_owner_alive(store, record)
+            !parsed.prefers_availability(service) || is_owner_alive(store, record)
         };
         let volumes = rules.local_volumes_and_paths().filter_map(|name| store.state.volume(name));
         records.extend(volumes.filter(binds));

@@ -199,6 +199,13 @@ impl ParsedProject {
         self.standby_services.contains(service)
     }
 
+    /// Whether a service starts with empty data rather than wait for its own (`partition: available`). Standby copies
+    /// override that.
+    pub(crate) fn prefers_availability(&self, service: &ServiceName) -> bool {
+        let mode = self.rules.get(service).and_then(PlacementRules::on_network_partition);
+        mode == Some(NetworkPartitionMode::Available) && !self.has_standby(service)
+    }
+
     /// Whether two containers of a service must never run at once. Standby copies of its data make it such a singleton.
     /// A global service is never one.
     pub(super) fn is_singleton(&self, service: &ServiceName) -> bool {

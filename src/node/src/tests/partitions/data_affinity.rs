@@ -150,6 +150,34 @@ fn a_deployment_does_not_take_lost_data_for_new() {
 }
 
 #[test]
+fn lost_data_with_standby_copies_is_not_new_even_for_an_available_service() {
+    let mut cluster = Cluster::new(3);
+    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    cluster.advance(20_000);
+    let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
+    let model = json!({"name": "shop",
+        "services": db(json!({"volumes": mount, "x-fizz": {"partition": "available"}})),
+        "networks": {"default": {"name": "shop_default"}},
+        "volumes": {"data": {"name": "shop_data", "x-fizz": {"standby": {"every": "5m"}}}}});
+    let up = || Request::Deploy(Box::new(DeployRequest { model: model.clone(), ..<_>::default() }));
+    cluster.request(1, up());
+    cluster.advance(60_000);
+    let [owner] = cluster.running()[..] else { panic!("{}", cluster.describe()) };
+    let other = (owner + 1) % 3;
+    cluster.fill_path(owner, "shop_data");
+    cluster.advance(2_000);
+    cluster.power_off(owner);
+    cluster.advance(30_000);
+    cluster.remove_node(other, owner);
+    cluster.advance(30_000);
+    cluster.request(other, up());
+    cluster.advance(60_000);
+    let view = cluster.view(other);
+    assert!(view.state.services().iter().all(|(_, service)| service.target_nodes.is_empty()));
+    assert_eq!(cluster.start_count(), 1, "{}", cluster.describe());
+}
+
+#[test]
 fn a_target_node_does_not_start_a_replica_empty_beside_unclaimed_data() {
     let mut cluster = cluster_with_lost_paths();
     // The built image makes the first node the target.
