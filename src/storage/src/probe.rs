@@ -6,11 +6,15 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::Path,
+    time::SystemTime,
 };
 
 use fizz_cluster::state::{DataFinding, DataIdentity};
 use fizz_model::WallTime;
 use fizz_runtime::{VolumeInfo, labels};
+
+/// The time of emptying of something that no container can have emptied.
+const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
 
 /// The labels by which a volume is recognised, the most specific first. The engine's creation time is of no use: Docker
 /// derives it from a directory's ctime, which changes with the content before version 23, and with any copy of its disk.
@@ -49,6 +53,33 @@ pub fn probe_path(path: &Path) -> io::Result<DataFinding> {
     }
 }
 
+/// Looks at one path again and again. Two disks at one mount point have the same [`DataIdentity`], so it remembers which
+/// directory had the content: no container has emptied another one.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct PathProbe {
+    /// The device, the inode and the time of creation.
+    filled: Option<(u64, u64, Option<SystemTime>)>,
+}
+
+impl PathProbe {
+    /// Like [`probe_path`].
+    pub fn probe(&mut self, path: &Path) -> io::Result<DataFinding> {
+        let mut found = probe_path(path)?;
+        let directory = || fs::metadata(path).map(|it| (it.dev(), it.ino(), it.created().ok()));
+        match &mut found {
+            DataFinding::Filled(_) => self.filled = Some(directory()?),
+            DataFinding::Empty { since, .. } => {
+                if self.filled.is_some() && self.filled != Some(directory()?) {
+                    *since = NEVER_EMPTIED;
+                }
+            }
+            DataFinding::Missing => {}
+        }
+        Ok(found)
+    }
+}
+
 fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
     let has_content = match fs::metadata(path)? {
         metadata if metadata.is_dir() => {
@@ -63,11 +94,11 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
 }
 
 /// When something empty lost its content. A directory that is unmodified since its creation, as on a new disk, never had
-/// any. It gets the greatest time, so that no container can have emptied it.
+/// any.
 fn time_of_emptying(metadata: &Metadata) -> WallTime {
     let times = metadata.created().ok().zip(metadata.modified().ok());
     if metadata.is_dir() && times.is_some_and(|(created, modified)| created == modified) {
-        return WallTime(u64::MAX);
+        return NEVER_EMPTIED;
     }
     let millis =
         metadata.ctime().saturating_mul(1000).saturating_add(metadata.ctime_nsec() / 1_000_000);
@@ -120,6 +151,30 @@ mod tests {
         assert!(matches!(probe_path(&path.join("table")).unwrap(), DataFinding::Empty { .. }));
         assert_eq!(probe_path(&path.join("table/below")).unwrap(), DataFinding::Missing);
         fs::remove_dir_all(path).unwrap();
+    }
+
+    #[test]
+    fn only_the_directory_that_had_content_can_have_been_emptied() {
+        let parent = std::env::temp_dir().join(format!("fizz-swap-{}", std::process::id()));
+        let [path, old, new] = ["db", "old", "new"].map(|name| parent.join(name));
+        for directory in [&path, &new] {
+            fs::create_dir_all(directory).unwrap();
+        }
+        let set_modified = |path| fs::File::open(path)?.set_modified(SystemTime::UNIX_EPOCH);
+        let mut probe = PathProbe::default();
+        fs::write(path.join("table"), "").unwrap();
+        assert!(matches!(probe.probe(&path).unwrap(), DataFinding::Filled(_)));
+        fs::remove_file(path.join("table")).unwrap();
+        let mut was_emptied = || {
+            set_modified(&path).unwrap();
+            let DataFinding::Empty { since, .. } = probe.probe(&path).unwrap() else { panic!() };
+            since != NEVER_EMPTIED
+        };
+        assert!(was_emptied());
+        fs::rename(&path, &old).unwrap();
+        fs::rename(&new, &path).unwrap();
+        assert!(!was_emptied());
+        fs::remove_dir_all(parent).unwrap();
     }
 
     #[test]

@@ -143,7 +143,11 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
     assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
 
     // A new disk is prepared while the service runs, and mounted at the data or in place of its disk.
-    for (preparation, target) in [("touch -t 202001010000 .", "disk/db"), ("mkdir db", "disk")] {
+    for (preparation, target) in [
+        ("touch -t 202001010000 .", "disk/db"),
+        ("mkdir db", "disk"),
+        ("mkdir db && touch -t 202001010000 db", "disk"),
+    ] {
         let prepare = "mkdir -p /run/new && mount -t tmpfs new /run/new && cd /run/new";
         lab.nodes.shell("a", &format!("{prepare} && {preparation}"));
         lab.expect("a", "stop", true, &[]);

@@ -17,9 +17,9 @@ use fizz_node::{
 use fizz_runtime::{
     Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
 };
-use fizz_storage::probe::{probe_path, probe_volume};
+use fizz_storage::probe::{PathProbe, probe_volume};
 use tokio::{
-    sync::{Mutex, Semaphore, mpsc, watch},
+    sync::{Mutex, mpsc, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::debug;
@@ -51,8 +51,8 @@ struct Memory {
     volumes: BTreeMap<String, VolumeInfo>,
     /// The anonymous volumes of containers. They never change.
     anonymous_mounts: AnonymousMounts,
-    /// One permit for each name, so that a disk that hangs blocks one thread, and delays one report.
-    permits: BTreeMap<String, Arc<Semaphore>>,
+    /// One lock for each name, so that a disk that hangs blocks one thread, and delays one report.
+    probes: BTreeMap<String, Arc<Mutex<PathProbe>>>,
 }
 
 /// What makes a new report due when it changes: the records, and which containers exist and run.
@@ -187,7 +187,7 @@ impl DataWatcher {
             .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
             .collect();
         memory.anonymous_mounts.retain(|id, _| containers.contains_key(id));
-        memory.permits.retain(|name, _| view.state.data(name, view.me).is_some());
+        memory.probes.retain(|name, _| view.state.data(name, view.me).is_some());
         let has_anonymous = memory.volumes.keys().any(|name| is_anonymous_volume(name));
         for (id, runtime_id) in containers.into_iter().filter(|_| has_anonymous) {
             if memory.anonymous_mounts.contains_key(&id) {
@@ -230,7 +230,7 @@ impl Memory {
             let finding = match (is_path(&name), &locations, self.volumes.get(&name).cloned()) {
                 (false, _, None) => Ok(Some(DataFinding::Missing)),
                 (false, _, Some(volume)) => {
-                    self.blocking(&name, move || Ok(probe_volume(&volume))).await
+                    self.blocking(&name, move |_| Ok(probe_volume(&volume))).await
                 }
                 (true, Err(error), _) => Err(io::Error::other(error.to_string())),
                 (true, Ok((network_paths, _)), _) if network_paths.contains(&name) => {
@@ -238,7 +238,7 @@ impl Memory {
                 }
                 (true, Ok((_, local_paths)), _) if local_paths.contains(&name) => {
                     let path = name.clone();
-                    self.blocking(&name, move || probe_path(Path::new(&path)).map(Some)).await
+                    self.blocking(&name, move |it| it.probe(Path::new(&path)).map(Some)).await
                 }
                 (true, Ok(_), _) => Ok(None),
             };
@@ -250,13 +250,12 @@ impl Memory {
     async fn blocking(
         &mut self,
         name: &str,
-        probe: impl FnOnce() -> io::Result<Option<DataFinding>> + Send + 'static,
+        look: impl FnOnce(&mut PathProbe) -> io::Result<Option<DataFinding>> + Send + 'static,
     ) -> io::Result<Option<DataFinding>> {
         let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding");
-        let permits =
-            self.permits.entry(name.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1)));
-        let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| hangs())?;
-        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(move || (probe(), permit).0)).await;
+        let probe = Arc::clone(self.probes.entry(name.to_owned()).or_default());
+        let mut probe = probe.try_lock_owned().map_err(|_| hangs())?;
+        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(move || look(&mut probe))).await;
         probed.map_err(|_| hangs())?.map_err(io::Error::other)?
     }
 }
