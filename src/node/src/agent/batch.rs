@@ -1,5 +1,5 @@
 //! Reconcile batches: the services of a project that are reconciled in one step of the event loop, and the plan for
-//! them. A small project is one batch. A *pass* reconciles all batches of a project once.
+//! them. A small project is one batch. A *pass* reconciles each of its batches once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use crate::{
         inputs::has_completed_on_dead_node,
         services::{place, place_services},
     },
-    store::{Store, work_queue::Pass},
+    store::{Store, reconcile_scope::BATCH_MAX, work_queue::Pass},
 };
 
 /// The services of a project that are reconciled in one step.
@@ -33,17 +33,10 @@ pub(super) struct Batch {
     services_needed_to_plan: BTreeSet<ServiceName>,
     /// The number of its services and their containers.
     pub(super) size: usize,
-    /// Whether this is the project's first batch.
-    is_first: bool,
-    /// Whether this is the project's last batch.
-    pub(crate) is_last: bool,
-}
-
-impl Batch {
     /// Whether it contains all services of the project.
-    pub(super) fn is_whole(&self) -> bool {
-        self.is_first && self.is_last
-    }
+    pub(super) is_whole: bool,
+    /// Whether this is the last batch of its pass.
+    pub(crate) is_last: bool,
 }
 
 impl ContainerAgent {
@@ -56,7 +49,7 @@ impl ContainerAgent {
         (pass, is_first): (&mut Pass, bool),
         now: Now,
     ) -> Plan {
-        if batch.is_whole() {
+        if batch.is_whole {
             let placements = place(store, name, now);
             let mut plan =
                 self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
@@ -193,18 +186,15 @@ impl ContainerAgent {
     }
 }
 
-/// The next services of a project after `after`, until they and their containers number `size_max`.
-pub(super) fn next_batch(
-    store: &Store,
-    project: &ProjectName,
-    after: Option<&ServiceName>,
-    size_max: usize,
-) -> Batch {
+/// The next services of a pass, until they and their containers number `BATCH_MAX`.
+pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> Batch {
     let (mut services, mut size, mut is_last) = (BTreeSet::new(), 0, true);
     let specs = store.projects.get(project).map(|parsed| &parsed.spec.services);
-    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-    for (service, _) in specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded))) {
-        if size_max <= size {
+    let start = pass.last_service.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+    let remaining = specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded)));
+    let is_selected = |service| pass.only.as_ref().is_none_or(|only| only.contains(service));
+    for (service, _) in remaining.filter(|(service, _)| is_selected(*service)) {
+        if BATCH_MAX <= size {
             is_last = false;
             break;
         }
@@ -212,11 +202,11 @@ pub(super) fn next_batch(
         services.insert(service.clone());
     }
     let size = size.max(1);
-    let is_first = after.is_none();
-    let parsed = store.projects.get(project).filter(|_| !is_first || !is_last);
+    let is_whole = is_last && pass.last_service.is_none() && pass.only.is_none();
+    let parsed = store.projects.get(project).filter(|_| !is_whole);
     let services_needed_to_plan =
         parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();
-    Batch { services, services_needed_to_plan, size, is_first, is_last }
+    Batch { services, services_needed_to_plan, size, is_whole, is_last }
 }
 
 /// Reports the services whose status has changed.

@@ -92,9 +92,7 @@ impl ContainerAgent {
         }
         self.fail_over_on_runtime_outage(store, now);
         for id in self.containers.take_due(now.monotonic) {
-            if let Some(record) = store.state.container(id) {
-                store.work_queue.enqueue(&record.service.project);
-            }
+            store.enqueue_service_of(id);
         }
         let deployments = store.state.deployments();
         let is_removed = |name: &ProjectName| {
@@ -159,11 +157,7 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         | Event::Requested(
             _,
             Request::StartAttached(container) | Request::Remove { container, .. },
-        ) => {
-            if let Some(record) = store.state.container(*container) {
-                store.work_queue.enqueue(&record.service.project);
-            }
-        }
+        ) => store.enqueue_service_of(*container),
         Event::TornDown(project, _) => store.work_queue.enqueue(project),
         Event::Requested(..)
         | Event::OperationProgressed(..)

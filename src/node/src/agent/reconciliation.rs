@@ -25,7 +25,9 @@ use crate::{
         container_sync::next_node_report_deadline, rebalance::drop_finished_replica_moves,
         services::is_coordinator,
     },
-    store::{Store, cluster_containers::ClusterContainers, work_queue::Pass},
+    store::{
+        Store, cluster_containers::ClusterContainers, reconcile_scope::BATCH_MAX, work_queue::Pass,
+    },
 };
 
 /// The maximum number of rounds of planning and applying steps in one reconcile pass. The first round records new
@@ -41,8 +43,13 @@ const STEPS_MAX: usize = 64;
 /// thousand events.
 const ITEMS_PER_MILLI: usize = 20;
 
-/// The maximum number of services and containers that are reconciled after one event. The others follow after the next.
-const BATCH_MAX: usize = 64;
+/// The longest pause that follows from the duration of a pass.
+const PAUSE_MAX: Millis = Millis::from_secs(2);
+
+/// How much later than a partial pass the full one follows, for each of the project's services and containers and at
+/// most. It finds the effects of a change on services that are not its neighbours.
+const FULL_PASS_DELAY_PER_ITEM: Millis = Millis(5);
+const FULL_PASS_DELAY_MAX: Millis = Millis::from_secs(5);
 
 impl ContainerAgent {
     /// Reconciles the enqueued projects, up to `BATCH_MAX` services and containers.
@@ -70,7 +77,8 @@ impl ContainerAgent {
         now: Now,
     ) -> usize {
         let mut pass = store.work_queue.start_pass(project);
-        let batch = next_batch(store, project, pass.last_service.as_ref(), BATCH_MAX);
+        let started = *pass.started.get_or_insert(now.monotonic);
+        let batch = next_batch(store, project, &pass);
         match store.host.runtime.status() {
             RuntimeStatus::Unknown => return 0,
             // No step can be applied, but the desired state may have changed.
@@ -85,19 +93,34 @@ impl ContainerAgent {
             store.work_queue.suspend_pass(project, pass);
             return batch.size;
         }
+        if pass.only.is_none() {
+            self.remove_leftovers(store, project, now);
+        }
+        if pass.must_repeat {
+            store.work_queue.enqueue(project);
+        }
+        let size = size_of(store, project);
+        if pass.only.is_some() {
+            let delay = Millis(FULL_PASS_DELAY_PER_ITEM.0 * size as u64).min(FULL_PASS_DELAY_MAX);
+            store.work_queue.schedule_by(project, now.monotonic + delay);
+        }
+        let pause = match store.projects.with_singletons().contains(project) {
+            true => Millis(0),
+            false => pause_after_pass(size, now.monotonic - started),
+        };
+        if pause != Millis(0) {
+            store.work_queue.rate_limit_until(project, now.monotonic + pause);
+        }
+        batch.size
+    }
+
+    /// Removes what belongs to none of a project's services, or to no member.
+    fn remove_leftovers(&mut self, store: &mut Store, project: &ProjectName, now: Now) {
         self.delete_containers_of_left_nodes(store, project, now);
         if store.host.runtime.is_up() {
             self.remove_undecodable_deployment(store, project, now);
             self.remove_undeclared_containers(store, project, now);
         }
-        if pass.must_repeat {
-            store.work_queue.enqueue(project);
-        }
-        let pause = pass_interval(store, project);
-        if pause != Millis(0) {
-            store.work_queue.rate_limit_until(project, now.monotonic + pause);
-        }
-        batch.size
     }
 
     fn reconcile_batch(
@@ -122,20 +145,25 @@ impl ContainerAgent {
         let wake = plan.wake.map(|millis| now.monotonic + millis.max(Millis(1)));
         let settled_at =
             store.cluster.partition_recovery_until(now.monotonic).filter(|_| held_back);
-        pass.wake = pass.wake.into_iter().chain(wake).chain(settled_at).min();
-        let mut deleted_services = vec![];
-        if batch.is_last {
+        match wake.into_iter().chain(settled_at).min() {
+            Some(wake) if pass.only.is_some() || store.has_partial_passes(project) => {
+                store.work_queue.schedule_services(project, batch.services.clone(), wake);
+            }
+            wake => pass.wake = pass.wake.into_iter().chain(wake).min(),
+        }
+        if batch.is_last && pass.only.is_none() {
             let cron_check = next_cron_check(store, project, now);
             let sync_check = next_node_report_deadline(store, project, now);
             store.work_queue.schedule_at(
                 project,
                 pass.wake.into_iter().chain(cron_check).chain(sync_check).min(),
             );
-            deleted_services = services_to_delete(store, project);
         }
+        let deleted_services =
+            if batch.is_last { services_to_delete(store, project) } else { vec![] };
         // The project leaves the queue before the coordinator's writes below, so that these enqueue it again.
         store.enqueue_projects_waiting_for_resources();
-        if batch.is_whole() {
+        if batch.is_whole {
             store.work_queue.mark_reconciled(project);
         }
         if !all_applied {
@@ -293,13 +321,16 @@ impl ContainerAgent {
     }
 }
 
-/// The pause until a project's next reconcile pass. It is 0 for projects with singletons.
-fn pass_interval(store: &Store, project: &ProjectName) -> Millis {
-    if store.projects.with_singletons().contains(project) {
-        return Millis(0);
-    }
+/// The number of a project's services and containers.
+fn size_of(store: &Store, project: &ProjectName) -> usize {
     let services = store.projects.get(project).map_or(0, |parsed| parsed.spec.services.len());
-    Millis(((services + store.containers.of_project(project).count()) / ITEMS_PER_MILLI) as u64)
+    services + store.containers.count_in(project)
+}
+
+/// The pause until a project's next reconcile pass. It grows with the time that the last one took, so that a node on an
+/// overloaded machine still has time to answer the others.
+fn pause_after_pass(size: usize, duration: Millis) -> Millis {
+    Millis((size / ITEMS_PER_MILLI) as u64).max(duration.min(PAUSE_MAX))
 }
 
 /// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs a

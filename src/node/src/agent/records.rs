@@ -16,15 +16,11 @@ impl ContainerAgent {
         project: &ProjectName,
         now: Now,
     ) {
-        let is_removed = |container: &ContainerId| {
-            self.containers.get(container).is_some_and(|container| container.is_removed)
+        let is_of_project = |id: &ContainerId| {
+            store.state.container(*id).is_some_and(|it| it.service.project == *project)
         };
-        let removed: Vec<ContainerId> = store
-            .containers
-            .of_project(project)
-            .map(|container| container.id)
-            .filter(is_removed)
-            .collect();
+        let removed = self.containers.iter().filter(|(_, container)| container.is_removed);
+        let removed: Vec<ContainerId> = removed.map(|(id, _)| *id).filter(is_of_project).collect();
         removed
             .into_iter()
             .for_each(|container| self.delete_container_record(store, container, now));

@@ -45,6 +45,8 @@ pub(crate) struct ParsedProject {
     standby_services: Arc<BTreeSet<ServiceName>>,
     /// For each service, the services that depend on it.
     dependents: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
+    /// For each service, the services whose plan reads its containers.
+    readers: Arc<BTreeMap<ServiceName, Vec<ServiceName>>>,
     /// The pairs of services that never run at once. A planned project has none.
     pub(crate) renames: Arc<BTreeSet<Rename>>,
     /// The inputs from which everything but `other_templates` is computed.
@@ -170,7 +172,8 @@ impl ParsedProject {
             services_by_path: Arc::new(services_by_path(&rules)),
             local_image_services: Arc::new(local_image_services),
             groups: Arc::new(spec.groups()),
-            dependents: Arc::new(dependents(&spec)),
+            dependents: Arc::new(inverse(&spec, reconcile::dependencies_of)),
+            readers: Arc::new(inverse(&spec, reconcile::services_needed_to_plan)),
             inputs: ParseInputs::default(),
             rules: Arc::new(rules),
             spec,
@@ -268,6 +271,15 @@ impl ParsedProject {
         self.dependents.get(service).map_or(&[], Vec::as_slice)
     }
 
+    /// A service, and the others that may be waiting for one of its containers to start or to stop.
+    pub(crate) fn with_neighbours(&self, service: &ServiceName) -> Vec<ServiceName> {
+        let spec = self.spec.services.get(service);
+        let mut services = spec.map_or(vec![], |spec| reconcile::services_needed_to_plan(spec));
+        services.extend(self.readers.get(service).into_iter().flatten().cloned());
+        services.push(service.clone());
+        services
+    }
+
     /// The specs from which the containers of a service with this template hash are made: that of the project, and that
     /// of the service. If the hash is neither the current nor the previous one, these are the current specs.
     pub(crate) fn specs_of_template(
@@ -322,15 +334,18 @@ impl ParsedProject {
     }
 }
 
-/// For each service, the services that depend on it.
-fn dependents(project: &ProjectSpec) -> BTreeMap<ServiceName, Vec<ServiceName>> {
-    let mut dependents: BTreeMap<ServiceName, Vec<ServiceName>> = BTreeMap::new();
+/// For each service, the services that have it among their `targets`.
+fn inverse(
+    project: &ProjectSpec,
+    targets: fn(&ServiceSpec) -> Vec<ServiceName>,
+) -> BTreeMap<ServiceName, Vec<ServiceName>> {
+    let mut sources: BTreeMap<ServiceName, Vec<ServiceName>> = BTreeMap::new();
     for (name, spec) in &project.services {
-        for dependency in reconcile::dependencies_of(spec) {
-            dependents.entry(dependency).or_default().push(name.clone());
+        for target in targets(spec) {
+            sources.entry(target).or_default().push(name.clone());
         }
     }
-    dependents
+    sources
 }
 
 /// The templates that differ from the deployment: previous ones, and those with configs, secrets, networks or volumes

@@ -168,6 +168,11 @@ impl ClusterContainers {
             .flat_map(Records::values)
     }
 
+    /// The number of a project's containers.
+    pub(crate) fn count_in(&self, project: &ProjectName) -> usize {
+        self.by_project.get(project).map_or(0, |services| services.values().map(Records::len).sum())
+    }
+
     /// The number of a service's containers.
     pub(crate) fn count(&self, project: &ProjectName, service: &ServiceName) -> usize {
         self.by_project

@@ -16,6 +16,7 @@ pub(super) mod node_cache;
 mod node_info;
 pub(super) mod pending_output;
 mod own_record;
+pub(super) mod reconcile_scope;
 mod resource_conflicts;
 pub(super) mod services;
 mod volume_events;

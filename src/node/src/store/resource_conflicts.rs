@@ -11,7 +11,7 @@ use fizz_scheduler::ResourceClaim;
 use super::Store;
 
 impl Store {
-    /// Updates a container in `self.containers` after a change of its record, and enqueues its project. Returns the
+    /// Updates a container in `self.containers` after a change of its record, and enqueues its service. Returns the
     /// previous record.
     pub(crate) fn update_cluster_container(
         &mut self,
@@ -22,9 +22,10 @@ impl Store {
         let with_claim =
             record.map(|container| (container, self.projects.claim_of(container, &self.state)));
         let previous = self.containers.update(id, with_claim, now);
-        for record in [previous.as_ref(), record].into_iter().flatten() {
-            self.work_queue.enqueue(&record.service.project);
+        if let Some(previous) = previous.as_ref().filter(|_| record.is_none()) {
+            self.enqueue_service(&previous.service);
         }
+        self.enqueue_service_of(id);
         previous
     }
 

@@ -1,9 +1,11 @@
 //! The queue of the projects to reconcile. An event enqueues only its own project, and a large project is reconciled at
 //! a limited rate, in batches of services. A step of the event loop has time for only a few batches.
+//!
+//! Single services of a large project can be enqueued, too. A *partial pass* reconciles only these.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_model::{MonotonicTime, ProjectName, ServiceName};
+use fizz_model::{MonotonicTime, ProjectName, ServiceKey, ServiceName};
 
 /// The projects to reconcile, and the times when they are due.
 #[derive(Debug, Default)]
@@ -14,6 +16,8 @@ pub(crate) struct WorkQueue {
     ready: BTreeSet<ProjectName>,
     /// The projects that are due at a later time, if nothing enqueues them before.
     scheduled: BTreeMap<ProjectName, MonotonicTime>,
+    /// The services that are due without the rest of their project, and when.
+    services: BTreeMap<ServiceKey, MonotonicTime>,
     /// The projects whose rate is limited, and when they may be reconciled again.
     rate_limited: BTreeMap<ProjectName, MonotonicTime>,
     /// The projects of which only some batches were reconciled.
@@ -25,6 +29,10 @@ pub(crate) struct WorkQueue {
 /// The progress of a project's reconcile pass, which takes several steps for a large project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pass {
+    /// The services of a partial pass.
+    pub(crate) only: Option<BTreeSet<ServiceName>>,
+    /// When its first batch was reconciled.
+    pub(crate) started: Option<MonotonicTime>,
     /// The last reconciled service.
     pub(crate) last_service: Option<ServiceName>,
     /// When the next pass is due, according to the services reconciled so far.
@@ -52,6 +60,26 @@ impl WorkQueue {
         match when {
             Some(when) => drop(self.scheduled.insert(project.clone(), when)),
             None => drop(self.scheduled.remove(project)),
+        }
+    }
+
+    /// Makes a project due at this time, unless it is due earlier.
+    pub(crate) fn schedule_by(&mut self, project: &ProjectName, when: MonotonicTime) {
+        let due = self.scheduled.entry(project.clone()).or_insert(when);
+        *due = when.min(*due);
+    }
+
+    /// Makes single services of a project due at this time, unless they are due earlier.
+    pub(crate) fn schedule_services(
+        &mut self,
+        project: &ProjectName,
+        services: impl IntoIterator<Item = ServiceName>,
+        when: MonotonicTime,
+    ) {
+        for service in services {
+            let key = ServiceKey { project: project.clone(), service };
+            let due = self.services.entry(key).or_insert(when);
+            *due = when.min(*due);
         }
     }
 
@@ -84,7 +112,11 @@ impl WorkQueue {
 
     /// Starts a project's reconcile pass, or continues the unfinished one.
     pub(crate) fn start_pass(&mut self, project: &ProjectName) -> Pass {
-        self.unfinished.remove(project).unwrap_or_default()
+        self.unfinished.remove(project).unwrap_or_else(|| {
+            // A full pass covers them, and schedules them again.
+            self.services.retain(|key, _| key.project != *project);
+            Pass::default()
+        })
     }
 
     /// Stores an unfinished pass, whose other batches are reconciled in the next steps.
@@ -96,7 +128,7 @@ impl WorkQueue {
     pub(crate) fn next_due(&self) -> Option<MonotonicTime> {
         let is_ready = self.all_ready || !self.ready.is_empty() || !self.unfinished.is_empty();
         let immediately = is_ready.then_some(MonotonicTime(0));
-        immediately.or_else(|| self.scheduled.values().min().copied())
+        immediately.or_else(|| self.scheduled.values().chain(self.services.values()).min().copied())
     }
 
     /// Takes the projects that are due. Those whose rate is limited become due at the end of the limit. `all` returns
@@ -124,12 +156,37 @@ impl WorkQueue {
         for (name, pass) in &mut self.unfinished {
             pass.must_repeat |= !projects.insert(name.clone());
         }
+        for (name, services) in self.take_due_services(now, &projects) {
+            self.unfinished.insert(name.clone(), Pass { only: Some(services), ..Pass::default() });
+            projects.insert(name);
+        }
         let mut projects: Vec<ProjectName> = projects.into_iter().collect();
         if let Some(front) = self.front.take() {
             let index = projects.partition_point(|project| *project < front);
             projects.rotate_left(index);
         }
         projects
+    }
+
+    /// Takes the services that are due, by project. Those of `busy` projects wait for the pass that these have now.
+    fn take_due_services(
+        &mut self,
+        now: MonotonicTime,
+        busy: &BTreeSet<ProjectName>,
+    ) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
+        let is_due = |key: &ServiceKey, when: &mut MonotonicTime| {
+            if *when <= now
+                && let Some(until) = self.rate_limited.get(&key.project)
+            {
+                *when = *until;
+            }
+            *when <= now && !busy.contains(&key.project)
+        };
+        let mut due: BTreeMap<ProjectName, BTreeSet<ServiceName>> = BTreeMap::new();
+        for (key, _) in self.services.extract_if(.., is_due) {
+            due.entry(key.project).or_default().insert(key.service);
+        }
+        due
     }
 }
 
@@ -192,6 +249,41 @@ mod tests {
         queue.enqueue(&name("a"));
         queue.take_due(MonotonicTime(1), all);
         assert!(queue.start_pass(&name("a")).must_repeat);
+        assert_eq!(queue.next_due(), None);
+    }
+
+    fn services(names: &[&str]) -> BTreeSet<ServiceName> {
+        names.iter().map(|name| name.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn single_services_get_a_partial_pass_when_they_are_due_and_the_rate_allows_it() {
+        let mut queue = WorkQueue::default();
+        queue.rate_limit_until(&name("a"), MonotonicTime(5));
+        queue.schedule_services(&name("a"), services(&["web"]), MonotonicTime(0));
+        queue.schedule_services(&name("a"), services(&["web", "db"]), MonotonicTime(9));
+        assert_eq!(queue.take_due(MonotonicTime(1), all), []);
+        for (time, service) in [(5, "web"), (9, "db")] {
+            assert_eq!(queue.next_due(), Some(MonotonicTime(time)));
+            assert_eq!(queue.take_due(MonotonicTime(time), all), [name("a")]);
+            assert_eq!(queue.start_pass(&name("a")).only, Some(services(&[service])));
+        }
+        assert_eq!(queue.next_due(), None);
+    }
+
+    #[test]
+    fn a_full_pass_covers_the_services_that_changed_before_it_but_not_during_it() {
+        let mut queue = WorkQueue::default();
+        queue.schedule_services(&name("a"), services(&["web"]), MonotonicTime(0));
+        queue.enqueue(&name("a"));
+        assert_eq!(queue.take_due(MonotonicTime(1), all), [name("a")]);
+        let pass = queue.start_pass(&name("a"));
+        queue.suspend_pass(&name("a"), pass);
+        queue.schedule_services(&name("a"), services(&["db"]), MonotonicTime(0));
+        for only in [None, Some(services(&["db"]))] {
+            assert_eq!(queue.take_due(MonotonicTime(1), all), [name("a")]);
+            assert_eq!(queue.start_pass(&name("a")), Pass { only, ..Pass::default() });
+        }
         assert_eq!(queue.next_due(), None);
     }
 

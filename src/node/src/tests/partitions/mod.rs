@@ -11,6 +11,7 @@ mod groups;
 mod image_copies;
 mod jobs;
 mod keys;
+mod large_projects;
 mod init;
 mod node_labels;
 mod machines;

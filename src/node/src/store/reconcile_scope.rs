@@ -1,0 +1,41 @@
+//! How much of a project is reconciled when one of its containers changes.
+//!
+//! Every node sees each change of each container. If all of these reconciled the whole project, the work of a deployment
+//! would grow with the square of its size. So a large project gets a partial pass at once, and a full one a little later.
+
+use fizz_model::{ContainerId, MonotonicTime, ProjectName, ServiceKey};
+
+use super::Store;
+
+/// The maximum number of services and containers that are reconciled after one event. The others follow after the next.
+pub(crate) const BATCH_MAX: usize = 64;
+
+impl Store {
+    /// Whether single services of a project are reconciled without the others. Singletons and groups must react to
+    /// any change at once.
+    pub(crate) fn has_partial_passes(&self, project: &ProjectName) -> bool {
+        let Some(parsed) = self.projects.get(project) else { return false };
+        let containers = self.containers.of_project(project).take(BATCH_MAX).count();
+        BATCH_MAX < parsed.spec.services.len() + containers
+            && parsed.groups.is_empty()
+            && !self.projects.with_singletons().contains(project)
+    }
+
+    /// Enqueues what a change of a container affects.
+    pub(crate) fn enqueue_service_of(&mut self, container: ContainerId) {
+        if let Some(record) = self.state.container(container).cloned() {
+            self.enqueue_service(&record.service);
+        }
+    }
+
+    /// Enqueues what a change of a service's containers affects.
+    pub(super) fn enqueue_service(&mut self, ServiceKey { project, service }: &ServiceKey) {
+        match self.projects.get(project).filter(|_| self.has_partial_passes(project)) {
+            Some(parsed) => {
+                let services = parsed.with_neighbours(service);
+                self.work_queue.schedule_services(project, services, MonotonicTime(0));
+            }
+            None => self.work_queue.enqueue(project),
+        }
+    }
+}
