@@ -4,6 +4,13 @@
 test_setup() {
     step "from fresh machines to the shop" create_cluster_with_shop
     step "add the nodes again" add_nodes_again
+    step "the unit lets the daemon raise a thread's priority" has_raised_thread
+}
+
+has_raised_thread() {
+    local process
+    process=$(on one systemctl show --value --property MainPID fizz)
+    expect_equal "threads with a raised priority" 1 "$(on one sh -c "cut -d' ' -f19 /proc/$process/task/*/stat | grep -cx -- -10")"
 }
 
 create_cluster_with_shop() {

@@ -26,10 +26,19 @@ const ALIVE: [(&str, &str); 3] = [("a", "alive"), ("b", "alive"), ("c", "alive")
 const CONFIG: &str = "cluster: {membership: {profile: wan, period: 8s, answer_max: 2s, doubt: 12s, dead_after: 30s}}";
 
 /// The daemon's capabilities under the unit, as CAP_ bits of linux/capability.h: CHOWN, DAC_OVERRIDE, DAC_READ_SEARCH,
-/// FOWNER, FSETID, KILL, SETGID, SETUID, NET_BIND_SERVICE, NET_ADMIN, NET_RAW, SYS_CHROOT, SYS_PTRACE, SYS_ADMIN, MKNOD
-/// and SETFCAP.
-const CAPABILITIES: u64 =
-    0b1111_1111 | 1 << 10 | 1 << 12 | 1 << 13 | 1 << 18 | 1 << 19 | 1 << 21 | 1 << 27 | 1 << 31;
+/// FOWNER, FSETID, KILL, SETGID, SETUID, NET_BIND_SERVICE, NET_ADMIN, NET_RAW, SYS_CHROOT, SYS_PTRACE, SYS_ADMIN,
+/// SYS_NICE, MKNOD, SETFCAP and MAC_ADMIN.
+const CAPABILITIES: u64 = 0b1111_1111
+    | 1 << 10
+    | 1 << 12
+    | 1 << 13
+    | 1 << 18
+    | 1 << 19
+    | 1 << 21
+    | 1 << 23
+    | 1 << 27
+    | 1 << 31
+    | 1 << 33;
 
 fn main() {
     let mut progress = Progress { start: Instant::now(), step_start: Instant::now() };

@@ -25,7 +25,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{error, warn};
+use tracing::{debug, error, warn};
 
 use super::{
     clock::Clock,
@@ -37,7 +37,7 @@ use crate::{
         executor::Executor,
         prober::{ProbeTarget, Prober},
     },
-    host::systemd,
+    host::{priority, systemd},
     persistence::commits::{Commits, FailedWrite},
     view_schedule::{ViewSchedule, ViewUpdate},
 };
@@ -173,6 +173,9 @@ impl EventLoop {
         restart: CancellationToken,
     ) -> io::Result<StopReason> {
         block_in_place(|| {
+            if let Err(error) = priority::raise_for_thread() {
+                debug!(%error, "can't raise the priority of the event loop");
+            }
             let runtime = Builder::new_current_thread().thread_name("fizz").enable_all().build()?;
             let stop_reason = runtime.block_on(async {
                 let socket = self.members.as_ref().map(|members| &members.socket);

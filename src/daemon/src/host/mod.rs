@@ -8,5 +8,6 @@ pub(crate) mod link_names;
 pub(crate) mod logging;
 pub(crate) mod own_address;
 pub(crate) mod port_holders;
+pub(crate) mod priority;
 pub(crate) mod privileges;
 pub(crate) mod systemd;
