@@ -5,12 +5,32 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use fizz_runtime::RuntimeError;
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long the runtime may take to answer a trivial request.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long requests are repeated that time out. A start may take this long, and holds its container's lock.
+const REPEAT_TIME_MAX: Duration = Duration::from_secs(180);
+
+/// Repeats `work` while one of its requests times out. A runtime that refuses the connection fails at once.
+pub(super) async fn despite_timeouts<T, Work: Future<Output = Result<T, RuntimeError>>>(
+    work: impl Fn() -> Work,
+) -> Result<T, RuntimeError> {
+    let first = Instant::now();
+    loop {
+        let attempt = Instant::now();
+        let result = work().await;
+        let has_timed_out = result.as_ref().is_err_and(RuntimeError::is_unavailable)
+            && ANSWER_TIMEOUT <= attempt.elapsed();
+        if !has_timed_out || REPEAT_TIME_MAX <= first.elapsed() {
+            return result;
+        }
+    }
+}
 
 /// Waits for `work`, and sends trivial requests meanwhile. `None` once one of them gets no answer.
 pub(super) async fn while_answering<T, Ping: Future>(
@@ -32,9 +52,22 @@ pub(super) async fn while_answering<T, Ping: Future>(
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
-
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_requests_that_time_out_are_repeated_and_not_forever() {
+        for (takes, fails_until, expected) in
+            [(30, 100, (true, 120)), (30, 999, (false, 180)), (0, 999, (false, 0))]
+        {
+            let start = Instant::now();
+            let seconds = || start.elapsed().as_secs();
+            let request = || async {
+                sleep(Duration::from_secs(takes)).await;
+                (fails_until < seconds()).then_some(()).ok_or(RuntimeError::Absent(String::new()))
+            };
+            assert_eq!((despite_timeouts(request).await.is_ok(), seconds()), expected);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn slow_work_is_awaited_for_as_long_as_the_runtime_answers() {

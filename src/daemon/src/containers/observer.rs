@@ -3,13 +3,16 @@
 //! It also sends a short request every ten seconds, to detect a runtime that hangs. And it inspects each running container
 //! once a minute, as Docker drops events on an overloaded machine (moby/moby#36928).
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use fizz_io::tick;
 use fizz_model::{ContainerId, NodeId, RuntimeId};
 use fizz_node::{Event, NodeInventory, NodeView};
 use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
-use futures_util::{StreamExt, stream::BoxStream};
+use futures_util::{
+    StreamExt,
+    stream::{BoxStream, FuturesUnordered},
+};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until},
@@ -18,13 +21,17 @@ use tracing::{debug, info, warn};
 
 use super::{
     container_inspector::ContainerInspector,
-    liveness::{ANSWER_TIMEOUT, while_answering},
+    liveness::{ANSWER_TIMEOUT, despite_timeouts, while_answering},
     oom_events::OomEvents,
 };
 use crate::{activity::Activity, evidence::SharedEvidence, services::Services};
 
 /// Events of a container within this time cause a single inspection.
 const DEBOUNCE: Duration = Duration::from_millis(15);
+
+/// How many containers are inspected at once. Docker describes one only once its start has ended, which must not delay
+/// the report that another one has exited.
+const INSPECTIONS_MAX: usize = 16;
 
 /// How often to check whether the runtime still answers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -117,7 +124,7 @@ impl Observer {
         &self,
         has_connected: &mut bool,
         activity: &Activity,
-    ) -> Result<std::convert::Infallible, Disconnected> {
+    ) -> Result<Infallible, Disconnected> {
         let first_run = activity.begin_run();
         let runtime = self.query_version().await?;
         let inventory = self.query_inventory().await?;
@@ -139,11 +146,28 @@ impl Observer {
         info!(%runtime, "connected to the container runtime");
         *has_connected = true;
         drop(first_run);
+        tokio::select! {
+            disconnected = self.inspect_changes(stream, pending, activity) => disconnected,
+            disconnected = self.check_inventory(&runtime, activity) => disconnected,
+        }
+    }
+
+    /// Inspects the containers that have events, and a share of all others at each check.
+    async fn inspect_changes(
+        &self,
+        mut stream: BoxStream<'static, Result<RuntimeEvent, RuntimeError>>,
+        mut pending: BTreeMap<ContainerId, RuntimeId>,
+        activity: &Activity,
+    ) -> Result<Infallible, Disconnected> {
         let mut second_list_at = Some(Instant::now() + SECOND_LIST_DELAY);
         let mut next_check = Instant::now() + CHECK_INTERVAL;
         let mut due = Instant::now() + DEBOUNCE;
         let mut last_inspected = None;
+        let mut inspections = FuturesUnordered::new();
+        let mut in_progress = BTreeMap::new();
         loop {
+            let next = pending.keys().copied().find(|it| !in_progress.contains_key(it));
+            let next = next.filter(|_| in_progress.len() < INSPECTIONS_MAX);
             tokio::select! {
                 event = stream.next() => {
                     if pending.is_empty() {
@@ -151,26 +175,52 @@ impl Observer {
                     }
                     record_event(&mut pending, event)?;
                 }
-                () = sleep_until(due), if !pending.is_empty() => {
-                    let _run = activity.begin_run();
-                    for (container, id) in std::mem::take(&mut pending) {
-                        let observation = self.inspector.inspect(&id).await?;
-                        self.send(Event::ContainerObserved(container, observation)).await?;
+                () = sleep_until(due), if next.is_some() => {
+                    if let Some((container, id)) = next.and_then(|it| pending.remove_entry(&it)) {
+                        in_progress.insert(container, id.clone());
+                        inspections.push(activity.run(self.report_container(container, id)));
                     }
                 }
+                Some(reported) = inspections.next() => drop(in_progress.remove(&reported?)),
                 () = sleep_until(second_list_at.unwrap_or(next_check)) => {
-                    let _run = activity.begin_run();
                     if second_list_at.take().is_some() {
-                        let listed = self.list_containers(&mut stream, &mut pending).await?;
-                        self.send(listed).await?;
+                        // Their results would be older than the list.
+                        inspections.clear();
+                        pending.append(&mut in_progress);
+                        let listed = activity.run(self.list_containers(&mut stream, &mut pending));
+                        self.send(listed.await?).await?;
                     } else {
-                        self.report_runtime(&runtime, self.query_inventory().await?).await?;
                         pending.extend(next_share(self.running_containers(), &mut last_inspected));
                         next_check = Instant::now() + tick::until_next(CHECK_INTERVAL);
                     }
                 }
             }
         }
+    }
+
+    /// Reports the inventory at each check, which also finds a runtime that hangs.
+    async fn check_inventory(
+        &self,
+        runtime: &Arc<str>,
+        activity: &Activity,
+    ) -> Result<Infallible, Disconnected> {
+        sleep(CHECK_INTERVAL).await;
+        loop {
+            let inventory = activity.run(self.query_inventory()).await?;
+            self.report_runtime(runtime, inventory).await?;
+            sleep(tick::until_next(CHECK_INTERVAL)).await;
+        }
+    }
+
+    /// Inspects a container, and reports it to the node. Returns its id.
+    async fn report_container(
+        &self,
+        container: ContainerId,
+        id: RuntimeId,
+    ) -> Result<ContainerId, Disconnected> {
+        let observation = self.ask(|| self.inspector.inspect(&id)).await?;
+        self.send(Event::ContainerObserved(container, observation)).await?;
+        Ok(container)
     }
 
     /// This node's containers that run, according to their records.
@@ -183,14 +233,14 @@ impl Observer {
     /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its
     /// event stream. Podman starts several programs to answer, which takes long on a busy machine.
     async fn query_version(&self) -> Result<Arc<str>, Disconnected> {
-        let info = self.ask(self.runtime.info()).await?;
+        let info = self.ask(|| self.runtime.info()).await?;
         // Without a runtime the version is empty, which leaves a trailing space.
         Ok(format!("{} {}", info.name, info.version).trim_end().into())
     }
 
     /// Asks for the node's volumes, images, devices and taken ports, as there are no events for these.
     async fn query_inventory(&self) -> Result<NodeInventory, Disconnected> {
-        let inventory = self.ask(self.inspector.runtime_inventory()).await?;
+        let inventory = self.ask(|| self.inspector.runtime_inventory()).await?;
         Ok(self.inspector.with_paths_and_images(inventory).await)
     }
 
@@ -216,7 +266,7 @@ impl Observer {
         loop {
             attempts += 1;
             let mut changed = false;
-            let mut inspection = pin!(self.ask(self.inspector.inspect_all(self.node)));
+            let mut inspection = pin!(self.ask(|| self.inspector.inspect_all(self.node)));
             let (listed, image_health_checks) = loop {
                 tokio::select! {
                     answer = &mut inspection => break answer?,
@@ -235,12 +285,13 @@ impl Observer {
     }
 
     /// Waits for requests to the runtime, each of which has its own timeout.
-    async fn ask<T>(
+    async fn ask<T, Requests: Future<Output = Result<T, RuntimeError>>>(
         &self,
-        requests: impl Future<Output = Result<T, RuntimeError>>,
+        requests: impl Fn() -> Requests,
     ) -> Result<T, Disconnected> {
         let missing = RuntimeId(MISSING_CONTAINER.into());
-        let answer = while_answering(requests, || self.runtime.observe(&missing)).await;
+        let answer =
+            while_answering(despite_timeouts(requests), || self.runtime.observe(&missing)).await;
         Ok(answer.ok_or_else(timeout_error)??)
     }
 
