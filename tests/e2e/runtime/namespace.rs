@@ -5,7 +5,7 @@ use fizz::{
         Millis,
         spec::{NetworkMode, NetworkSpec, PortSpec, Protocol, PublishedPorts},
     },
-    runtime::{BuildRequest, RuntimeError},
+    runtime::{BuildRequest, RuntimeError, Sandbox, SandboxRequest, labels},
 };
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
@@ -39,6 +39,43 @@ fn create_netns(fixture: &Fixture, name: &str) {
          ip -n {name} link set wire0 up
          ip -n {name} link set lo up"
     ));
+}
+
+#[tokio::test]
+async fn a_container_shares_the_shim_of_its_pause_container_and_outlives_that() {
+    let fixture = Fixture::new();
+    let mut request = fixture.request("web");
+    let sandbox = SandboxRequest {
+        container: request.container,
+        hostname: "web".to_owned(),
+        domain_name: None,
+        dns: vec![],
+        dns_search: vec![],
+        dns_options: vec![],
+        extra_hosts: vec![],
+    };
+    let Sandbox::PauseContainer(pause) = fixture.runtime.ensure_sandbox(&sandbox).await.unwrap()
+    else {
+        return assert!(fixture.engine.kind() != EngineKind::Docker);
+    };
+    request.networks.clear();
+    request.spec.network = NetworkMode::Container(pause.id.to_string());
+    request.spec.labels.insert(labels::SANDBOX.to_owned(), pause.id.to_string());
+    let id = fixture.run(&request).await;
+    let shim_of = async |id| {
+        let pid = fixture.inspect_value(id, "/State/Pid").await;
+        fixture.engine.shell(&format!("grep PPid /proc/{pid}/status"))
+    };
+    let has_annotations = 24 <= fixture.major_version().await;
+    for _ in 0..2 {
+        assert_eq!(shim_of(&id).await == shim_of(&pause.id).await, has_annotations);
+        fixture.runtime.stop(&id, Some(Millis(1))).await.unwrap();
+        fixture.runtime.start(&id).await.unwrap();
+    }
+    fixture.runtime.release_sandbox(request.container).await.unwrap();
+    assert_eq!(fixture.sh(&id, "hostname").await, "web");
+    fixture.runtime.stop(&id, Some(Millis(1))).await.unwrap();
+    fixture.runtime.remove(&id, false).await.unwrap();
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ pub(super) use endpoints::{Endpoint, networks};
 
 use fizz_model::{
     Millis,
-    spec::{CommandLine, ContainerSpec, PortSpec, PublishedPorts},
+    spec::{CommandLine, ContainerSpec, NetworkMode, PortSpec, PublishedPorts},
 };
 
 use super::{
@@ -28,8 +28,14 @@ use super::{
     flavour::Flavour,
     log_config, podman,
 };
-use crate::{CreateContainer, RuntimeError};
+use crate::{CreateContainer, RuntimeError, labels};
 use optional::{non_empty_list, non_empty_map};
+
+/// The first version of the API with annotations.
+const ANNOTATIONS_API: ApiVersion = ApiVersion(1, 43);
+
+/// The annotation by which containerd runs a container under the shim of the container with this id.
+const SHIM_GROUP: &str = "io.containerd.runc.v2.group";
 
 /// The request to create a container, and the steps that follow it.
 pub(super) struct CreationPlan {
@@ -119,13 +125,27 @@ pub(super) fn clears_command(spec: &ContainerSpec) -> bool {
     spec.entrypoint == CommandLine::Image && spec.command == CommandLine::Words(Vec::new())
 }
 
+/// A container's annotations. It shares the shim of its pause container, as the containers of a Kubernetes pod do: a
+/// shim takes several megabytes, and collects its garbage twice a minute.
+fn annotations(engine: &Engine, spec: &ContainerSpec) -> BTreeMap<String, String> {
+    let mut annotations = spec.annotations.clone();
+    if let NetworkMode::Container(pause) = &spec.network
+        && spec.labels.get(labels::SANDBOX) == Some(pause)
+        && spec.oci_runtime.is_none()
+        && ANNOTATIONS_API <= engine.api
+    {
+        annotations.entry(SHIM_GROUP.to_owned()).or_insert_with(|| pause.clone());
+    }
+    annotations
+}
+
 async fn host_config(
     engine: &Engine,
     request: &CreateContainer,
 ) -> Result<HostConfig, RuntimeError> {
     let spec = &request.spec;
     if !spec.annotations.is_empty() {
-        engine.require("`annotations`", ApiVersion(1, 43), "24.0")?;
+        engine.require("`annotations`", ANNOTATIONS_API, "24.0")?;
     }
     let gateway = match engine.flavour {
         // Docker itself replaces `host-gateway` by an address.
@@ -141,7 +161,7 @@ async fn host_config(
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
         }),
-        annotations: non_empty_map(spec.annotations.clone()),
+        annotations: non_empty_map(annotations(engine, spec)),
         init: spec.init,
         runtime: spec.oci_runtime.clone(),
         dns: non_empty_list(&spec.dns),
