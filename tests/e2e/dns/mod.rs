@@ -60,6 +60,24 @@ async fn a_new_zone_is_used_at_once() {
 }
 
 #[tokio::test]
+async fn a_zone_is_built_only_for_a_server_that_has_queries() {
+    let testbed = DnsTestbed::new().await;
+    let server = testbed.start_server(&zone_inputs(0));
+    let (sender, built) = std::sync::mpsc::channel();
+    let set = |replicas| {
+        let sender = sender.clone();
+        server.zones.set_with(move || {
+            sender.send(replicas).unwrap();
+            Arc::new(Zone::new(&zone_inputs(replicas)))
+        });
+    };
+    (1..=2).for_each(set);
+    assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1, 10.100.5.2");
+    (3..=4).for_each(set);
+    assert_eq!(Vec::from_iter(built.try_iter()), [2, 3]);
+}
+
+#[tokio::test]
 async fn other_names_are_resolved_by_the_hosts_resolver_and_cached() {
     let testbed = DnsTestbed::new().await;
     let options = ["--address=/example.com/192.0.2.77", "--local-ttl=30", "--local=/example.net/"];

@@ -9,10 +9,11 @@ use std::{
 };
 
 use fizz_cluster::topology::{
-    RESOLVER, TopologyView,
+    AddressLayout, RESOLVER, TopologyView,
     zone::{AddressOrder, Zone},
 };
 use fizz_network::dns::{self, Config, DnsError, LoopingResolvers, Server, Sockets, ZoneHandle};
+use fizz_node::NodeView;
 use ipnet::IpNet;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -68,19 +69,27 @@ impl DnsService {
     }
 
     /// Updates the zone. Restarts the server if the node's addresses have changed.
-    pub(super) async fn apply(&mut self, topology: &TopologyView<'_>) -> Result<(), DnsError> {
-        let result = self.update(topology).await;
+    pub(super) async fn apply(
+        &mut self,
+        view: &Arc<NodeView>,
+        topology: &TopologyView<'_>,
+    ) -> Result<(), DnsError> {
+        let result = self.update(view, topology).await;
         self.failure = result.as_ref().err().map(ToString::to_string);
         result
     }
 
-    async fn update(&mut self, topology: &TopologyView<'_>) -> Result<(), DnsError> {
-        let zone = Arc::new(Zone::new(&topology.zone_inputs(self.address_order)));
+    async fn update(
+        &mut self,
+        view: &Arc<NodeView>,
+        topology: &TopologyView<'_>,
+    ) -> Result<(), DnsError> {
         let (plan, mesh) = (topology.plan(), topology.mesh());
+        let zone = zone_builder(Arc::clone(view), *plan, self.address_order);
         let gateways = mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]);
         let addresses: BTreeSet<IpAddr> = gateways.chain(mesh.addresses.iter().copied()).collect();
         if let Some(server) = self.server.as_ref().filter(|server| server.addresses == addresses) {
-            server.zone.set(zone);
+            server.zone.set_with(zone);
             return Ok(());
         }
         if let Some(previous) = self.server.take() {
@@ -107,7 +116,7 @@ impl DnsService {
             ],
             resolv_conf: PathBuf::from(RESOLV_CONF),
         };
-        let (server, zone) = Server::new(config, zone);
+        let (server, zone) = Server::new(config, zone());
         let looping_resolvers = server.looping_resolvers();
         let stop = self.tasks.stopping().child_token();
         let (stopped_sender, stopped) = oneshot::channel::<()>();
@@ -119,5 +128,18 @@ impl DnsService {
         info!(?addresses, "serving DNS for containers");
         self.server = Some(RunningServer { addresses, zone, looping_resolvers, stop, stopped });
         Ok(())
+    }
+}
+
+/// Builds the zone of a view when it is called. In a large cluster that is half of the work for a change.
+fn zone_builder(
+    view: Arc<NodeView>,
+    plan: AddressLayout,
+    order: AddressOrder,
+) -> impl FnOnce() -> Arc<Zone> {
+    move || {
+        let unreachable = view.unreachable().collect();
+        let topology = TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable);
+        Arc::new(Zone::new(&topology.zone_inputs(order)))
     }
 }

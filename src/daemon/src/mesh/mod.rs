@@ -395,7 +395,7 @@ impl MeshController {
             programs.set_udp_backends(&inner.host, udp_backends).await;
         }
         drop(programs);
-        let dns_result = dns.apply(&topology).await;
+        let dns_result = dns.apply(view, &topology).await;
         *lock(&inner.dns_status) = dns.status();
         // Containers may start even if the DNS server has failed.
         inner.attachments.set_configured(local_containers);

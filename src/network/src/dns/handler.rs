@@ -3,10 +3,7 @@
 use std::{
     hash::{BuildHasher, RandomState},
     net::IpAddr,
-    sync::{
-        Arc, PoisonError, RwLock,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 use fizz_cluster::topology::zone::{
@@ -19,25 +16,11 @@ use super::{
     empty_answers::EmptyAnswers,
     forward::{ForwardPermit, Forwarder},
     message::{self, Parsed, Request, Response},
+    zone_handle::ZoneHandle,
 };
 
 /// The number of counters for rotating addresses.
 const ROTATION_COUNTERS: usize = 32;
-
-/// Replaces the zone of a running server.
-#[derive(Clone, Debug)]
-pub struct ZoneHandle(pub(super) Arc<RwLock<Arc<Zone>>>);
-
-impl ZoneHandle {
-    /// Replaces the zone.
-    pub fn set(&self, zone: Arc<Zone>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = zone;
-    }
-
-    fn get(&self) -> Arc<Zone> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
-    }
-}
 
 /// The state that all sockets of a server share.
 #[derive(Debug)]

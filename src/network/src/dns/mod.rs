@@ -23,12 +23,9 @@ mod sockets;
 mod tcp;
 mod udp;
 mod upstreams;
+mod zone_handle;
 
-use std::{
-    hash::RandomState,
-    path::PathBuf,
-    sync::{Arc, RwLock},
-};
+use std::{hash::RandomState, path::PathBuf, sync::Arc};
 
 use futures_util::future::join_all;
 use ipnet::IpNet;
@@ -36,10 +33,10 @@ use tokio_util::sync::CancellationToken;
 
 pub use client::{check_server, is_responsive, read_resolvers};
 pub use error::DnsError;
-pub use handler::ZoneHandle;
 pub use ports::{LISTEN_PORT, PORT};
 pub use sockets::Sockets;
 pub use upstreams::LoopingResolvers;
+pub use zone_handle::ZoneHandle;
 
 use fizz_cluster::topology::zone::Zone;
 
@@ -70,7 +67,7 @@ impl Server {
     /// A server with an initial zone, and the handle to replace the zone.
     #[must_use]
     pub fn new(config: Config, zone: Arc<Zone>) -> (Self, ZoneHandle) {
-        let zone_handle = ZoneHandle(Arc::new(RwLock::new(zone)));
+        let zone_handle = ZoneHandle::new(zone);
         let forwarder = Forwarder::new(config.resolv_conf, config.sockets.addresses());
         let handler = QueryHandler {
             zone: zone_handle.clone(),
