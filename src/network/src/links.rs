@@ -255,19 +255,20 @@ pub(super) async fn routes(handle: &Handle) -> Result<Vec<RouteMessage>, Error> 
 }
 
 /// Sets the routes through a link, each with its preferred source address, if any, and removes others. Routes of the
-/// kernel itself stay.
+/// kernel itself stay. `current` are the [`routes`] of all links.
 pub(super) async fn set_routes(
     handle: &Handle,
+    current: &[RouteMessage],
     index: u32,
     desired: &BTreeMap<IpNet, Option<IpAddr>>,
 ) -> Result<(), Error> {
     let mut existing = BTreeSet::new();
-    for message in routes(handle).await? {
-        let Some(net) = settable_destination(index, &message) else { continue };
-        if desired.get(&net) == Some(&source(&message)) {
+    for message in current {
+        let Some(net) = settable_destination(index, message) else { continue };
+        if desired.get(&net) == Some(&source(message)) {
             existing.insert(net);
         } else {
-            match handle.route().del(message).execute().await {
+            match handle.route().del(message.clone()).execute().await {
                 // The route was removed meanwhile.
                 Err(Error::NetlinkError(error)) if error.raw_code() == -nix::libc::ESRCH => {}
                 result => result?,

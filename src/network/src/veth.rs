@@ -11,7 +11,10 @@ use std::{collections::BTreeSet, net::IpAddr};
 use ipnet::IpNet;
 use rtnetlink::{
     Error, Handle, LinkMessageBuilder, LinkUnspec, LinkVeth,
-    packet_route::link::{InfoData, InfoVeth},
+    packet_route::{
+        link::{InfoData, InfoVeth},
+        route::RouteMessage,
+    },
 };
 
 use super::{
@@ -62,7 +65,7 @@ impl VethPair {
             Ok(())
         })
         .await?;
-        self.configure_host_end(host, &operation).await?;
+        self.configure_host_end(host, &routes_of(host, &operation).await?, &operation).await?;
         if self.addresses.iter().any(|network| network.addr().is_ipv6()) {
             // Docker disables IPv6 in containers to which it gives no IPv6 address itself.
             container.enable_ipv6("all", &operation)?;
@@ -84,11 +87,23 @@ impl VethPair {
 
     /// Updates the node's end, if the link exists. This restores a removed route to the container.
     pub async fn ensure_host_end(&self, host: &Namespace) -> Result<(), NetworkError> {
-        let operation = format!("route to a container through {}", self.name);
-        let find_link =
-            async |handle: &Handle| links::find_fizz_link(handle, &self.name, LinkKind::Veth).await;
-        let exists = host.with_netlink(&operation, find_link).await?.is_some();
-        if exists { self.configure_host_end(host, &operation).await } else { Ok(()) }
+        Self::ensure_host_ends(std::slice::from_ref(self), host).await
+    }
+
+    /// The same for many links. The node's routes are read only once, as there are several for each link.
+    #[doc(hidden)]
+    pub async fn ensure_host_ends(pairs: &[Self], host: &Namespace) -> Result<(), NetworkError> {
+        let routes = routes_of(host, "read the routes to containers").await?;
+        for pair in pairs {
+            let operation = format!("route to a container through {}", pair.name);
+            let find_link = async |handle: &Handle| {
+                links::find_fizz_link(handle, &pair.name, LinkKind::Veth).await
+            };
+            if host.with_netlink(&operation, find_link).await?.is_some() {
+                pair.configure_host_end(host, &routes, &operation).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Updates the node's end. It also lets the node forward packets from its loopback addresses to the container, for
@@ -96,6 +111,7 @@ impl VethPair {
     async fn configure_host_end(
         &self,
         host: &Namespace,
+        routes: &[RouteMessage],
         operation: &str,
     ) -> Result<(), NetworkError> {
         let refused = |error| NetworkError::Refused { operation: operation.to_owned(), error };
@@ -105,7 +121,10 @@ impl VethPair {
             host::enable_route_localnet(&self.name)
         };
         host.run(apply_settings).map_err(refused)?;
-        host.with_netlink(operation, async |handle| Ok(self.set_up_host_end(handle).await?)).await
+        host.with_netlink(operation, async |handle| {
+            Ok(self.set_up_host_end(handle, routes).await?)
+        })
+        .await
     }
 
     /// A hardware address derived from the IP address, because programs expect it to be unique.
@@ -132,7 +151,11 @@ impl VethPair {
         handle.link().add(pair.build()).execute().await
     }
 
-    async fn set_up_host_end(&self, handle: &Handle) -> Result<(), Error> {
+    async fn set_up_host_end(
+        &self,
+        handle: &Handle,
+        current: &[RouteMessage],
+    ) -> Result<(), Error> {
         let link = links::find(handle, &self.name).await?.ok_or(Error::RequestFailed)?;
         links::set_mac(handle, &link, NODE_MAC).await?;
         links::set_mtu_and_up(handle, &link, self.mtu).await?;
@@ -142,7 +165,7 @@ impl VethPair {
             (*network, self.gateways.iter().find(has_same_family).copied())
         };
         let routes = self.addresses.iter().map(route_source).collect();
-        links::set_routes(handle, link.index, &routes).await?;
+        links::set_routes(handle, current, link.index, &routes).await?;
         for address in &self.addresses {
             links::add_neighbour(handle, link.index, address.addr(), self.mac()).await?;
         }
@@ -172,4 +195,8 @@ impl VethPair {
         })
         .await
     }
+}
+
+async fn routes_of(host: &Namespace, operation: &str) -> Result<Vec<RouteMessage>, NetworkError> {
+    host.with_netlink(operation, async |handle| Ok(links::routes(handle).await?)).await
 }

@@ -78,12 +78,10 @@ impl Attachments {
         topology: &TopologyView<'_>,
         local_containers: &BTreeMap<Ipv4Addr, bool>,
     ) -> Result<(), NetworkError> {
-        for (id, address) in topology.addresses() {
-            if let Some(has_ipv6) = local_containers.get(address) {
-                self.veth_pair(*id, *address, *has_ipv6).ensure_host_end(&self.host).await?;
-            }
-        }
-        Ok(())
+        let pairs = topology.addresses().iter().filter_map(|(id, address)| {
+            Some(self.veth_pair(*id, *address, *local_containers.get(address)?))
+        });
+        VethPair::ensure_host_ends(&Vec::from_iter(pairs), &self.host).await
     }
 
     /// Sets the addresses for which this node's network is configured, each with whether the container has IPv6.

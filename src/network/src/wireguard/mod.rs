@@ -99,7 +99,8 @@ impl Device {
             links::set_up(handle, &link).await?;
             let routes =
                 desired.mesh.routes.iter().map(|network| (network.trunc(), None)).collect();
-            Ok(links::set_routes(handle, link.index, &routes).await?)
+            let current = links::routes(handle).await?;
+            Ok(links::set_routes(handle, &current, link.index, &routes).await?)
         })
         .await?;
         Ok(ApplyResult {
