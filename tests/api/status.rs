@@ -150,6 +150,17 @@ async fn whatever_has_not_converged_is_a_problem_once_it_makes_no_progress() {
 }
 
 #[tokio::test]
+async fn a_killed_container_is_no_problem_and_hides_none() {
+    let mut shop = Shop::deploy(json!({"web": {"image": "web"}})).await;
+    shop.change("web", |it| (it.state, it.stopped_on_request) = (ContainerState::Stopped, true));
+    shop.view.ready.remove_mut(&key("web"));
+    shop.view.stuck.insert(key("web"), shop.container("web").describe_end().into());
+    shop.expect(0, "shop/web", SubjectState::Stopped, &["it was killed"]);
+    shop.view.stuck.insert(key("web"), "web-2 can't be placed".into());
+    shop.expect(0, "shop/web", SubjectState::Problem, &["web-2 can't be placed"]);
+}
+
+#[tokio::test]
 async fn a_short_pause_is_a_change_and_a_long_one_an_outage() {
     let mut shop = Shop::deploy(json!({"db": {"image": "db"}})).await;
     shop.change("db", |it| it.set_paused(true));

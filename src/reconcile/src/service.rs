@@ -336,12 +336,11 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
             && container.matches_template(&view.record.template)
             && view.has_assignment(container.record)
     };
-    if let Some(container) =
-        replica_containers(view, |container| is_wanted(container) && has_failed_for_good(container))
-            .first()
-    {
-        let reason = container.record.reason.clone().unwrap_or_else(|| "it failed".into());
-        return Some(format!("{}: {reason}", container.record.name).into());
+    let ended = replica_containers(view, |it| is_wanted(it) && has_failed_for_good(it));
+    // A replica that a user has killed must not hide what is wrong with the others.
+    if let Some(record) = ended.iter().map(|it| it.record).min_by_key(|it| it.stopped_on_request) {
+        let other = unplaced_reason(view).filter(|_| record.stopped_on_request);
+        return other.or_else(|| Some(record.describe_end().into()));
     }
     if let Some(reason) = view
         .singleton_gate
@@ -351,12 +350,8 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     {
         return Some(format!("waits for {reason}").into());
     }
-    let mut unplaced = view.unplaced.iter().filter(|unplaced| !unplaced.is_temporary);
-    if let Some(Unplaced { slot, reason, .. }) = unplaced
-        .next()
-        .filter(|_| matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop))
-    {
-        return Some(format!("{}-{slot} can't be placed: {reason}", view.spec.name).into());
+    if let Some(reason) = unplaced_reason(view) {
+        return Some(reason);
     }
     if view.record.rollout.stage == Stage::Paused {
         let failure =
@@ -372,6 +367,13 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     let should_run = view.record.desired_state == DesiredState::Run;
     let blocked = blocked.filter(|blocked| blocked.is_permanent && has_starts && should_run)?;
     Some(format!("waits for {}", blocked.waiting).into())
+}
+
+/// Why a replica will not get a node without help.
+fn unplaced_reason(view: &ServiceView<'_>) -> Option<Arc<str>> {
+    let Unplaced { slot, reason, .. } = view.unplaced.iter().find(|it| !it.is_temporary)?;
+    matches!(view.record.desired_state, DesiredState::Run | DesiredState::Stop)
+        .then(|| format!("{}-{slot} can't be placed: {reason}", view.spec.name).into())
 }
 
 /// Whether the container's last attempt failed before its process started.

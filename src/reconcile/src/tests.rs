@@ -659,3 +659,21 @@ fn the_failure_of_a_surplus_replica_does_not_count() {
     assert!(is_stuck(&service(2), &[(1, ME), (2, OTHER)], &containers));
     assert!(!is_stuck(&service(1), &[(1, ME)], &containers));
 }
+
+#[test]
+fn a_killed_replica_does_not_hide_why_another_one_is_stuck() {
+    let (record, spec) = (service(2), spec("job", json!({"image": "web", "restart": "no"})));
+    let mut records =
+        [container(1, 1, ME, S::Stopped, Some(137)), container(2, 2, OTHER, S::Failed, Some(1))];
+    (records[0].stopped_on_request, records[1].reason) = (true, Some("it crashed".into()));
+    let stuck_reason = |count: usize, unplaced| {
+        let placed = assignments(&[(1, ME), (2, OTHER)][..count]);
+        let mut view = service_view(&record, &spec, placed, &records[..count]);
+        view.containers.iter_mut().for_each(|it| it.is_job = false);
+        let services = [("job".parse().unwrap(), ServiceView { unplaced, ..view })].into();
+        plan(&Project { me: ME, services }, |_| true).stuck.into_values().next().unwrap()
+    };
+    assert_eq!(*stuck_reason(1, vec![]), records[0].describe_end());
+    assert!(stuck_reason(2, vec![]).ends_with("it crashed"));
+    assert!(stuck_reason(1, vec![unplaced(2, false)]).starts_with("job-2 can't be placed"));
+}

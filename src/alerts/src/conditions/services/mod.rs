@@ -144,7 +144,9 @@ impl Service<'_> {
         let verdict = problem.map(Verdict::from).or_else(|| self.irregular_schedule(cron?));
         match verdict.or_else(|| self.unproven_replicas()) {
             Some(verdict) => verdict,
-            None if cron.is_none() && self.is_killed() => Verdict::Stopped("it was killed"),
+            None if cron.is_none() && self.killed().next().is_some() => {
+                Verdict::Stopped("it was killed")
+            }
             None if has_converged && self.has_stopped_replica() => {
                 Verdict::Stopped("a replica was stopped")
             }
@@ -194,9 +196,9 @@ impl Service<'_> {
             && (container.stopped_on_request || !self.restarts_always())
     }
 
-    /// Whether a user has killed a container. One that its node has stopped, or that is to start again, does not count.
-    fn is_killed(&self) -> bool {
-        self.live.iter().any(|it| it.stopped_on_request && self.stays_ended(it))
+    /// The containers that a user has killed. One that its node has stopped, or that is to start again, does not count.
+    fn killed(&self) -> impl Iterator<Item = &ContainerRecord> {
+        self.live.iter().copied().filter(|it| it.stopped_on_request && self.stays_ended(it))
     }
 
     fn name_and_node(&self, container: &ContainerRecord) -> String {
@@ -216,9 +218,10 @@ impl Service<'_> {
         Millis(self.now.0.saturating_sub(container.state_since.0))
     }
 
-    /// Why the service will not become ready, unless that is because a user has killed its containers.
+    /// Why the service will not become ready, unless that is because a user has killed a container.
     fn stuck_reason(&self) -> Option<&str> {
-        self.view.stuck.get(self.key).filter(|_| !self.is_killed()).map(AsRef::as_ref)
+        let reason = self.view.stuck.get(self.key)?.as_ref();
+        self.killed().all(|it| it.describe_end() != reason).then_some(reason)
     }
 
     fn failed_rollout(&self) -> Option<Condition> {

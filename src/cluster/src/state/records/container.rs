@@ -154,6 +154,13 @@ impl ContainerRecord {
             && service.restart_requests <= self.handled_restart_requests
     }
 
+    /// Its name and why it has ended, as the reason why its service is stuck.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn describe_end(&self) -> String {
+        format!("{}: {}", self.name, self.reason.as_deref().unwrap_or("it failed"))
+    }
+
     /// Whether it was ever started.
     #[must_use]
     pub fn has_run(&self) -> bool {
