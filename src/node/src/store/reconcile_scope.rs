@@ -11,13 +11,14 @@ use super::Store;
 pub(crate) const BATCH_MAX: usize = 64;
 
 impl Store {
-    /// Whether single services of a project are reconciled without the others. Singletons and groups must react to
-    /// any change at once.
+    /// Whether single services of a project are reconciled without the others. Singletons, groups and the
+    /// successors of renamed services wait for containers that are not their neighbours.
     pub(crate) fn has_partial_passes(&self, project: &ProjectName) -> bool {
         let Some(parsed) = self.projects.get(project) else { return false };
         let containers = self.containers.of_project(project).take(BATCH_MAX).count();
         BATCH_MAX < parsed.spec.services.len() + containers
             && parsed.groups.is_empty()
+            && parsed.renames.is_empty()
             && !self.projects.with_singletons().contains(project)
     }
 
