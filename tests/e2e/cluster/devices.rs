@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 
-use super::{TempFile, meshed::nat::restart_daemon, nodes::Nodes};
+use super::{TempFile, nodes::Nodes};
 use crate::harness::EngineKind;
 
 const CDI_SPEC: &str = r#"
@@ -36,7 +36,7 @@ const VISIBLE_GPUS: &str =
     r"tr '\0' '\n' < /proc/1/environ | sed -n 's/^NVIDIA_VISIBLE_DEVICES=//p'";
 
 fn restart_daemon_of_b(nodes: &Nodes) {
-    restart_daemon(nodes, "b");
+    nodes.restart_daemon("b");
     for node in ["a", "b"] {
         nodes.wait_for_members(node, &[("a", "alive"), ("b", "alive")]);
     }

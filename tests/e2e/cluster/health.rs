@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{TempFile, meshed::nat::restart_daemon, nodes::Nodes};
+use super::{TempFile, nodes::Nodes};
 use crate::harness::EngineKind;
 
 /// Writes a Compose file with one container on each node, which has this health check.
@@ -118,7 +118,7 @@ fn a_setting_turns_direct_checks_off() {
     let config = fs::read_to_string(nodes.config_path("a")).unwrap();
     let config = config.replace("runtime:", "runtime:\n  direct_checks: false");
     fs::write(nodes.config_path("a"), config).unwrap();
-    restart_daemon(&nodes, "a");
+    nodes.restart_daemon("a");
     nodes.load_busybox(&["a".to_owned()]);
     let file = TempFile::new("not-direct.yaml");
     fs::write(&file.0, CHECKED_BY_WGET).unwrap();

@@ -184,6 +184,31 @@ impl Nodes {
         self.lab("exec", &[node, "--", "sh", "-c", script])
     }
 
+    /// Kills a node's daemon, and waits for a new one, which reads its configuration again.
+    pub(crate) fn restart_daemon(&self, node: &str) {
+        self.without_daemon(node, || ());
+    }
+
+    /// Like [`Self::restart_daemon`], with an action while no daemon runs.
+    pub(crate) fn without_daemon(&self, node: &str, action: impl FnOnce()) {
+        let status = self.lab_status(node);
+        let signal = |name: &str, pid: &Value| {
+            expect_success(
+                Command::new("kill").args([name, &pid.to_string()]).output().unwrap(),
+                "kill",
+            );
+        };
+        signal("-KILL", &status["daemon"]);
+        action();
+        self.wait_until(&format!("{node}'s daemon has restarted"), || {
+            signal("-HUP", &status["pid"]);
+            let daemon = &self.lab_status(node)["daemon"];
+            *daemon != status["daemon"]
+                && !daemon.is_null()
+                && self.fizz(node, &["nodes"]).output().unwrap().status.success()
+        });
+    }
+
     /// Directory of a node's state.
     pub(crate) fn data_dir(&self, node: &str) -> PathBuf {
         ["/var/lib/fizz-lab", &self.name, node, "fizz"].iter().collect()

@@ -6,7 +6,7 @@ use super::{
     project::Project,
     repository::web,
 };
-use crate::cluster::{THREE_ALIVE, meshed::nat::restart_daemon};
+use crate::cluster::THREE_ALIVE;
 
 const BOTH_ALIVE: [(&str, &str); 2] = [("a", "alive"), ("b", "alive")];
 
@@ -41,7 +41,7 @@ fn a_commit_is_deployed_once_after_its_node_dies_in_the_build() {
     nodes.wait_for_members("a", &BOTH_ALIVE);
     shop.wait_for_commit("b", &commit);
     // A new daemon, as after an upgrade, finds nothing to deploy.
-    restart_daemon(nodes, "a");
+    nodes.restart_daemon("a");
     nodes.run("b", &["git", "sync", "shop"]);
     assert_eq!(shop.deployments_of(&commit), 1);
     assert_eq!(shop.history().len(), 2);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{NODES, deploy, ingress::start_with_client, nat::restart_daemon};
+use super::{NODES, deploy, ingress::start_with_client};
 use crate::{
     cluster::nodes::Nodes,
     harness::EngineKind,
@@ -96,7 +96,7 @@ fn crashes_and_hangs_of_replicas_fail_few_requests_and_restarts_of_daemons_none(
     nodes.wait_until("all replicas are healthy again", || count_healthy(&nodes) == 3);
     let results = request_while(&client, address("a"), REQUEST_TIMEOUT, || {
         for node in NODES {
-            restart_daemon(&nodes, node);
+            nodes.restart_daemon(node);
         }
         nodes.wait_until("all daemons answer", || nodes.member_states("a").len() == 3);
     });

@@ -13,7 +13,6 @@ use super::{
     NODES, cluster, deploy,
     draining::{BUSY, expect_no_failures_while, responses_min},
     ingress::start_with_client,
-    nat::restart_daemon,
     upgrade::{modified_program, wait_for_state},
 };
 use crate::{cluster::nodes::Nodes, harness::EngineKind, network::in_netns};
@@ -67,7 +66,7 @@ fn no_request_fails_while_replicas_are_updated_and_daemons_are_killed() {
             }
         }
         for node in NODES {
-            restart_daemon(&nodes, node);
+            nodes.restart_daemon(node);
             nodes.wait_for_members(node, &NODES.map(|member| (member, "alive")));
         }
     });

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs::File, io::Write};
 
-use super::{NODES, deploy, nat::restart_daemon};
+use super::{NODES, deploy};
 use crate::{cluster::nodes::Nodes, harness::EngineKind};
 
 /// Each replica answers with its own name and the client's address.
@@ -86,7 +86,7 @@ fn with_the_firewall_a_client_reaches_every_replica_and_other_nodes_replace_its_
         for node in group {
             let mut config = File::options().append(true).open(nodes.config_path(node)).unwrap();
             config.write_all(b"network:\n  ingress: firewall\n").unwrap();
-            restart_daemon(&nodes, node);
+            nodes.restart_daemon(node);
         }
         let addresses = observed_client_addresses(&nodes);
         let (of_nodes, of_client): (Vec<_>, Vec<_>) =

@@ -5,7 +5,6 @@ use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 
-use super::nat::restart_daemon;
 use crate::{
     cluster::{
         TempFile,
@@ -255,7 +254,7 @@ fn no_response_and_no_file_reveals_a_marker() {
     deploy_projects(&nodes);
     expect_no_markers_in_responses(&nodes);
 
-    restart_daemon(&nodes, "a");
+    nodes.restart_daemon("a");
     let token = nodes.run("a", &["access", "create", "last", "--role", "read", "--ttl", "1h"]);
     let request = [("GET".to_owned(), "/healthz".to_owned(), Value::Null)];
     nodes.wait_until("the API has its port again, although a project has published it", || {

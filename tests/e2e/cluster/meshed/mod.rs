@@ -14,7 +14,7 @@ mod host_firewalls;
 mod http;
 mod ingress;
 pub(super) mod markers;
-pub(super) mod nat;
+mod nat;
 mod neighbours;
 mod netns_client;
 mod published_ports;

@@ -111,21 +111,7 @@ fn listen_at_all_addresses(nodes: &Nodes, node: &str) {
         None => line.to_owned(),
     });
     fs::write(&config, lines.collect::<Vec<_>>().join("\n") + "\n").unwrap();
-    restart_daemon(nodes, node);
-}
-
-/// Restarts a node's daemon, which reads its configuration again.
-pub(in crate::cluster) fn restart_daemon(nodes: &Nodes, node: &str) {
-    let status = nodes.lab_status(node);
-    let (old_daemon, machine) = (status["daemon"].to_string(), status["pid"].to_string());
-    run(&format!("kill -9 {old_daemon}"));
-    nodes.wait_until(&format!("{node}'s daemon has restarted"), || {
-        run(&format!("kill -HUP {machine}"));
-        let daemon = nodes.lab_status(node)["daemon"].to_string();
-        daemon != old_daemon
-            && daemon != "null"
-            && nodes.fizz(node, &["nodes"]).output().unwrap().status.success()
-    });
+    nodes.restart_daemon(node);
 }
 
 /// A cluster of node a, which all reach, and nodes b and c, each behind a router.
@@ -315,7 +301,7 @@ fn after_all_addresses_change_the_nodes_are_joined_again() {
         nodes.shell(node, &format!("ip addr add {}/24 dev eth0", new_address(node)));
     }
     // The other daemons keep running, and remember where their last packets came from.
-    restart_daemon(&nodes, "b");
+    nodes.restart_daemon("b");
     nodes.wait_for_members("a", &[("a", "alive"), ("b", "dead"), ("c", "dead")]);
     let doctor = nodes.fizz("a", &["doctor"]).output().unwrap();
     assert!(text(&doctor.stdout).contains("run `fizz join NEW_ADDRESS`"), "{doctor:?}");

@@ -112,7 +112,7 @@ fn a_cluster_is_upgraded_without_failed_requests_or_restarted_containers() {
     assert_eq!(containers(&nodes), before, "a container was restarted");
     assert!(outdated.iter().all(|file| !file.exists()), "a node has kept an old program");
     // The installed program executes the one of the upgrade.
-    super::nat::restart_daemon(&nodes, "c");
+    nodes.restart_daemon("c");
     assert_eq!(daemon_program(&nodes, "c"), done["program"].as_str().unwrap());
 }
 
