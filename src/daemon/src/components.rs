@@ -145,7 +145,12 @@ fn shared_services(
         recorder: Arc::new(Recorder::new(config, views(), runtime.clone(), vault.clone(), clock)),
         inspector: Arc::new(ContainerInspector::new(config, runtime.clone(), views())),
         pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
-        data: Arc::new(DataWatcher::new(runtime.clone(), views(), node.events.clone())),
+        data: Arc::new(DataWatcher::new(
+            &config.data_dir,
+            runtime.clone(),
+            views(),
+            node.events.clone(),
+        )),
         peers: Peers {
             admin: Arc::clone(&admin),
             node: node.clone(),

@@ -6,12 +6,14 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::Path,
-    time::SystemTime,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use fizz_cluster::state::{DataFinding, DataIdentity};
 use fizz_model::WallTime;
 use fizz_runtime::{VolumeInfo, labels};
+use rustix::fs::statvfs;
+use serde::{Deserialize, Serialize};
 
 /// The time of emptying of something that no container can have emptied.
 const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
@@ -53,31 +55,39 @@ pub fn probe_path(path: &Path) -> io::Result<DataFinding> {
     }
 }
 
-/// Looks at one path again and again. Two disks at one mount point have the same [`DataIdentity`], so it remembers which
-/// directory had the content: no container has emptied another one.
-#[derive(Debug, Default)]
+/// Tells apart the directories that were at one path. Unlike a [`DataIdentity`], it differs between two disks at one mount
+/// point. It has no device number, which may change at each boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
-pub struct PathProbe {
-    /// The device, the inode and the time of creation.
-    filled: Option<(u64, u64, Option<SystemTime>)>,
+pub struct DirectoryId {
+    file_system: u64,
+    inode: u64,
+    /// The time since the epoch, if the file system records it.
+    created: Option<Duration>,
 }
 
-impl PathProbe {
-    /// Like [`probe_path`].
-    pub fn probe(&mut self, path: &Path) -> io::Result<DataFinding> {
-        let mut found = probe_path(path)?;
-        let directory = || fs::metadata(path).map(|it| (it.dev(), it.ino(), it.created().ok()));
-        match &mut found {
-            DataFinding::Filled(_) => self.filled = Some(directory()?),
-            DataFinding::Empty { since, .. } => {
-                if self.filled.is_some() && self.filled != Some(directory()?) {
-                    *since = NEVER_EMPTIED;
-                }
-            }
-            DataFinding::Missing => {}
-        }
-        Ok(found)
+impl DirectoryId {
+    fn of(path: &Path) -> io::Result<Self> {
+        let metadata = fs::metadata(path)?;
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(Self { file_system: statvfs(path)?.f_fsid, inode: metadata.ino(), created })
     }
+}
+
+/// Like [`probe_path`], but only the directory that is `known` to have had content can have been emptied by a container.
+/// Also returns the directory if it has content now.
+#[doc(hidden)]
+pub fn probe_known_path(
+    path: &Path,
+    known: Option<DirectoryId>,
+) -> io::Result<(DataFinding, Option<DirectoryId>)> {
+    Ok(match probe_path(path)? {
+        finding @ DataFinding::Filled(_) => (finding, Some(DirectoryId::of(path)?)),
+        DataFinding::Empty { identity, .. } if known != Some(DirectoryId::of(path)?) => {
+            (DataFinding::Empty { identity, since: NEVER_EMPTIED }, None)
+        }
+        finding @ (DataFinding::Empty { .. } | DataFinding::Missing) => (finding, None),
+    })
 }
 
 fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
@@ -160,20 +170,21 @@ mod tests {
         for directory in [&path, &new] {
             fs::create_dir_all(directory).unwrap();
         }
-        let set_modified = |path| fs::File::open(path)?.set_modified(SystemTime::UNIX_EPOCH);
-        let mut probe = PathProbe::default();
+        let set_modified = |path| fs::File::open(path)?.set_modified(UNIX_EPOCH);
         fs::write(path.join("table"), "").unwrap();
-        assert!(matches!(probe.probe(&path).unwrap(), DataFinding::Filled(_)));
+        let (_, known) = probe_known_path(&path, None).unwrap();
         fs::remove_file(path.join("table")).unwrap();
-        let mut was_emptied = || {
+        let was_emptied = |known| {
             set_modified(&path).unwrap();
-            let DataFinding::Empty { since, .. } = probe.probe(&path).unwrap() else { panic!() };
+            let (finding, filled) = probe_known_path(&path, known).unwrap();
+            let (DataFinding::Empty { since, .. }, None) = (finding, filled) else { panic!() };
             since != NEVER_EMPTIED
         };
-        assert!(was_emptied());
+        assert!(was_emptied(known));
+        assert!(!was_emptied(None));
         fs::rename(&path, &old).unwrap();
         fs::rename(&new, &path).unwrap();
-        assert!(!was_emptied());
+        assert!(!was_emptied(known));
         fs::remove_dir_all(parent).unwrap();
     }
 

@@ -157,8 +157,15 @@ fn a_service_waits_for_a_removed_volume_and_for_a_disk_that_is_not_mounted() {
         assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
     }
 
-    // A service may empty its own directory. Nobody else may.
-    lab.nodes.retry_exec_in_service("a", "db", "rm /d/row");
+    // The last of these disks is mounted while the daemon is stopped.
+    lab.expect("a", "stop", true, &[]);
+    lab.nodes.without_daemon("a", || drop(lab.nodes.shell("a", "mount --bind /run/new /run/disk")));
+    lab.expect("a", "start", false, &["path /run/disk/db on a had data, but is now empty"]);
+    lab.nodes.shell("a", "umount /run/disk");
+    assert_eq!(lab.content(lab.node_of_db(&["a"])), "precious");
+
+    // A service may empty its own directory, also while the daemon is stopped. Nobody else may.
+    lab.nodes.without_daemon("a", || drop(lab.nodes.shell("a", "rm /run/disk/db/row")));
     lab.expect("a", "restart", true, &[]);
     lab.nodes.retry_exec_in_service("a", "db", "echo precious > /d/row");
     lab.expect("a", "down", true, &[]);

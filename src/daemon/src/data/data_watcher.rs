@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -17,14 +17,14 @@ use fizz_node::{
 use fizz_runtime::{
     Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
 };
-use fizz_storage::probe::{PathProbe, probe_volume};
+use fizz_storage::probe::{probe_known_path, probe_volume};
 use tokio::{
     sync::{Mutex, mpsc, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::debug;
 
-use super::data_paths;
+use super::{data_paths, known_directories::KnownDirectories};
 use crate::{activity::Activity, tasks};
 
 /// How often all data is looked at.
@@ -45,14 +45,14 @@ pub(crate) struct DataWatcher {
     memory: Mutex<Memory>,
 }
 
-#[derive(Default)]
 struct Memory {
     /// The volumes in the runtime's last list.
     volumes: BTreeMap<String, VolumeInfo>,
     /// The anonymous volumes of containers. They never change.
     anonymous_mounts: AnonymousMounts,
     /// One lock for each name, so that a disk that hangs blocks one thread, and delays one report.
-    probes: BTreeMap<String, Arc<Mutex<PathProbe>>>,
+    probes: BTreeMap<String, Arc<Mutex<()>>>,
+    directories: KnownDirectories,
 }
 
 /// What makes a new report due when it changes: the records, and which containers exist and run.
@@ -62,11 +62,18 @@ type Records = Vec<(String, Arc<DataRecord>)>;
 
 impl DataWatcher {
     pub(crate) fn new(
+        data_dir: &Path,
         runtime: Arc<dyn Runtime>,
         view: watch::Receiver<Arc<NodeView>>,
         events: mpsc::Sender<Event>,
     ) -> Self {
-        Self { runtime, view, events, memory: Mutex::default() }
+        let memory = Memory {
+            volumes: BTreeMap::new(),
+            anonymous_mounts: AnonymousMounts::new(),
+            probes: BTreeMap::new(),
+            directories: KnownDirectories::open(data_dir),
+        };
+        Self { runtime, view, events, memory: Mutex::new(memory) }
     }
 
     /// Reports until the daemon stops.
@@ -187,7 +194,9 @@ impl DataWatcher {
             .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
             .collect();
         memory.anonymous_mounts.retain(|id, _| containers.contains_key(id));
-        memory.probes.retain(|name, _| view.state.data(name, view.me).is_some());
+        let is_recorded = |name: &str| view.state.data(name, view.me).is_some();
+        memory.probes.retain(|name, _| is_recorded(name));
+        memory.directories.retain(is_recorded);
         let has_anonymous = memory.volumes.keys().any(|name| is_anonymous_volume(name));
         for (id, runtime_id) in containers.into_iter().filter(|_| has_anonymous) {
             if memory.anonymous_mounts.contains_key(&id) {
@@ -230,32 +239,46 @@ impl Memory {
             let finding = match (is_path(&name), &locations, self.volumes.get(&name).cloned()) {
                 (false, _, None) => Ok(Some(DataFinding::Missing)),
                 (false, _, Some(volume)) => {
-                    self.blocking(&name, move |_| Ok(probe_volume(&volume))).await
+                    self.blocking(&name, move || Ok(probe_volume(&volume))).await
                 }
                 (true, Err(error), _) => Err(io::Error::other(error.to_string())),
                 (true, Ok((network_paths, _)), _) if network_paths.contains(&name) => {
                     Ok(Some(DataFinding::Filled(DataIdentity::NetworkFileSystem)))
                 }
                 (true, Ok((_, local_paths)), _) if local_paths.contains(&name) => {
-                    let path = name.clone();
-                    self.blocking(&name, move |it| it.probe(Path::new(&path)).map(Some)).await
+                    self.look_at_path(&name).await.map(Some)
                 }
                 (true, Ok(_), _) => Ok(None),
             };
             findings.extend(finding.transpose().map(|finding| (name, finding)));
         }
+        drop(timeout(ANSWER_TIMEOUT, self.directories.save()).await);
         findings
     }
 
-    async fn blocking(
+    async fn look_at_path(&mut self, name: &str) -> io::Result<DataFinding> {
+        let path = PathBuf::from(name);
+        let known = self.directories.get(name);
+        let (finding, filled) = self.blocking(name, move || probe_known_path(&path, known)).await?;
+        if let Some(directory) = filled {
+            self.directories.insert(name, directory);
+        }
+        Ok(finding)
+    }
+
+    async fn blocking<T: Send + 'static>(
         &mut self,
         name: &str,
-        look: impl FnOnce(&mut PathProbe) -> io::Result<Option<DataFinding>> + Send + 'static,
-    ) -> io::Result<Option<DataFinding>> {
+        look: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding");
         let probe = Arc::clone(self.probes.entry(name.to_owned()).or_default());
-        let mut probe = probe.try_lock_owned().map_err(|_| hangs())?;
-        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(move || look(&mut probe))).await;
+        let guard = probe.try_lock_owned().map_err(|_| hangs())?;
+        let look = move || {
+            let _guard = guard;
+            look()
+        };
+        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(look)).await;
         probed.map_err(|_| hangs())?.map_err(io::Error::other)?
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod data_paths;
 pub(crate) mod data_watcher;
+mod known_directories;
 pub(crate) mod volume_backups;
 pub(crate) mod volume_manager;
 pub mod volume_pass;
