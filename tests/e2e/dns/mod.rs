@@ -73,8 +73,10 @@ async fn a_zone_is_built_only_for_a_server_that_has_queries() {
     };
     (1..=2).for_each(set);
     assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1, 10.100.5.2");
-    (3..=4).for_each(set);
-    assert_eq!(Vec::from_iter(built.try_iter()), [2, 3]);
+    assert!(server.zones.was_queried());
+    set(3);
+    assert!(!server.zones.was_queried());
+    assert_eq!(Vec::from_iter(built.try_iter()), [2]);
 }
 
 #[tokio::test]

@@ -85,11 +85,16 @@ impl DnsService {
         topology: &TopologyView<'_>,
     ) -> Result<(), DnsError> {
         let (plan, mesh) = (topology.plan(), topology.mesh());
-        let zone = zone_builder(Arc::clone(view), *plan, self.address_order);
+        let order = self.address_order;
         let gateways = mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]);
         let addresses: BTreeSet<IpAddr> = gateways.chain(mesh.addresses.iter().copied()).collect();
         if let Some(server) = self.server.as_ref().filter(|server| server.addresses == addresses) {
-            server.zone.set_with(zone);
+            // The queries of a busy server should not wait for the zone, and an idle one may never need it.
+            if server.zone.was_queried() {
+                server.zone.set(zone_of(topology, order));
+            } else {
+                server.zone.set_with(zone_builder(Arc::clone(view), *plan, order));
+            }
             return Ok(());
         }
         if let Some(previous) = self.server.take() {
@@ -116,7 +121,7 @@ impl DnsService {
             ],
             resolv_conf: PathBuf::from(RESOLV_CONF),
         };
-        let (server, zone) = Server::new(config, zone());
+        let (server, zone) = Server::new(config, zone_of(topology, order));
         let looping_resolvers = server.looping_resolvers();
         let stop = self.tasks.stopping().child_token();
         let (stopped_sender, stopped) = oneshot::channel::<()>();
@@ -140,6 +145,10 @@ fn zone_builder(
     move || {
         let unreachable = view.unreachable().collect();
         let topology = TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable);
-        Arc::new(Zone::new(&topology.zone_inputs(order)))
+        zone_of(&topology, order)
     }
+}
+
+fn zone_of(topology: &TopologyView<'_>, order: AddressOrder) -> Arc<Zone> {
+    Arc::new(Zone::new(&topology.zone_inputs(order)))
 }

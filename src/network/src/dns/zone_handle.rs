@@ -35,15 +35,17 @@ impl ZoneHandle {
         self.set_with(|| zone);
     }
 
-    /// Replaces the zone by one that is built when a query needs it. If the previous one had queries, that is done now,
-    /// so that those of a busy server don't wait.
+    /// Replaces the zone by one that is built when a query needs it.
     #[doc(hidden)]
     pub fn set_with(&self, build: impl FnOnce() -> Arc<Zone> + Send + 'static) {
-        let next = Version::new(Box::new(build));
-        if self.current().was_queried.load(Ordering::Relaxed) {
-            LazyLock::force(&next.zone);
-        }
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Version::new(Box::new(build));
+    }
+
+    /// Whether a query has needed the current zone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_queried(&self) -> bool {
+        self.current().was_queried.load(Ordering::Relaxed)
     }
 
     /// The zone for a query.
