@@ -61,7 +61,7 @@ impl<'a> OriginalReasons<'a> {
         } else if self.first_choices.contains(&(kept.slot, kept.node)) {
             PlacementReason::Chosen.to_string()
         } else {
-            "the node ranked highest when it was placed, and a running replica stays".to_owned()
+            "it was the best eligible node at the time, and a running replica stays".to_owned()
         }
     }
 }
