@@ -330,8 +330,14 @@ at_full_depth() {
     export FIZZ_SIM_FLOATING_SEEDS="${FIZZ_SIM_FLOATING_SEEDS:-0..1000}"
 }
 
+# Optimises Fizz's own crates, and keeps their assertions. At level 1 they would call the libraries' unoptimised copies of
+# generic functions, and with several units each would be optimised twice.
 simulator() {
-    as_user cargo test --locked --config profile.dev.opt-level=1 --config 'profile.dev.package."*".opt-level=0' --test sim "$@"
+    local settings=() crate
+    for crate in $(as_user cargo tree --locked --workspace --depth 0 --prefix none | cut -d ' ' -f 1); do
+        settings+=(--config "profile.dev.package.$crate.opt-level=2" --config "profile.dev.package.$crate.codegen-units=1")
+    done
+    as_user env CARGO_INCREMENTAL=0 cargo test --locked "${settings[@]}" --test sim "$@"
 }
 
 # Clippy is the compiler, so one pass gives both the lints and the binaries. Its output is less optimised than rustc's,
