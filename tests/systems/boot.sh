@@ -31,4 +31,5 @@ ln -s pts/ptmx dev/ptmx
 pivot_root . mnt
 umount --lazy /mnt
 mount --make-rshared /
-exec env -i container=other /sbin/init
+# A machine boots with the default priority, whichever the test has.
+exec nice -n $((-$(nice))) env -i container=other /sbin/init
