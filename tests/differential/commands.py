@@ -24,6 +24,8 @@ from sequences import Command, Sequence, draw_sequence
 
 # How long the two projects may take to become alike, as a container may still be ending.
 SETTLE_SECONDS = 5
+# The same while a replaced container still exists. A busy engine takes long to remove it.
+REMOVAL_SECONDS = 60
 
 
 def unlisted_options(fizz: Path, compose: Path) -> list[str]:
@@ -50,11 +52,13 @@ def compare_step(sequence: Sequence, command: Command, projects: list[Project], 
 
     with ThreadPoolExecutor() as threads:
         results = list(threads.map(run, projects))
-    deadline = time.monotonic() + SETTLE_SECONDS
+    ended = time.monotonic()
     while True:
         states = [it.state(not in_cluster) | {"failed": done.returncode != 0} for it, done in zip(projects, results)]
         difference = Difference(sequence, command, projects[0].before, *states, [done.stderr for done in results])
         is_migrating = any("running" in str(state.get("migrate-1")) for state in states)
+        is_removing = any(name.startswith("another ") for state in states for name in state)
+        deadline = ended + (REMOVAL_SECONDS if is_removing else SETTLE_SECONDS)
         if (difference.keys() <= {"failed"} and not is_migrating) or deadline < time.monotonic():
             return difference if difference.keys() else None
         time.sleep(0.3)
