@@ -66,17 +66,16 @@ async fn a_zone_is_built_only_for_a_server_that_has_queries() {
     let (sender, built) = std::sync::mpsc::channel();
     let set = |replicas| {
         let sender = sender.clone();
-        server.zones.set_with(move || {
+        let build = move || {
             sender.send(replicas).unwrap();
             Arc::new(Zone::new(&zone_inputs(replicas)))
-        });
+        };
+        server.zones.set_with(build.clone(), build);
     };
     (1..=2).for_each(set);
     assert_eq!(query(&testbed.web, GATEWAY, &["cache"]), "10.100.5.1, 10.100.5.2");
-    assert!(server.zones.was_queried());
-    set(3);
-    assert!(!server.zones.was_queried());
-    assert_eq!(Vec::from_iter(built.try_iter()), [2]);
+    (3..=4).for_each(set);
+    assert_eq!(Vec::from_iter(built.try_iter()), [2, 3]);
 }
 
 #[tokio::test]

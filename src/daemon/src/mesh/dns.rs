@@ -89,12 +89,10 @@ impl DnsService {
         let gateways = mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]);
         let addresses: BTreeSet<IpAddr> = gateways.chain(mesh.addresses.iter().copied()).collect();
         if let Some(server) = self.server.as_ref().filter(|server| server.addresses == addresses) {
-            // The queries of a busy server should not wait for the zone, and an idle one may never need it.
-            if server.zone.was_queried() {
-                server.zone.set(zone_of(topology, order));
-            } else {
-                server.zone.set_with(zone_builder(Arc::clone(view), *plan, order));
-            }
+            server.zone.set_with(
+                || zone_of(topology, order),
+                zone_builder(Arc::clone(view), *plan, order),
+            );
             return Ok(());
         }
         if let Some(previous) = self.server.take() {

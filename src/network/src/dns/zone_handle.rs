@@ -32,20 +32,26 @@ impl ZoneHandle {
 
     /// Replaces the zone.
     pub fn set(&self, zone: Arc<Zone>) {
-        self.set_with(|| zone);
+        self.replace(Box::new(|| zone));
     }
 
-    /// Replaces the zone by one that is built when a query needs it.
+    /// Replaces the zone. If the previous one had queries, `build_now` builds it, so that those of a busy server don't
+    /// wait. Otherwise `build_later` does when a query needs it, which on an idle server may be never.
     #[doc(hidden)]
-    pub fn set_with(&self, build: impl FnOnce() -> Arc<Zone> + Send + 'static) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Version::new(Box::new(build));
+    pub fn set_with(
+        &self,
+        build_now: impl FnOnce() -> Arc<Zone>,
+        build_later: impl FnOnce() -> Arc<Zone> + Send + 'static,
+    ) {
+        if self.current().was_queried.load(Ordering::Relaxed) {
+            self.set(build_now());
+        } else {
+            self.replace(Box::new(build_later));
+        }
     }
 
-    /// Whether a query has needed the current zone.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn was_queried(&self) -> bool {
-        self.current().was_queried.load(Ordering::Relaxed)
+    fn replace(&self, build: Build) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Version::new(build);
     }
 
     /// The zone for a query.
