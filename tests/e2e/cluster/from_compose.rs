@@ -227,3 +227,38 @@ fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_container
     assert_eq!(shop.old_containers(), Vec::<String>::new());
     shop.up(&["--wait"]);
 }
+
+#[test]
+fn a_container_that_keeps_crashing_is_restored_and_adopted() {
+    let nodes = Nodes::standalone_on(1, EngineKind::Docker);
+    nodes.load_busybox(&["a".to_owned()]);
+    let folder = nodes.data_dir("a").with_file_name("shop");
+    fs::create_dir_all(&folder).unwrap();
+    let shop = Shop { nodes, node: "a", folder };
+    let set_command = |command: &str| {
+        let web = format!("{{image: busybox, restart: always, command: {command}}}");
+        fs::write(shop.folder.join("compose.yaml"), format!("services: {{web: {web}}}")).unwrap();
+    };
+    set_command("['false']");
+    shop.compose(&["up", "-d"]);
+    let id = shop.docker(&["ps", "-aq"]);
+    let inspect = |format: &str| shop.docker(&["inspect", "-f", format, &id]);
+    // Docker doubles the delay with each restart. The sixth is 3.2 s.
+    let wait_for_long_delay = || {
+        shop.nodes.wait_until("Docker delays the container's restart", || {
+            inspect("{{.RestartCount}}").parse::<u32>().unwrap() >= 6
+                && inspect("{{.State.Status}}") == "restarting"
+        });
+    };
+    let name_and_policy = || inspect("{{.Name}} {{.HostConfig.RestartPolicy.Name}}");
+    let before = name_and_policy();
+
+    wait_for_long_delay();
+    shop.expect_refusal("a", &["--adopt"], &["service web: ", "containers were restored"]);
+    assert_eq!(name_and_policy(), before);
+
+    wait_for_long_delay();
+    set_command("[sleep, '1000']");
+    shop.up(&["--adopt"]);
+    assert_eq!(shop.old_containers(), Vec::<String>::new());
+}

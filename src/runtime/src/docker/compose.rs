@@ -194,7 +194,10 @@ pub(super) async fn change(
                 containers::start(engine, id).await?;
             }
             // This is last, as the name has what a repetition needs.
-            rename(engine, id, before.name).await?;
+            let was_stopped = rename(engine, id, before.name).await?;
+            if was_stopped {
+                containers::start(engine, id).await?;
+            }
             if wait_for_health {
                 wait_for_health_check(engine, id).await?;
             }
@@ -209,9 +212,20 @@ async fn inspect(engine: &Engine, id: &str) -> Result<ContainerInspectResponse, 
     inspected.map_err(|error| engine.error(error, error_context("inspect", "container", id)))
 }
 
-async fn rename(engine: &Engine, id: &str, name: String) -> Result<(), RuntimeError> {
-    let call = engine.client.rename_container(id, RenameContainerOptions { name });
-    let renamed = engine.with_timeout(CHANGE_TIMEOUT, call).await;
+/// Renames a container, and returns whether it had to be stopped for that: Docker does not rename one that waits to be
+/// restarted.
+async fn rename(engine: &Engine, id: &str, name: String) -> Result<bool, RuntimeError> {
+    let try_rename = || {
+        let options = RenameContainerOptions { name: name.clone() };
+        engine.with_timeout(CHANGE_TIMEOUT, engine.client.rename_container(id, options))
+    };
+    let renamed = match try_rename().await {
+        Err(error) if error.is_sandbox_missing() => {
+            containers::stop(engine, id, None).await?;
+            try_rename().await.map(|()| true)
+        }
+        renamed => renamed.map(|()| false),
+    };
     renamed.map_err(|error| engine.error(error, error_context("rename", "container", id)))
 }
 

@@ -77,6 +77,13 @@ impl CallError {
         message.contains(" /proc/") && message.ends_with(": no such process")
     }
 
+    /// Whether Docker lacks the network sandbox of a container that it counts as running. It does while the container
+    /// waits to be restarted.
+    pub(super) fn is_sandbox_missing(&self) -> bool {
+        let message = self.message();
+        message.starts_with("sandbox ") && message.ends_with(" not found")
+    }
+
     /// Converts the error into the one that the caller sees.
     pub(super) fn into_error(
         self,
