@@ -142,6 +142,8 @@ struct ReplicaProgress {
     is_serving: bool,
     /// Whether its containers will not serve again without an update.
     cannot_recover: bool,
+    /// Whether its node has failed to create its container. An update of it then takes nothing out of service.
+    cannot_be_created: bool,
     /// Whether it does not serve and there is no previous version. It may then be updated at once.
     has_no_fallback: bool,
     /// Whether one of its containers still runs on another node than the assigned one.
@@ -286,6 +288,7 @@ fn replica_progress(
         is_serving,
         cannot_recover: !containers.is_empty()
             && containers.iter().all(|container| cannot_recover(view, container)),
+        cannot_be_created: !containers.is_empty() && containers.iter().all(creation_has_failed),
         has_no_fallback: view.record.previous.is_none() && !is_serving,
         is_moving: remote_containers().any(|container| container.alive),
         port_users: users.filter(|user| **user != replica).copied().collect(),
@@ -358,6 +361,8 @@ impl Budget {
             || replica.has_no_fallback
             || replica.must_release_port
             || (self.is_group && replica.eligible && replica.cannot_recover)
+            // The replicas that have the starts may not stop before this one serves, so it must not wait for them.
+            || (replica.eligible && replica.cannot_be_created)
             || (0 < available_starts && is_allowed && !is_waiting);
         if may_start && replica.needs_new_container && !replica.has_no_fallback {
             self.starts = self.starts.saturating_sub(1);
@@ -590,6 +595,11 @@ fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool
             container_view::has_ended_for_good(container, view.record, view.spec.deploy.restart)
         }
     }
+}
+
+/// Whether an attempt to create a container has failed, even if another one follows.
+fn creation_has_failed(container: &ContainerView<'_>) -> bool {
+    container.record.runtime_id.is_none() && container.record.reason.is_some()
 }
 
 /// Whether a container from the new template has failed. One that starts again after a reboot, or because a person has asked

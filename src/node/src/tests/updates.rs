@@ -98,3 +98,32 @@ fn a_service_without_replicas_starts_with_the_new_version() {
         assert_eq!(harness.images("web"), ["web:2"; 2]);
     }
 }
+
+#[test]
+fn added_replicas_that_cannot_get_the_old_version_do_not_block_the_update() {
+    for break_image in [Harness::fail_pulls, Harness::refuse_image] {
+        let mut harness = Harness::new();
+        harness.up(json!({"web": {"image": "web", "restart": "always"}}));
+        break_image(&mut harness, "web");
+        harness.up(json!({"web": {"image": "web:2", "restart": "always", "scale": 3}}));
+        for _ in 0..300 {
+            assert!(!harness.running().is_empty(), "{:?}", harness.log());
+            harness.advance(100);
+        }
+        assert_eq!(harness.images("web"), ["web:2", "web:2", "web:2"]);
+        assert!(harness.is_ready("web"));
+    }
+}
+
+#[test]
+fn a_replica_that_cannot_get_the_old_version_does_not_become_another_canary() {
+    let mut harness = Harness::new();
+    harness.up(json!({"web": {"image": "web", "scale": 2}}));
+    harness.fail_pulls("web");
+    let canary = json!({"update": {"canary": 1}});
+    harness.up(json!({"web": {"image": "web:2", "scale": 3, "x-fizz": canary}}));
+    harness.advance(30_000);
+    // The only canary waits, because stopping its old container would leave one of three replicas.
+    assert_eq!(harness.images("web"), ["web", "web", "web:2"]);
+    assert_eq!(harness.running(), ["shop-web-1", "shop-web-2"]);
+}

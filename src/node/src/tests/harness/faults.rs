@@ -11,7 +11,7 @@ use fizz_model::{
 };
 
 use super::{Harness, ME, shop, startup_record};
-use crate::{Event, Node, Observation};
+use crate::{Event, Failure, Node, Observation};
 
 impl Harness {
     /// Advances the time, and lets the node handle everything that becomes due.
@@ -68,7 +68,14 @@ impl Harness {
 
     /// From now on, the runtime cannot create containers from an image.
     pub(crate) fn refuse_image(&mut self, image: &str) {
-        self.refused_images.insert(image.to_owned());
+        let failure = Failure { reason: "no such image".into(), is_transient: false };
+        self.refused_images.insert(image.to_owned(), failure);
+    }
+
+    /// From now on, the pulls of an image fail in a way that the node retries.
+    pub(crate) fn fail_pulls(&mut self, image: &str) {
+        let failure = Failure { reason: "the registry is down".into(), is_transient: true };
+        self.refused_images.insert(image.to_owned(), failure);
     }
 
     /// Sets whether the service's `post_start` hooks fail.

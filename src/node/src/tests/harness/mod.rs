@@ -4,10 +4,7 @@ mod faults;
 mod observations;
 mod requests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, SealedSecret, WriterId};
 use fizz_model::{
@@ -48,7 +45,7 @@ pub(super) struct Harness {
     exit_codes: BTreeMap<String, i64>,
     /// The exit codes of services whose processes are stopped. The default is 143.
     stop_codes: BTreeMap<String, i64>,
-    refused_images: BTreeSet<String>,
+    refused_images: BTreeMap<String, Failure>,
     /// The services whose `post_start` hooks fail.
     failing_hooks: BTreeSet<String>,
     /// The images that were removed from the runtime.
@@ -128,7 +125,7 @@ impl Harness {
             healthy: BTreeMap::new(),
             exit_codes: BTreeMap::new(),
             stop_codes: BTreeMap::new(),
-            refused_images: BTreeSet::new(),
+            refused_images: BTreeMap::new(),
             failing_hooks: BTreeSet::new(),
             removed_images: BTreeSet::new(),
             pulls: BTreeMap::new(),
@@ -298,9 +295,7 @@ impl Harness {
         if let Some(waiting) = self.pulls.get_mut(&launch.spec.image) {
             return waiting.push(launch.clone());
         }
-        if self.refused_images.contains(&launch.spec.image) {
-            let reason: Arc<str> = "no such image".into();
-            let failure = Failure { reason, is_transient: false };
+        if let Some(failure) = self.refused_images.get(&launch.spec.image).cloned() {
             self.log.push(format!("refuse {}", launch.name));
             return self.finish_operation(launch.container, Err(failure), None);
         }
