@@ -4,19 +4,25 @@
 use std::sync::Arc;
 
 use fizz_model::{
-    ContainerId, ServiceKey, Slot,
-    spec::{PullPolicy, ServiceSpec},
+    ContainerId, ImageId, ServiceKey, Slot,
+    spec::{ProjectSpec, PullPolicy, ServiceSpec},
 };
 use fizz_scheduler::local_image_key;
 
 use super::{Launch, NodeView, projects::parsed_project::local_image_services};
 
-/// When a node pulls a service's image, and whether it needs exactly the pinned image. `is_built` is set if that image
-/// was built, and is in no registry.
+/// When a node pulls a service's image, and whether it needs exactly the pinned `image`. `project` and `service` are the
+/// version from which the container is made, which during a rollout may be the previous one.
 ///
 /// `fizz up` has already asked the registry if the policy requires that, so a node pulls only a missing image. It never
 /// pulls a built image: a registry may have a different image of the same name.
-pub(super) fn image_policy(service: &ServiceSpec, is_built: bool) -> (PullPolicy, bool) {
+pub(super) fn image_policy(
+    project: &ProjectSpec,
+    service: &ServiceSpec,
+    image: Option<&ImageId>,
+) -> (PullPolicy, bool) {
+    let is_built = image.and_then(local_image_key).is_some()
+        && local_image_services(project, |_| image).contains(&service.name);
     let is_never_pulled = service.pull == PullPolicy::Never;
     let pull = match (is_never_pulled, is_built) {
         (true, _) => PullPolicy::Never,
@@ -35,9 +41,7 @@ impl NodeView {
         let project = self.projects.get(&key.project)?;
         let service = project.services.get(&key.service)?;
         let image = template.image.as_ref();
-        let is_built = image.and_then(local_image_key).is_some()
-            && local_image_services(project, |_| image).contains(&key.service);
-        let (pull, requires_exact_image) = image_policy(service, is_built);
+        let (pull, requires_exact_image) = image_policy(project, service, image);
         let container = ContainerId(self.me.0);
         Some(Launch {
             container,

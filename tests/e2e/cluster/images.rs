@@ -141,6 +141,30 @@ fn an_image_that_is_built_on_one_node_runs_on_all_and_a_change_sends_only_its_la
 }
 
 #[test]
+fn a_service_that_was_built_before_the_cluster_spreads_without_asking_a_registry() {
+    let nodes = Nodes::standalone_on(3, EngineKind::Docker);
+    nodes.load_busybox(&["a".to_owned()]);
+    let shop = Shop::new("build: .");
+    shop.run(&nodes, "a", &["up", "--wait"]);
+    nodes.run("a", &["init"]);
+    for node in ["b", "c"] {
+        let token = nodes.run("a", &["token", "create"]);
+        nodes.run(node, &["join", &nodes.address("a"), "--token", &token]);
+    }
+    nodes.wait_for_members("a", &NODES.map(|node| (node, "alive")));
+    shop.run(&nodes, "a", &["network", "migrate"]);
+
+    // The added replicas first get the previous version, whose image only a has.
+    shop.set_keys("build: ., scale: 3");
+    shop.run(&nodes, "a", &["up", "--wait"]);
+    wait_for_word(&nodes, &NODES, "one");
+    for node in NODES {
+        let log = fs::read_to_string(nodes.config_path(node).with_file_name("fizz.log")).unwrap();
+        assert!(!log.contains(r#"pulling image="shop-web""#), "{log}");
+    }
+}
+
+#[test]
 fn a_node_alone_runs_a_loaded_image_and_refuses_what_is_no_archive() {
     let nodes = Nodes::standalone_on(1, EngineKind::Docker);
     let shop = Shop::new("image: 'app:7', pull_policy: never");

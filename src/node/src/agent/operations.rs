@@ -8,7 +8,6 @@ use fizz_cluster::{
     topology::identity_of,
 };
 use fizz_model::{ContainerId, ContainerState, Millis};
-use fizz_scheduler::local_image_key;
 
 use super::{
     ContainerAgent,
@@ -132,10 +131,8 @@ impl ContainerAgent {
             })
             .collect();
         let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
-        let parsed = store.projects.get(&record.service.project)?;
-        let has_image_id = record.desired_image.as_ref().and_then(local_image_key).is_some();
-        let is_built = has_image_id && parsed.has_local_image(&record.service.service);
-        let (pull, requires_exact_image) = image_policy(service, is_built);
+        let (pull, requires_exact_image) =
+            image_policy(project, service, record.desired_image.as_ref());
         Some(Launch {
             container: id,
             name: record.name.clone(),
