@@ -3,6 +3,7 @@
 import time
 
 from application import VOLUME
+from command_line import Refused, hinted_commands
 from image import IMAGE, import_image
 from judge import Violation
 from ledger import Contents
@@ -35,7 +36,7 @@ def revert(shop: Shop, named: str) -> None:
     replaced = shop.ledger.expected(time.time())
     with shop.exposed():
         with shop.ledger.returning_to(contents_of(shop, copy, node)):
-            shop.fizz.must("volume", "revert", VOLUME, *([copy] if named == "yes" else []))
+            revert_volume(shop, *([copy] if named == "yes" else []))
         start_database(shop)
     shop.expect_version()
 
@@ -45,6 +46,17 @@ def revert(shop: Shop, named: str) -> None:
 
     if not shop.has_fault and not shop.judge.wait(is_kept, interval=3):
         raise Violation(1, "`fizz volume revert` did not keep the data that it replaced")
+
+
+def revert_volume(shop: Shop, *copy: str) -> None:
+    """Data that has not moved since its node replaced another must first be moved to the node of the copy."""
+    result = shop.fizz.attempt("volume", "revert", VOLUME, *copy)
+    if result.status == 0:
+        return
+    if "move it there first" not in result.stderr:
+        raise Refused(str(result))
+    for words in hinted_commands(result.stderr):
+        shop.fizz.must(*words)
 
 
 @step(0.7)

@@ -58,9 +58,10 @@ pub(crate) fn plan_revert(
     } else if store.state.data(volume, node).is_none()
         && let Some((other, _)) = store.state.data_named(volume).find(|(_, it)| it.ties_to_node())
     {
+        // Without a record of the owner, nothing would make that node set its data aside.
         return Err(format!(
             "`{volume}` is on {}, and {name} is on {node_name}: move it there first with `fizz volume mv {volume} \
-             {node_name}`",
+             {node_name}`, and then run `fizz volume revert {volume} {name}`",
             store.state.node_name(other.node)
         ));
     }
