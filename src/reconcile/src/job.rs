@@ -10,13 +10,12 @@ use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
 use fizz_model::{Millis, NodeId, Slot, WallTime, spec::ServiceSpec};
 
 use super::{
-    Assignment, ContainerView, Replica, ServiceView, Step, TemplateVersion,
+    Assignment, ContainerView, ContainersByReplica, Replica, ServiceView, Step, TemplateVersion,
     container_step::{self, ReplicaContext},
     container_view, cron,
     job_runs::JobRuns,
     progress::{Progress, UpdatePermission},
     replica,
-    rollout::ContainersByReplica,
     singleton_gate::blocks_start,
 };
 

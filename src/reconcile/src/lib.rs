@@ -17,6 +17,7 @@ mod progress;
 mod replica;
 mod restarts;
 mod rollout;
+mod rollout_failures;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -92,6 +93,9 @@ pub struct Unplaced {
     /// Whether the replica may soon be placed without a user's help, as a suitable node is only unreachable.
     pub is_temporary: bool,
 }
+
+/// The containers of a service, grouped by replica.
+type ContainersByReplica<'a> = BTreeMap<Replica, Vec<ContainerView<'a>>>;
 
 /// Identifies a replica: by its slot, or by its node for a global service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,13 +9,12 @@ use fizz_cluster::state::{DesiredState, Stage};
 use fizz_model::{ContainerId, ContainerState, Millis, NodeId, ServiceName};
 
 use super::{
-    ContainerView, Project, RolloutOutcome, ServiceView, Step, Unplaced,
+    ContainerView, ContainersByReplica, Project, RolloutOutcome, ServiceView, Step, Unplaced,
     container_step::{self, ReplicaContext},
     container_view, job,
     order::{self, Blocked, JobRequirement},
     progress::Progress,
-    replica,
-    rollout::{self, ContainersByReplica},
+    replica, rollout,
 };
 
 /// The number of restarts after which a service whose container cannot start is reported as stuck. The first attempts
