@@ -46,6 +46,8 @@ DEEP=(
     cluster::lost_data::a_removed_standby_copy
     # These wait for nodes to be declared dead. The tests of the proxy and of fizz_node have the rules.
     cluster::meshed::http::a_websocket cluster::meshed::nat::after_all_addresses
+    # It waits for Docker's growing delay between restarts. The other tests of cluster::from_compose:: adopt projects, too.
+    cluster::from_compose::a_container_that_keeps
     # Old seeds are like any others once the simulator has changed, and the default run has 80 others.
     past_failures_do_not_recur
     # The simulator's other scenarios converge in the same way, with fewer nodes and more faults.
