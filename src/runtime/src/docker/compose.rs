@@ -193,7 +193,7 @@ pub(super) async fn change(
             if before.was_running && !is_running(&container) {
                 containers::start(engine, id).await?;
             }
-            // This is last, as the name has what a repetition needs.
+            // The name has what a repetition needs, so it changes as late as possible.
             let was_stopped = rename(engine, id, before.name).await?;
             if was_stopped {
                 containers::start(engine, id).await?;
