@@ -12,6 +12,7 @@ use fizz_scheduler::{BoundData, MountedData, ReplicaBindings};
 
 use super::{
     bindings::{bindings_to, can_bind, has_directory},
+    owners::needs_owner,
     users::exclusive_data,
 };
 use crate::{projects::parsed_project::ParsedProject, store::Store};
@@ -25,6 +26,8 @@ pub(crate) struct Directories {
     pub(crate) nodes: BTreeSet<NodeId>,
     pub(crate) bindings: ReplicaBindings,
     replicas: u32,
+    /// Whether any of the data has one owner, so that only its directory counts.
+    has_owner: bool,
 }
 
 impl Directories {
@@ -44,6 +47,9 @@ impl Directories {
         let is_awaited =
             |node: &NodeId| !is_available || *node == store.me || store.cluster.is_alive(*node);
         directories.data = exclusive_data(store, spec, &parsed.spec);
+        directories.has_owner = directories.data.iter().any(|MountedData { name, .. }| {
+            store.state.volume(name).is_some_and(|record| needs_owner(store, parsed, name, record))
+        });
         let mut used = BTreeSet::new();
         for name in directories.data.iter().map(|data| &data.name) {
             let mut nodes = BTreeSet::new();
@@ -72,8 +78,8 @@ impl Directories {
     /// Whether the bindings decide the placement. Otherwise the service has one directory for all its replicas, which
     /// ties it to its node as a whole. `is_colocated`: whether all replicas must be on one node anyway.
     pub(crate) fn are_separate(&self, store: &Store, is_colocated: bool) -> bool {
-        let has_moved = self.data.iter().any(|data| store.state.volume(&data.name).is_some());
-        if self.data.is_empty() || has_moved || !store.cluster.is_joined() || !can_bind(store) {
+        if self.data.is_empty() || self.has_owner || !store.cluster.is_joined() || !can_bind(store)
+        {
             return false;
         }
         1 < self.nodes.len() || !(is_colocated || self.is_one_for_all())

@@ -11,6 +11,7 @@ pub(super) mod empty_starts;
 pub(super) mod existing;
 pub(super) mod findings;
 pub(super) mod loss;
+pub(super) mod owners;
 pub(super) mod plan;
 pub(super) mod planner;
 mod protection;

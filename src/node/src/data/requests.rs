@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fizz_cluster::state::{
     BackupStatus, Change, DATA_RECORDS, DataCondition, DataKey, DataKind, DataLoss, DataRecord,
+    VolumeRecord,
 };
 use fizz_model::{NodeId, ProjectName, copies_name, spec::VolumeSharing};
 
@@ -148,8 +149,7 @@ pub(crate) fn set_backup_status(store: &mut Store, name: &str, backup: BackupSta
     }
 }
 
-/// The changes that give up a project's volumes for `fizz down -v`, except those that other projects mount. The nodes
-/// with standby copies get records that tell them to remove these, as they have no containers that would.
+/// The changes that give up a project's volumes for `fizz down -v`, except those that other projects mount.
 pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now) -> Vec<Change> {
     let users = DataUsers::new(store);
     let volumes = store.state.all_data().filter(|(key, record)| {
@@ -162,15 +162,26 @@ pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now)
         changes.push(release(store, key, record, now));
         let volume = store.state.volume(&key.name).filter(|volume| volume.owner == key.node);
         let Some(volume) = volume else { continue };
-        let copies = DataRecord::new(project.clone(), DataKind::StandbyCopies, now.wall);
-        for holder in volume.standby.keys() {
-            changes.push(release(store, &data_key(&copies_name(&key.name), *holder), &copies, now));
-        }
+        changes.extend(release_standby_copies(store, project, &key.name, volume, now));
         if !is_reachable(store, key.node) {
             changes.push(Change::Volume(key.name.clone(), None));
         }
     }
     changes
+}
+
+/// The records that tell the nodes with standby copies of some data to remove these. They hold even once the record of
+/// its owner is gone.
+pub(crate) fn release_standby_copies(
+    store: &Store,
+    project: &ProjectName,
+    name: &str,
+    volume: &VolumeRecord,
+    now: Now,
+) -> Vec<Change> {
+    let copies = DataRecord::new(project.clone(), DataKind::StandbyCopies, now.wall);
+    let keys = volume.standby.keys().map(|holder| data_key(&copies_name(name), *holder));
+    keys.map(|key| release(store, &key, &copies, now)).collect()
 }
 
 /// The changes that mark the used data of a node as lost, as the node is removed from the cluster. No service can wait

@@ -211,8 +211,16 @@ impl ParsedProject {
 
     /// Whether two containers of a service must never run at once. Standby copies of its data make it such a singleton.
     /// A global service is never one.
-    pub(super) fn is_singleton(&self, service: &ServiceName) -> bool {
+    pub(crate) fn is_singleton(&self, service: &ServiceName) -> bool {
         self.rules.get(service).is_some_and(|rules| self.is_singleton_with(service, rules))
+    }
+
+    /// The services that a volume or path ties to its node.
+    pub(crate) fn users_of(&self, data: &str) -> impl Iterator<Item = &ServiceName> {
+        let users = self.rules.iter();
+        users
+            .filter(move |(_, rules)| rules.local_volumes_and_paths().any(|name| name == data))
+            .map(|(service, _)| service)
     }
 
     /// Whether any service is a singleton.

@@ -17,6 +17,7 @@ pub(super) mod standby_specs;
 pub(super) mod standby_status;
 mod task_list;
 mod tasks;
+pub(super) mod unneeded_owners;
 
 use super::VolumeTask;
 use task_list::VolumeTasks;

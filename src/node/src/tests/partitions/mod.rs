@@ -26,6 +26,7 @@ mod dns_records;
 mod reboots;
 mod sources;
 mod volume_moves;
+mod volume_owners;
 
 use proptest::{prelude::*, test_runner::TestRunner};
 use serde_json::json;

@@ -1,0 +1,41 @@
+//! Removes the records of owners that data no longer [needs](needs_owner), and the standby copies of that data.
+
+use fizz_cluster::state::{Change, VolumeRecord};
+
+use super::group::update_volumes;
+use crate::{
+    Now,
+    data::{bindings::can_bind, owners::needs_owner, requests::release_standby_copies},
+    store::Store,
+};
+
+/// Removes the unneeded records of this node's data. It must precede any step that makes them forget their holders.
+pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
+    let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
+    let (mut names, mut changes) = (vec![], vec![]);
+    for (name, record) in own.filter(|(name, record)| is_unneeded(store, name, record)) {
+        let Some(data) = store.state.data(name, store.me) else { continue };
+        changes.extend(release_standby_copies(store, &data.project, name, record, now));
+        changes.push(Change::Volume(name.clone(), None));
+        names.push(name.clone());
+    }
+    if names.is_empty() {
+        return;
+    }
+    // A group cannot fail over while it names data without a record.
+    let others = store.state.volumes().map(|(name, _)| name).filter(|name| !names.contains(name));
+    let others: Vec<String> = others.cloned().collect();
+    update_volumes(store, &others, now, |record| record.group.retain(|it| !names.contains(it)));
+    store.write_batch(changes, now);
+}
+
+/// Data that no service uses keeps its record, as its project may return with standby copies.
+fn is_unneeded(store: &Store, name: &str, record: &VolumeRecord) -> bool {
+    let data = store.state.data(name, store.me);
+    data.and_then(|data| store.projects.get(&data.project)).is_some_and(|parsed| {
+        !needs_owner(store, parsed, name, record)
+            && parsed.users_of(name).next().is_some()
+            && store.projects.awaiting_decode().next().is_none()
+            && can_bind(store)
+    })
+}
