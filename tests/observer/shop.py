@@ -31,6 +31,8 @@ class Shop(Installation):
         self.engine = engine
         self.version = self.first_version(setup)
         self.backups: dict[str, Contents] = {}
+        # Whether the data has begun anew on a node, so that no record may name its owner.
+        self.may_lack_owner = False
         self.members = Members(self.cluster, self.servers, self.version)
         self.writes = Writes(judge, self.cluster, self.customer, self.pager)
         self.ledger = self.writes.ledger

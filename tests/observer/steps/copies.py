@@ -49,11 +49,11 @@ def revert(shop: Shop, named: str) -> None:
 
 
 def revert_volume(shop: Shop, *copy: str) -> None:
-    """Data that has not moved since its node replaced another must first be moved to the node of the copy."""
+    """Data that has not moved since it began anew on its node must first be moved to the node of the copy."""
     result = shop.fizz.attempt("volume", "revert", VOLUME, *copy)
     if result.status == 0:
         return
-    if "move it there first" not in result.stderr:
+    if not shop.may_lack_owner or "move it there first" not in result.stderr:
         raise Refused(str(result))
     for words in hinted_commands(result.stderr):
         shop.fizz.must(*words)

@@ -97,6 +97,7 @@ def replace_node(shop: Shop, node: str) -> None:
     shop.fizz.nodes = [other for other in shop.fizz.nodes if other != name]
     shop.customer.entrances.discard(name)
     shop.members.forget(node=name)
+    shop.may_lack_owner |= needs_backup
     shop.judge.expect(3, lambda: shop.cluster.is_dead(name), f"{name} is off, but is not listed as dead")
     if node == "owner" and not needs_backup:
         now = time.time()

@@ -36,6 +36,7 @@ def down_with_volumes(shop: Shop) -> None:
     archive = next(it["node_name"] for it in shop.cluster.volumes() if it["name"] == ARCHIVE_VOLUME)
     shop.plan_outage()
     shop.members.forget()
+    shop.may_lack_owner = True
     shop.members.begin_placement()
     with shop.ledger.returning_to(Contents(frozenset(), completed=0)):
         shop.fizz.must("--profile", "debug", "down", "--volumes")
