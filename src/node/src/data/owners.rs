@@ -4,7 +4,8 @@
 //! The second reason can end: the setting is removed, or the project moves to the mesh and its services no longer share
 //! a node. Data that has never left its node is then like any other again.
 
-use fizz_cluster::state::VolumeRecord;
+use fizz_cluster::state::{NodeRecord, VolumeRecord};
+use fizz_model::NodeId;
 
 use super::records::data_key;
 use crate::{projects::parsed_project::ParsedProject, store::Store};
@@ -35,14 +36,17 @@ fn may_be_copied(store: &Store, parsed: &ParsedProject, name: &str) -> bool {
     is_copied_in(parsed) || others.filter_map(|it| store.projects.get(it)).any(is_copied_in)
 }
 
-/// Whether another copy of the data may yet take its place, or has yet to be set aside.
+/// Whether another copy of the data may yet take its place, or has yet to be set aside. A dead node may have taken over
+/// unseen, and an owner without a runtime cannot tell whether it still has the data.
 fn is_in_doubt(store: &Store, name: &str, record: &VolumeRecord) -> bool {
     let is_unsettled = |name: &String| {
         store.state.data_loss(&data_key(name, record.owner)).is_some()
             || store.state.reverts().get(name).is_some_and(|revert| revert.is_in_progress())
     };
-    let mut others = store.state.members().filter(|(id, _)| *id != record.owner);
-    !store.is_alive(record.owner)
+    let has_doubt = |(id, node): (NodeId, &NodeRecord)| {
+        !store.is_alive(id) || (id != record.owner && node.local_resources.contains(name))
+    };
+    store.state.joined_node(record.owner).is_none_or(|owner| owner.runtime.is_none())
         || record.group.iter().any(is_unsettled)
-        || others.any(|(_, node)| node.local_resources.contains(name))
+        || store.state.members().any(has_doubt)
 }

@@ -31,11 +31,12 @@ pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
 
 /// Data that no service uses keeps its record, as its project may return with standby copies.
 fn is_unneeded(store: &Store, name: &str, record: &VolumeRecord) -> bool {
-    let data = store.state.data(name, store.me);
-    data.and_then(|data| store.projects.get(&data.project)).is_some_and(|parsed| {
-        !needs_owner(store, parsed, name, record)
-            && parsed.users_of(name).next().is_some()
-            && store.projects.awaiting_decode().next().is_none()
-            && can_bind(store)
-    })
+    // The project that has created the data comes first, as it mostly ends the search.
+    let creator = store.state.data(name, store.me).and_then(|it| store.projects.get(&it.project));
+    let mut projects = creator.into_iter().chain(store.projects.iter().map(|(_, parsed)| parsed));
+    let user = projects.find(|parsed| parsed.users_of(name).next().is_some());
+    user.is_some_and(|parsed| !needs_owner(store, parsed, name, record))
+        && store.host.runtime.is_up()
+        && store.projects.awaiting_decode().next().is_none()
+        && can_bind(store)
 }

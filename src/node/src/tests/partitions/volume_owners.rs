@@ -67,9 +67,15 @@ fn replicas_spread_once_their_volume_gets_no_more_standby_copies() {
 
 #[test]
 fn data_that_another_copy_may_replace_keeps_its_owner() {
-    let doubts: [fn(&mut Cluster, usize); 3] = [
-        // The holder may have taken over just before it died.
-        |cluster, holder| cluster.power_off(holder),
+    let doubts: [fn(&mut Cluster, usize); 5] = [
+        // The holder may have taken over just before it died. A new term overrules that, but only with a majority.
+        |cluster, holder| {
+            cluster.power_off(holder);
+            cluster.advance(60_000);
+            cluster.boot(holder);
+        },
+        |cluster, _| cluster.partition(&[0]),
+        |cluster, _| cluster.lose_runtime(0),
         |cluster, holder| cluster.add_volume(holder, "shop_cache"),
         |cluster, holder| {
             let (volume, to) = ("shop_cache".to_owned(), cluster.view(holder).me);
@@ -83,7 +89,8 @@ fn data_that_another_copy_may_replace_keeps_its_owner() {
             up(&mut cluster, service("cache", "none", 3), &json!({}));
             cluster.advance(60_000);
             assert!(cluster.view(0).state.volume("shop_cache").is_some(), "doubt {index}");
-            assert_eq!(cluster.running(), [0, 0], "doubt {index}: {}", cluster.describe());
+            let is_on_owner = cluster.running().iter().all(|node| *node == 0);
+            assert!(is_on_owner, "doubt {index}: {}", cluster.describe());
         }
     }
 }
