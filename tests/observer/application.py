@@ -8,8 +8,8 @@ PROJECT = "shop"
 HOST = "shop.test"
 VOLUME = "shop_data"
 MEMBER_VOLUME = "shop_members"
-ARCHIVE_VOLUME = "shop_archive"
 DATA_PATH = "/var/lib/shop/data"
+SCHEDULES = {"scheduled": "*/5 * * * *", "minutely": "* * * * *"}
 GET = ("wget", "-qO-", "http://127.0.0.1/")
 
 
@@ -18,6 +18,7 @@ class Version:
     """What differs between the files that the operator deploys. Most texts are those of `catalogue.SHOP_SETUP`."""
 
     repository: str
+    migration: str
     standby: str
     sharing: str
     spread: str
@@ -48,8 +49,7 @@ def compose_file(version: Version, engine: str) -> dict:
             "environment": client,
             "depends_on": {version.database: {"condition": "service_healthy"}},
             "stop_signal": "SIGKILL",
-            "x-fizz": {"job": {"retries": 0}},
-        },
+        } | job_keys(version.migration),
         "web": server("web", version) | crash | {
             "environment": client,
             "secrets": ["token"],
@@ -81,6 +81,10 @@ def compose_file(version: Version, engine: str) -> dict:
     }
 
 
+def job_keys(migration: str) -> dict:
+    return {"x-fizz": {"job": {"retries": 0}}} if migration == "job" else {}
+
+
 def is_spread(version: Version) -> bool:
     return version.spread == "yes" and version.sharing != "shared"
 
@@ -100,10 +104,14 @@ def database(version: Version, engine: str) -> dict:
 
 
 def protection(version: Version) -> dict:
-    backup = {"to": version.repository, "keep": {"daily": 7, "weekly": 4}, "secrets": {"password": "backup_password"}}
-    schedule = {"schedule": "*/5 * * * *"} if version.backups == "scheduled" else {}
     standby = {} if version.standby == "none" else {"standby": {"copies": 1, "every": version.standby}}
-    return ({} if version.backups == "none" else {"backup": backup | schedule}) | standby
+    return backup_keys(version.repository, version.backups) | standby
+
+
+def backup_keys(repository: str, backups: str) -> dict:
+    backup = {"to": repository, "keep": {"daily": 7, "weekly": 4}, "secrets": {"password": "backup_password"}}
+    schedule = {"schedule": SCHEDULES[backups]} if backups in SCHEDULES else {}
+    return {} if backups == "none" else {"backup": backup | schedule}
 
 
 def server(kind: str, version: Version) -> dict:

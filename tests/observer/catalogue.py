@@ -2,14 +2,20 @@
 
 from dataclasses import dataclass
 
-import steps  # noqa: F401 (fills the shop's table)
+import steps  # noqa: F401 (fills the table)
+from ha_site import data_steps, steps as site_steps  # noqa: F401 (fills the table)
 from ha_site.site import Site
-from ha_site.steps import SITE_KINDS
 from installation import Installation
 from shop import Shop
-from table import SHOP_KINDS, Table
+from table import TABLES, Table
 
+# On the host's file system, a lab starts sooner, but its power cuts keep what was not synced.
+DISKS = ("own", "own", "own", "host")
+# Whether the migration has `x-fizz.job`, or is a plain service that others wait for.
+MIGRATIONS = ("job", "plain")
 SHOP_SETUP = {
+    "disks": DISKS,
+    "migration": MIGRATIONS,
     "start": ("cluster", "cluster", "cluster", "standalone"),
     "standby": ("5m", "5m", "5m", "20s", "20s", "none"),
     "sharing": ("unset", "unset", "unset", "per_replica", "per_replica", "per_node", "shared"),
@@ -17,6 +23,13 @@ SHOP_SETUP = {
     "snapshot": ("no", "yes"),
     "backups": ("manual", "manual", "scheduled"),
     "restart": ("always", "always", "unless-stopped", "unless-stopped", "unset"),
+}
+SITE_SETUP = {
+    "disks": DISKS,
+    "migration": MIGRATIONS,
+    "start": ("cluster",),
+    "snapshot": ("no", "yes"),
+    "backups": ("manual", "scheduled"),
 }
 
 
@@ -33,6 +46,6 @@ class Application:
     reports_outages: bool
 
 
-SHOP = Application("shop", Shop, SHOP_KINDS, SHOP_SETUP, fault_share=0.3, reports_outages=False)
-SITE = Application("site", Site, SITE_KINDS, {"start": ("cluster",)}, fault_share=0, reports_outages=True)
+SHOP = Application("shop", Shop, TABLES["shop"], SHOP_SETUP, fault_share=0.3, reports_outages=False)
+SITE = Application("site", Site, TABLES["site"], SITE_SETUP, fault_share=0, reports_outages=True)
 APPLICATIONS = {application.name: application for application in (SHOP, SITE)}

@@ -1,15 +1,18 @@
-"""What Fizz's listings and the nodes' engines say about the shop. A listing that fails counts as empty."""
+"""What Fizz's listings and the nodes' engines say about the application. A listing that fails counts as empty."""
 
-from application import PROJECT, VOLUME
+import re
+
 from command_line import CommandLine
 from image import IMAGE
 from lab import NODES, Lab
 
 
 class Cluster:
-    def __init__(self, lab: Lab, fizz: CommandLine) -> None:
+    def __init__(self, lab: Lab, fizz: CommandLine, project: str, volume: str) -> None:
         self.lab = lab
         self.fizz = fizz
+        self.project = project
+        self.volume = volume
 
     def node_states(self, seen_from: str = "") -> dict[str, str]:
         return {node["name"]: node["state"] for node in self.fizz.query("nodes", node=seen_from) or []}
@@ -26,14 +29,21 @@ class Cluster:
         return (self.fizz.query("status") or {}).get("problems", [])
 
     def running(self, service: str) -> list[dict]:
-        containers = self.fizz.query("-p", PROJECT, "ps") or []
+        containers = self.fizz.query("-p", self.project, "ps") or []
         return [it for it in containers if it["service"] == service and it["state"] in ("running", "healthy")]
 
     def volumes(self) -> list[dict]:
         return self.fizz.query("volume", "ls") or []
 
+    def is_data(self, volume: str) -> bool:
+        """Whether a name is that of the database's volume, or of one of its members."""
+        return re.fullmatch(rf"{self.volume}(-\d+)?", volume) is not None
+
+    def lost_volumes(self) -> list[str]:
+        return list(dict.fromkeys(it["name"] for it in self.volumes() if it.get("data", {}).get("state") == "lost"))
+
     def database_volume(self) -> dict:
-        volumes = (it for it in self.volumes() if it["name"] == VOLUME)
+        volumes = (it for it in self.volumes() if it["name"] == self.volume)
         return next((it for it in volumes if it.get("data", {}).get("state") in ("available", "unreachable")), {})
 
     def standby_nodes(self) -> list[str]:
@@ -42,7 +52,8 @@ class Cluster:
 
     def earlier_copies(self) -> list[tuple[str, str]]:
         """The name and the node of each `.before-TIME` copy of the database, the newest last."""
-        return sorted((it["name"], it["node_name"]) for it in self.volumes() if it["name"].startswith(f"{VOLUME}.before-"))
+        copies = (it for it in self.volumes() if ".before-" in it["name"])
+        return sorted((it["name"], it["node_name"]) for it in copies if self.is_data(it["name"].partition(".")[0]))
 
     def roles(self) -> dict[str, str]:
         """The nodes by their part in the database, which lets a step mean the same in another run."""

@@ -7,11 +7,13 @@ import re
 import shlex
 import subprocess
 import tempfile
+import time
 from dataclasses import dataclass
 
 from journal import Journal
 from judge import Judge, stretched
-from lab import Lab, execute
+from lab import Lab
+from programs import execute
 
 QUERY_SECONDS_MAX = 60
 
@@ -44,6 +46,8 @@ class CommandLine:
         self.journal = journal
         # The cluster's nodes. Commands go to the first one that has power.
         self.nodes = ["a"]
+        # The machine's uptime at the start of each command that may change something, and its words.
+        self.history: list[tuple[float, tuple]] = []
 
     def must(self, *words: object, accept: tuple[int, ...] = (0,), **options: str) -> Result:
         result = self.attempt(*words, **options)
@@ -51,10 +55,12 @@ class CommandLine:
             raise Refused(str(result))
         return result
 
-    def attempt(self, *words: object, node: str = "", stdin: str = "") -> Result:
+    def attempt(self, *words: object, node: str = "", stdin: str = "", seconds: float | None = None) -> Result:
+        """The operator gives up waiting after `seconds`."""
         node = node or self.living_node()
         self.journal.action(f"fizz lab exec {node} -- fizz {shlex.join(map(str, words))}")
-        result = self.run(words, node, stdin, seconds=None)
+        self.history.append((time.clock_gettime(time.CLOCK_BOOTTIME), words))
+        result = self.run(words, node, stdin, seconds)
         self.journal.log(f"`fizz {words[0]}` exited with {result.status}", result.text)
         return result
 

@@ -66,7 +66,7 @@ class Customer:
         return send(http.client.HTTPConnection(address, 80, timeout=REQUEST_SECONDS_MAX), "GET", query)
 
     def living_entrances(self) -> list[str]:
-        return sorted(self.entrances - self.lab.off)
+        return sorted(self.entrances - self.lab.off - self.lab.unplugged)
 
     def latest(self, since: float) -> list[Request]:
         """The last two requests through each living node. Empty until all of those were sent after `since`."""

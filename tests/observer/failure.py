@@ -24,7 +24,7 @@ def shorten(failure: Outcome, replay: Callable[[Plan], Outcome], replays_max: in
 
 
 def shorter_lists(steps: list[Step]) -> Iterator[list[Step]]:
-    """The boldest first: ever longer ends of the list, then the list without ever smaller parts, or without a fault."""
+    """The boldest first: ever longer ends of the list, then the list without ever smaller parts, a fault or a breakage."""
     sizes = [2**power for power in range(len(steps).bit_length()) if 2**power < len(steps)]
     for size in sizes:
         yield steps[-size:]
@@ -34,6 +34,8 @@ def shorter_lists(steps: list[Step]) -> Iterator[list[Step]]:
     for index, step in enumerate(steps):
         if step.fault:
             yield [*steps[:index], step.without_fault(), *steps[index + 1 :]]
+        if step.breakage:
+            yield [*steps[:index], step.without_breakage(), *steps[index + 1 :]]
 
 
 def script(failure: Outcome, settings: Settings) -> str:

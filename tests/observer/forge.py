@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from judge import Judge
-from lab import OUTSIDE, Lab, execute
+from lab import OUTSIDE, Lab
+from programs import execute
 
 PORT = 3000
 WEBHOOK_SECONDS_MAX = 30
@@ -33,10 +34,11 @@ class Forge:
         author = ("-c", "user.name=Operator", "-c", "user.email=operator@shop.test")
         return execute("env", "-i", *variables, "git", "-C", self.folder, *author, *words).stdout.strip()
 
-    def push(self, file: str, text: str, subject: str) -> str:
+    def push(self, files: dict[str, str], subject: str) -> str:
         """Returns the commit's id."""
-        (self.folder / file).write_text(text)
-        self.git("add", file)
+        for name, text in files.items():
+            (self.folder / name).write_text(text)
+        self.git("add", *files)
         self.git("commit", "--allow-empty", "--message", subject)
         commit = self.git("rev-parse", "HEAD")
         self.lab.journal.action(f": push {commit[:7]}, {subject}")

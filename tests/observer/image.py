@@ -6,10 +6,11 @@ import shutil
 import tarfile
 from pathlib import Path
 
-from lab import Lab, LabError, execute
+from lab import Lab
+from programs import LabError, execute
 
 IMAGE = "shop:1"
-APPLETS = "cat chown cp mkdir mv rm sh sleep su true wget".split()
+APPLETS = "cat chown cp mkdir mv rm sh sleep su sync true wget".split()
 POSTGRES_PROGRAMS = "initdb pg_ctl pg_dump pg_dumpall pg_isready postgres psql".split()
 FILES = {
     "etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",
@@ -45,10 +46,13 @@ def import_image(lab: Lab, node: str, database: str, name: str) -> None:
     programs = postgres_files()[0][0].parent if database == "postgres" else find_program("sqlite3").parent
     environment = f"ENV PATH=/bin:{programs} DATABASE={database} TZ=UTC"
     lab.on(node, "docker", "import", "--change", environment, lab.dir / "root.tar", name)
+    lab.sync_disk(node)
 
 
 def load_image(lab: Lab, node: str) -> None:
+    """Docker does not sync the files of an image, so a power cut could otherwise leave them empty."""
     lab.on(node, "docker", "load", "--input", lab.dir / "image.tar")
+    lab.sync_disk(node)
 
 
 def postgres_files() -> tuple[list[Path], list[Path]]:

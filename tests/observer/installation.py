@@ -1,6 +1,8 @@
 """The operator's installation: a lab with an application on it, and everybody who watches it. Steps act on it."""
 
 import itertools
+import random
+import subprocess
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -8,40 +10,65 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cluster import Cluster
 from command_line import CommandLine, Refused, Result
 from customer import Customer
 from judge import Judge, Violation
-from lab import NODES, Lab
-from ledger import Ledger
+from lab import NODES, OUTSIDE, Lab
+from ledger import Contents
+from once import Once
 from pager import Pager
 from servers import Servers
 from truth import Truth
+from writes import Writes
 
+if TYPE_CHECKING:
+    from source import Source
+
+BACKUP_PORT = 8000
+FAILOVER_SECONDS = 30
+FAULT_SECONDS_MAX = 75
 RECOVERY_SECONDS = 60
-# An application's dataclass of what differs between the files that the operator deploys. It has a `number`.
+# An application's dataclass of what differs between the files that the operator deploys. Steps use the fields that all have.
 Version = Any
 
 
 class Installation(ABC):
+    project: str
+    # The name that stands for the database's data in commands, and a directory on it in the database's containers.
+    volume: str
+    data_path: str
+    image: str
+    # The kinds of the servers that run the database, and that have a volume for each replica.
+    database_kind: str
+    member_kind: str
     # What the operator wants to run.
     version: Version
-    ledger: Ledger
+    source: "Source"
 
-    def __init__(self, lab: Lab, judge: Judge, customer: Customer, servers: Servers) -> None:
+    def __init__(self, lab: Lab, judge: Judge, customer: Customer, servers: Servers, writes: type[Writes]) -> None:
         self.lab = lab
         self.judge = judge
         self.journal = lab.journal
         self.fizz = CommandLine(lab, judge, lab.journal)
-        self.cluster = Cluster(lab, self.fizz)
+        self.cluster = Cluster(lab, self.fizz, self.project, self.volume)
         self.numbers = itertools.count(2)
+        # For the choices that differ each time that a step is repeated. The run seeds it.
+        self.dice = random.Random()
+        self.repository = lab.dir / "backups" / self.project
+        self.repository_url = f"rest:http://{lab.address(OUTSIDE)}:{BACKUP_PORT}/{self.project}"
+        # By a snapshot's id.
+        self.backups: dict[str, Contents] = {}
 
         self.customer = customer
         self.servers = servers
         self.pager = Pager(lab, judge, lab.journal)
         self.truth = Truth(judge, self.cluster, customer, self.pager)
+        self.writes = writes(judge, self.cluster, customer, self.pager)
+        self.ledger = self.writes.ledger
+        self.once = Once(self.fizz, self.writes)
 
         # Of the current step: the nodes by their roles, and the block of commands in which its fault strikes.
         self.nodes: dict[str, str] = {}
@@ -54,12 +81,20 @@ class Installation(ABC):
         """Goes from fresh machines to an application that answers."""
 
     @abstractmethod
-    def write_file(self, version: Version) -> None:
-        """Writes what `fizz up` reads."""
+    def files(self, version: Version) -> dict[str, str]:
+        """The texts that `fizz up` reads, by the names of their files."""
+
+    @abstractmethod
+    def execute_sql(self, statement: str) -> None:
+        """Runs a statement with `fizz exec`."""
+
+    @abstractmethod
+    def database_services(self) -> list[str]:
+        """The services that must be stopped to replace the data."""
 
     @abstractmethod
     def prepare_step(self) -> None:
-        """Sets `nodes`."""
+        """Sets `nodes`. The node with the database that takes writes is also the `owner`."""
 
     @abstractmethod
     def server_counts(self) -> dict[str, int]:
@@ -76,6 +111,44 @@ class Installation(ABC):
     def failing(self, *nodes: str) -> AbstractContextManager:
         """Surrounds an unplanned failure of these nodes."""
         return nullcontext()
+
+    def forget_data(self) -> None:
+        """The operator gives up the data of all volumes."""
+
+    def excuse_restarts(self) -> None:
+        """The current step gives containers a reason to keep restarting."""
+
+    def lacks_backups(self, volume: str) -> bool:
+        return False
+
+    @property
+    def has_standby_copies(self) -> bool:
+        return False
+
+    def database_nodes(self) -> set[str]:
+        return {server.node for server in self.servers.of_kind(self.database_kind)}
+
+    def write_file(self, version: Version) -> None:
+        # `fizz up` refuses a project that follows a repository.
+        self.source.pause()
+        for name, text in self.files(version).items():
+            (self.lab.dir / name).write_text(text)
+
+    def write_ballast(self, size: int) -> None:
+        """Gives each replica of the database a file that never changes."""
+        script = f"/bin/busybox head -c {size} /dev/urandom >{self.data_path}/ballast"
+        for container in self.cluster.running(self.version.database):
+            self.fizz.must("exec", "-T", "--index", container["slot"], self.version.database, "sh", "-c", script)
+
+    def serve_backups(self) -> None:
+        """The server ends with the lab."""
+        address = f"{self.lab.address(OUTSIDE)}:{BACKUP_PORT}"
+        server = ("rclone", "serve", "restic", "--addr", address, self.repository.parent)
+        subprocess.Popen(self.lab.words_on(OUTSIDE, *server), stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def create_secrets(self) -> None:
+        self.fizz.must("secret", "create", "token", stdin="1\n")
+        self.fizz.must("secret", "create", "backup_password", stdin="observer")
 
     def has_all_servers(self) -> bool:
         return all(len(self.servers.of_kind(kind)) == count for kind, count in self.server_counts().items())

@@ -5,7 +5,17 @@ import threading
 import time
 from collections.abc import Callable
 
-RULES = {1: "Writes", 2: "One writer", 3: "Truth", 4: "Recovery", 5: "Success means done", 6: "One holder", 7: "No loop"}
+RULES = {
+    1: "Writes",
+    2: "One writer",
+    3: "Truth",
+    4: "Recovery",
+    5: "Success means done",
+    6: "Backups restore",
+    7: "Once",
+    8: "One holder",
+    9: "No loop",
+}
 # Beyond this load for each core, deadlines grow with the load, up to a limit.
 USUAL_LOAD = 4
 STRETCH_MAX = 4

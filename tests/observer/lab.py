@@ -8,24 +8,22 @@ import re
 import shlex
 import shutil
 import subprocess
+import threading
 import time
 from pathlib import Path
 
+from disks import Disk
 from journal import Journal
+from programs import execute
 
 NODES = ("a", "b", "c")
 OUTSIDE = "d"
 RUN_DIR = Path("/run/fizz-lab")
 DATA_DIR = Path("/var/lib/fizz-lab")
-COMMAND_SECONDS_MAX = 900
 CLONE_NEWNS = 0x20000
 CLONE_NEWNET = 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 NUMBERS = itertools.count()
-
-
-class LabError(Exception):
-    """The lab or one of the observer's tools has failed, which says nothing about the rules."""
 
 
 class Lab:
@@ -38,7 +36,11 @@ class Lab:
         self.dir = self.disk(OUTSIDE) / "observer"
         self.machines: dict[str, dict] = {}
         self.off: set[str] = set()
-        self.mounts: list[Path] = []
+        # A node without its cable runs, but is on no network.
+        self.unplugged: set[str] = set()
+        self.own_disks: dict[str, Disk] = {}
+        # Two faults at once must not boot a node whose disk is being exchanged.
+        self.power_switch = threading.RLock()
         self.last_act = 0.0
 
     def up(self) -> None:
@@ -47,39 +49,66 @@ class Lab:
         self.refresh()
 
     def down(self) -> None:
-        for mount in self.mounts:
-            execute("umount", "--lazy", mount, check=False)
+        for disk in self.own_disks.values():
+            disk.detach()
         if not execute(self.fizz, "lab", "down", "--name", self.name, check=False).returncode:
             return
         # A machine under load may need longer to end all processes than one command waits.
         if (RUN_DIR / self.name).exists():
             self.command("down")
 
-    def up_with_small_disks(self) -> None:
-        """Gives each node a file system that can be filled. Only this process and its lab see the mounts."""
+    def up_with_own_disks(self) -> None:
+        """Only this process and its lab see the mounts."""
         check_call(LIBC.unshare(CLONE_NEWNS))
         execute("mount", "--make-rprivate", "/")
         # The lab's switch must be in the new namespace, too, as it boots the nodes that reboot themselves.
         self.up()
         self.power_off(*NODES)
         for node in NODES:
-            image = self.dir / f"{node}.ext4"
-            execute("mkfs.ext4", "-q", "-m", "0", image, "4G")
-            execute("mount", "-o", "loop,noinit_itable", image, self.disk(node))
-            self.mounts.append(self.disk(node))
+            self.own_disks[node] = Disk(self.disk(node), self.dir)
         self.boot(*NODES)
 
     def power_off(self, *nodes: str) -> None:
-        self.off |= set(nodes)
-        self.act("kill", *nodes)
-        self.refresh()
+        """The last part of a clean shutdown, which keeps all that was written."""
+        with self.power_switch:
+            self.off |= set(nodes)
+            self.act("kill", *nodes)
+            self.refresh()
+
+    def cut_power(self, *nodes: str) -> None:
+        """A node with a disk of its own loses what it has not synced."""
+        with self.power_switch:
+            disks = [disk for node, disk in self.own_disks.items() if node in nodes and node not in self.off]
+            for disk in disks:
+                self.journal.action(f": drop the unsynced writes to {disk.mount}")
+            for disk in disks:
+                disk.cut_power()
+            self.power_off(*nodes)
+            for disk in disks:
+                disk.restore_power()
 
     def boot(self, *nodes: str) -> None:
-        """Also restarts the programs that have ended. Another fault may cut the power meanwhile, so this may fail."""
-        has_booted = self.act("start", *nodes)
-        self.refresh()
-        if has_booted:
-            self.off -= set(nodes)
+        """Also restarts the programs that have ended."""
+        with self.power_switch:
+            has_booted = self.act("start", *nodes)
+            self.refresh()
+            if has_booted:
+                self.off -= set(nodes)
+
+    def sync_disk(self, node: str) -> None:
+        with self.power_switch:
+            if node in self.own_disks:
+                self.own_disks[node].sync()
+
+    def fill_disk(self, node: str) -> None:
+        self.journal.action(f": fill the disk of {node}")
+        with self.power_switch:
+            self.own_disks[node].fill()
+
+    def free_disk(self, node: str) -> None:
+        self.journal.action(f": free the disk of {node}")
+        with self.power_switch:
+            self.own_disks[node].free()
 
     def erase_disk(self, node: str) -> None:
         self.journal.action(f"rm -r {self.disk(node)}/*")
@@ -150,16 +179,6 @@ def remove_abandoned_labs(fizz: Path) -> None:
         owner = re.fullmatch(r"e2e-observer-(\d+)-\d+", lab.name)
         if owner and not Path("/proc", owner[1]).exists():
             execute(fizz, "lab", "down", "--name", lab.name, check=False)
-
-
-def execute(*words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
-    command = [str(word) for word in words]
-    # In a session of its own, so that a second Ctrl-C does not interrupt `lab down`.
-    options = {"stdin": subprocess.DEVNULL, "timeout": COMMAND_SECONDS_MAX, "start_new_session": True}
-    done = subprocess.run(command, capture_output=True, text=True, **options)
-    if check and done.returncode:
-        raise LabError(f"{shlex.join(command)}: {done.stderr or done.stdout}")
-    return done
 
 
 def check_call(result: int) -> None:

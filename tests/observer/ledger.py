@@ -16,6 +16,9 @@ class Contents:
     rows: frozenset[int]
     completed: float = math.inf
 
+    def completed_now(self) -> "Contents":
+        return Contents(self.rows, time.time())
+
 
 class Ledger:
     def __init__(self, acknowledged: list[Request]) -> None:

@@ -24,17 +24,19 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from catalogue import APPLICATIONS
 from failure import script, shorten
+from gaps import REASONS, table_errors
 from lab import remove_abandoned_labs
 from outages import format_table
 from plan import Plan, describe_choices, draw_plan, parse_assignments, parse_kind, parse_step
 from run import INTERRUPTIONS, Settings, run_plan
+from table import TABLES
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("fizz", type=Path, nargs="?", help="the binary to judge")
-    add("--list", action="store_true", help="list the setups, steps and faults")
+    add("--list", action="store_true", help="list the setups, steps, faults and breakages")
     add("--application", choices=APPLICATIONS, default="shop", help="what the operator runs")
     add("--database", choices=["sqlite", "postgres"], default="sqlite", help="the shop's database")
     add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
@@ -134,11 +136,15 @@ def interrupt(*_: object) -> None:
 
 
 def main() -> None:
+    if errors := table_errors(TABLES):
+        sys.exit("\n".join(errors))
     args = parse_arguments()
     if args.list:
-        print(f"setup  {describe_choices(args.application.setup)}")
+        print(f"setup    {describe_choices(args.application.setup)}")
         for kind in args.application.kinds.values():
-            print(f"{'fault' if kind.is_fault else 'step':6} {kind.name} {describe_choices(kind.choices)}")
+            print(f"{kind.category:8} {kind.name} {describe_choices(kind.choices)}")
+        for name, reason in REASONS[args.application.name].items():
+            print(f"gap      {name}: {reason}")
         return
     for number in INTERRUPTIONS:
         signal.signal(number, interrupt)

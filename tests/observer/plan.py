@@ -8,6 +8,10 @@ from table import Kind, Table
 
 # When a fault strikes: seconds after the step's commands begin, when the database is paused, or when they have ended.
 MOMENTS = ("0", "0.5", "1", "2", "4", "8", "paused", "end")
+# Of the steps that are no faults. That makes one in five of all steps.
+BROKEN_SHARE = 0.27
+# A plan with so many steps is a long run, which ends by rebuilding the cluster.
+LONG_RUN_STEPS = 20
 
 
 @dataclass(frozen=True)
@@ -24,16 +28,21 @@ class Step:
     action: Action
     fault: Action | None = None
     moment: str = "0"
+    breakage: Action | None = None
 
     def __str__(self) -> str:
-        return f"{self.action} + {self.fault} @{self.moment}" if self.fault else str(self.action)
+        text = f"{self.action} + {self.fault} @{self.moment}" if self.fault else str(self.action)
+        return f"{text} while {self.breakage}" if self.breakage else text
 
     @property
     def has_fault(self) -> bool:
-        return self.fault is not None or self.action.kind.is_fault
+        return self.fault is not None or self.breakage is not None or self.action.kind.is_fault
 
     def without_fault(self) -> "Step":
         return replace(self, fault=None)
+
+    def without_breakage(self) -> "Step":
+        return replace(self, breakage=None)
 
 
 @dataclass(frozen=True)
@@ -45,6 +54,10 @@ class Plan:
     def with_steps(self, steps: list[Step]) -> "Plan":
         return replace(self, steps=steps)
 
+    @property
+    def needs_own_disks(self) -> bool:
+        return self.setup["disks"] == "own" or self.has("full-disk") or self.has("scale-on-full-disk")
+
     def has(self, name: str) -> bool:
         return any(action and action.kind.name == name for step in self.steps for action in (step.action, step.fault))
 
@@ -55,16 +68,26 @@ def draw_plan(application: Application, seed: int, count: int, kinds: list[Kind]
     drawn = [draw_step(f"{seed} {index}", kinds, application.fault_share) for index in range(count)]
     if setup["start"] == "standalone" and drawn:
         drawn[min(seed % 3, count - 1)] = draw_step(f"{seed} init", [application.kinds["init"]], 0)
+    if count >= LONG_RUN_STEPS and application.kinds["rebuild"] in kinds:
+        drawn.append(Step(draw_action(f"{seed} end", [application.kinds["rebuild"]])))
     return Plan(seed, setup, drawn)
 
 
 def draw_step(key: str, kinds: list[Kind], fault_share: float) -> Step:
-    action = draw_action(key, kinds)
+    action = draw_action(key, [kind for kind in kinds if not kind.is_breakage])
+    step = Step(action, breakage=draw_breakage(f"{key} breakage", kinds, action.kind))
     faults = [kind for kind in kinds if kind.is_fault and kind != action.kind]
     dice = random.Random(key)
     if not faults or fault_share <= dice.random():
-        return Step(action)
-    return Step(action, draw_action(f"{key} fault", faults), dice.choice(MOMENTS))
+        return step
+    return replace(step, fault=draw_action(f"{key} fault", faults), moment=dice.choice(MOMENTS))
+
+
+def draw_breakage(key: str, kinds: list[Kind], step: Kind) -> Action | None:
+    breakages = [kind for kind in kinds if kind.is_breakage and (not kind.before or step.name in kind.before)]
+    if step.is_fault or not breakages or random.Random(key).random() >= BROKEN_SHARE:
+        return None
+    return draw_action(key, breakages)
 
 
 def draw_action(key: str, kinds: list[Kind]) -> Action:
@@ -79,11 +102,16 @@ def draw_arguments(key: str, choices: dict[str, tuple[str, ...]]) -> dict[str, s
 
 def parse_step(text: str, kinds: Table) -> Step:
     """Reads what `str(step)` prints. An argument that is left out has its first value."""
-    actions, _, moment = text.partition("@")
+    rest, _, breakage = text.partition(" while ")
+    actions, _, moment = rest.partition("@")
     action, _, fault = actions.partition("+")
     step = Step(parse_action(action, kinds), parse_action(fault, kinds) if fault else None, moment.strip() or "0")
     if step.moment not in MOMENTS or (step.fault and not step.fault.kind.is_fault):
         raise ValueError(f"`{text}`: only a fault can follow `+`, at one of the moments {', '.join(MOMENTS)}")
+    if breakage:
+        step = replace(step, breakage=parse_action(breakage, kinds))
+    if step.action.kind.is_breakage or (step.breakage and not step.breakage.kind.is_breakage):
+        raise ValueError(f"`{text}`: a breakage must follow `while`, and nothing else can")
     return step
 
 

@@ -5,7 +5,8 @@ import time
 from command_line import hinted_commands
 from installation import RECOVERY_SECONDS, Installation
 from judge import Violation, stretched
-from lab import NODES, LabError
+from lab import NODES
+from programs import LabError
 
 REPAIRS_MAX = 3
 # The hints that replace no data. Steps follow the others, because the ledger must know of them.
@@ -27,6 +28,7 @@ def recover(shop: Installation, is_complete: bool, follows_hints: bool) -> None:
         follow_hints(shop)
     if not (is_complete and is_served and shop.settles()):
         repair(shop)
+        shop.settles()
     shop.truth.is_outage_planned = False
     shop.truth.expect_page()
 

@@ -33,7 +33,7 @@ class Settings:
     application: Application
     engine: str
     patience_seconds: float
-    # No step begins after this time.
+    # After this time, no step begins but the rebuild at the end of a long run.
     seconds_max: float
 
 
@@ -58,8 +58,8 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
     deadline = time.monotonic() + settings.seconds_max
     journal.say(f"setup {assignments(plan.setup)}")
     try:
-        if plan.has("full-disk"):
-            lab.up_with_small_disks()
+        if plan.needs_own_disks:
+            lab.up_with_own_disks()
         else:
             lab.up()
         shop = settings.application.installation(lab, judge, settings.engine, plan.setup)
@@ -89,14 +89,16 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
 
 
 def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, reports_outages: bool) -> None:
+    shop.dice.seed(plan.seed)
     try:
         shop.install(plan.setup["start"] == "standalone")
     except Refused as refusal:
         raise Violation(5, f"the application can't be installed on fresh nodes: {refusal}") from None
     audit(shop)
     for number, step in enumerate(plan.steps, 1):
-        if deadline < time.monotonic() and outcome.plan.steps:
-            return
+        is_final_rebuild = number == len(plan.steps) and step.action.kind.name == "rebuild"
+        if deadline < time.monotonic() and outcome.plan.steps and not is_final_rebuild:
+            continue
         outcome.plan.steps.append(step)
         shop.journal.begin_step(f"step {number}: {step}")
         is_measured = reports_outages
@@ -107,6 +109,7 @@ def play(shop: Installation, plan: Plan, outcome: Outcome, deadline: float, repo
                 raise Violation(5, f"nothing is broken, and yet a command keeps failing: {refusal}")
             outcome.figures["steps"] += 1
             outcome.figures["steps that a fault interrupted"] += bool(refusal and step.fault)
+            outcome.figures["steps that began broken"] += bool(step.breakage)
         except Skipped as reason:
             shop.journal.say(f"skipped: {reason}")
             outcome.figures["steps skipped"] += 1
@@ -132,13 +135,14 @@ def take_step(shop: Installation, step: Step, seed: int) -> Refused | None:
     shop.commands_ended.set()
     refusal = None
     try:
-        with shop.exposed() if step.action.kind.is_fault else nullcontext():
+        broken = step.breakage.kind.run(shop, **step.breakage.arguments) if step.breakage else nullcontext()
+        with broken, shop.exposed() if step.action.kind.is_fault else nullcontext():
             step.action.kind.run(shop, **step.action.arguments)
     except Refused as error:
         refusal = error
         shop.journal.say(str(refusal))
     except Skipped:
-        if shop.truth.is_outage_planned:
+        if shop.truth.is_outage_planned or step.breakage:
             recover(shop, is_complete=False, follows_hints=False)
             audit(shop)
         raise
@@ -158,6 +162,7 @@ def is_possible(shop: Installation, action: Action) -> bool:
 
 def audit(shop: Installation) -> None:
     shop.audit()
+    shop.once.audit()
     # The operator has read the notices about other things than lost writes, too, and spreads replicas when asked to.
     for problem in shop.cluster.problems():
         for words in hinted_commands(problem["hint"]):

@@ -60,9 +60,6 @@ class Servers:
     def of_kind(self, kind: str) -> list[Server]:
         return list({server.container: server for server in reversed(self.all()) if server.kind == kind}.values())
 
-    def database_nodes(self) -> set[str]:
-        return {server.node for server in self.of_kind("database")}
-
     def all(self) -> list[Server]:
         found = (self.inspect(node, pid) for node in NODES for pid in self.pids(node))
         return [server for server in found if server]

@@ -1,47 +1,46 @@
 """The shop: a website whose one database server has backups and a standby copy."""
 
 import json
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from application import Version, compose_file
+from application import DATA_PATH, PROJECT, VOLUME, Version, compose_file
 from customer import Customer
-from image import build_image, load_image
-from installation import Installation
+from image import IMAGE, build_image, load_image
+from installation import FAILOVER_SECONDS, FAULT_SECONDS_MAX, Installation
 from judge import Judge, stretched
-from lab import NODES, OUTSIDE, Lab
-from ledger import Contents
+from lab import NODES, Lab
 from members import Members
 from servers import Program, Servers
 from source import Source
 from writes import Failure, Writes
 
-BACKUP_PORT = 8000
 COPY_SECONDS = 60
-FAILOVER_SECONDS = 30
-FAULT_SECONDS_MAX = 75
 PROGRAMS = [Program(kind, f"/bin/sh /app/server {kind}$", "cwd") for kind in ("database", "member", "web")]
 
 
 class Shop(Installation):
+    project = PROJECT
+    volume = VOLUME
+    data_path = DATA_PATH
+    image = IMAGE
+    database_kind = "database"
+    member_kind = "member"
+
     def __init__(self, lab: Lab, judge: Judge, engine: str, setup: dict[str, str]) -> None:
-        super().__init__(lab, judge, Customer(lab, judge), Servers(lab, judge, PROGRAMS, {"database", "member"}))
+        super().__init__(lab, judge, Customer(lab, judge), Servers(lab, judge, PROGRAMS, {"database", "member"}), Writes)
         self.engine = engine
         self.version = self.first_version(setup)
-        self.backups: dict[str, Contents] = {}
         # Whether the data has begun anew on a node, so that no record may name its owner.
         self.may_lack_owner = False
         self.members = Members(self.cluster, self.servers, self.version)
-        self.writes = Writes(judge, self.cluster, self.customer, self.pager)
-        self.ledger = self.writes.ledger
-        self.source = Source(self, engine)
+        self.source = Source(self)
 
     def first_version(self, setup: dict[str, str]) -> Version:
         """Leaves out the keys that this release does not know."""
-        keys = {key: value for key, value in setup.items() if key != "start"}
-        version = Version(f"rest:http://{self.lab.address(OUTSIDE)}:{BACKUP_PORT}/shop", **keys)
+        keys = {key: value for key, value in setup.items() if key not in ("start", "disks")}
+        version = Version(self.repository_url, **keys)
         plain = version.changed(sharing="unset", snapshot="no")
         if not self.accepts(plain.changed(sharing=version.sharing)):
             version = version.changed(sharing="unset")
@@ -55,17 +54,13 @@ class Shop(Installation):
         return self.fizz.accepts(compose_file(version, self.engine))
 
     def install(self, is_standalone: bool) -> None:
-        address = f"{self.lab.address(OUTSIDE)}:{BACKUP_PORT}"
-        server = ("rclone", "serve", "restic", "--addr", address, self.lab.dir / "backups")
-        # It ends with the lab.
-        subprocess.Popen(self.lab.words_on(OUTSIDE, *server), stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.serve_backups()
         build_image(self.lab, NODES[0], self.engine)
         for node in NODES[1:]:
             load_image(self.lab, node)
         if not is_standalone:
             self.form_cluster()
-        self.fizz.must("secret", "create", "token", stdin="1\n")
-        self.fizz.must("secret", "create", "backup_password", stdin="observer")
+        self.create_secrets()
         self.add_pager()
         if is_standalone:
             self.version = self.version.changed(members=1)
@@ -75,13 +70,29 @@ class Shop(Installation):
         self.expect_version()
         self.judge.spawn(self.truth.watch)
 
-    def write_file(self, version: Version) -> None:
-        # `fizz up` refuses a project that follows a repository.
-        self.source.pause()
-        (self.lab.dir / "compose.yaml").write_text(json.dumps(compose_file(version, self.engine), indent=2))
+    def files(self, version: Version) -> dict[str, str]:
+        return {"compose.yaml": json.dumps(compose_file(version, self.engine), indent=2)}
+
+    def execute_sql(self, statement: str) -> None:
+        self.fizz.must("exec", "-T", self.version.database, "/app/sql", statement)
+
+    def database_services(self) -> list[str]:
+        return [self.version.database]
+
+    def forget_data(self) -> None:
+        self.members.forget()
+        self.may_lack_owner = True
+        self.members.begin_placement()
+
+    def lacks_backups(self, volume: str) -> bool:
+        return not volume.startswith(VOLUME)
+
+    @property
+    def has_standby_copies(self) -> bool:
+        return self.version.standby != "none"
 
     def prepare_step(self) -> None:
-        wants_copy = self.is_cluster and self.version.standby != "none"
+        wants_copy = self.is_cluster and self.has_standby_copies
         if wants_copy and not self.judge.wait(self.cluster.standby_nodes, stretched(COPY_SECONDS)):
             self.journal.say(f"there is no standby copy after {COPY_SECONDS} s")
         self.nodes = self.cluster.roles()
@@ -99,11 +110,11 @@ class Shop(Installation):
             return
         self.judge.wait(lambda: self.cluster.is_dead(node), FAILOVER_SECONDS)
         dead_since = time.time()
-        can_fail_over = node in self.servers.recent_database_nodes and self.version.standby != "none"
+        can_fail_over = node in self.servers.recent_database_nodes and self.has_standby_copies
         if length == "borderline" and can_fail_over:
             self.judge.sleep(FAILOVER_SECONDS - 2)
         elif length == "long":
-            has_taken_over = lambda: not can_fail_over or self.servers.database_nodes() - {node}
+            has_taken_over = lambda: not can_fail_over or self.database_nodes() - {node}
             is_done = lambda: has_taken_over() and dead_since + 10 < self.customer.last_success()
             self.judge.wait(is_done, FAULT_SECONDS_MAX if can_fail_over else FAILOVER_SECONDS)
 

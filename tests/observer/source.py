@@ -1,13 +1,12 @@
-"""The shop's source: the commits that the operator pushes, and what Fizz says that it has done with them."""
+"""The application's source: the commits that the operator pushes, and what Fizz says that it has done with them."""
 
 import json
 import re
 from functools import cached_property
 
-from application import PROJECT, Version, compose_file
 from command_line import Refused, Result
 from forge import Forge
-from installation import Installation
+from installation import Installation, Version
 from judge import Violation
 
 # The nodes are still at work in these states.
@@ -16,10 +15,10 @@ PROBLEMS = ("source_failing", "rollout_failed")
 
 
 class Source:
-    def __init__(self, shop: Installation, engine: str) -> None:
+    def __init__(self, shop: Installation) -> None:
         self.shop = shop
         self.fizz = shop.fizz
-        self.engine = engine
+        self.project = shop.project
         self.is_followed = False
         # The newest commit.
         self.commit = ""
@@ -35,36 +34,37 @@ class Source:
         self.is_followed = True
         state = self.listing().get("state")
         if state is None:
-            self.fizz.must("git", "add", self.forge.url, "--branch", "main", "-p", PROJECT, "--trusted")
+            self.fizz.must("git", "add", self.forge.url, "--branch", "main", "-p", self.project, "--trusted")
         else:
-            self.fizz.must("git", "resume" if state == "paused" else "sync", PROJECT)
+            self.fizz.must("git", "resume" if state == "paused" else "sync", self.project)
         if self.listing().get("state") == "overridden":
-            self.fizz.must("git", "sync", PROJECT, "--force")
+            self.fizz.must("git", "sync", self.project, "--force")
         self.expect_state("current")
 
     def pause(self) -> None:
         if self.is_followed:
-            self.is_followed = self.fizz.attempt("git", "pause", PROJECT).status != 0
+            self.is_followed = self.fizz.attempt("git", "pause", self.project).status != 0
 
     def push(self, version: Version) -> None:
         """A variable can override the number. Each version has its own, so that none that is left affects a later one."""
-        text = json.dumps(compose_file(version, self.engine), indent=2)
-        text = text.replace(f'"VERSION": "{version.number}"', f'"VERSION": "${{{variable(version)}:-{version.number}}}"')
-        self.push_file("compose.yaml", text, f"version {version.number}")
+        number = f'"VERSION": "{version.number}"'
+        overridable = f'"VERSION": "${{{variable(version)}:-{version.number}}}"'
+        files = {name: text.replace(number, overridable) for name, text in self.shop.files(version).items()}
+        self.commit = self.forge.push(files, f"version {version.number}")
 
     def push_file(self, file: str, text: str, subject: str) -> None:
-        self.commit = self.forge.push(file, text, subject)
+        self.commit = self.forge.push({file: text}, subject)
 
     def sync(self) -> Result:
-        return self.fizz.attempt("git", "sync", PROJECT)
+        return self.fizz.attempt("git", "sync", self.project)
 
     def webhook(self) -> tuple[str, str]:
         """The URL and the secret."""
-        text = self.fizz.must("git", "webhook", PROJECT).stdout
+        text = self.fizz.must("git", "webhook", self.project).stdout
         return re.search(r"http\S+", text)[0], re.search(r"Secret: +(\S+)", text)[1]
 
     def listing(self, node: str = "") -> dict:
-        return next((it for it in self.fizz.query("git", "ls", node=node) or [] if it["project"] == PROJECT), {})
+        return next((it for it in self.fizz.query("git", "ls", node=node) or [] if it["project"] == self.project), {})
 
     def outcome(self, node: str = "") -> str | None:
         """The state, once the nodes are done with the newest commit."""
@@ -86,7 +86,7 @@ class Source:
         return seen[self.fizz.nodes[0]]
 
     def history(self) -> list[dict]:
-        result = self.fizz.ask("-p", PROJECT, "history", "-o", "json")
+        result = self.fizz.ask("-p", self.project, "history", "-o", "json")
         if result.status != 0:
             raise Refused(str(result))
         return json.loads(result.stdout)

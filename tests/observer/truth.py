@@ -2,15 +2,18 @@
 
 import re
 import time
+from collections.abc import Callable
 
 from cluster import Cluster
 from customer import Customer
-from judge import Judge, Violation
+from judge import Judge, Violation, stretched
 from pager import Pager
 
 INTERVAL_SECONDS = 3
 OUTAGE_SECONDS = 30
 QUIET_SECONDS = 120
+# What is broken is a problem in the status within a minute. The rest is for the commands that ask.
+REPORT_SECONDS = 70
 # An outage that begins this soon after another one continues it, as the alert is still open.
 RELAPSE_SECONDS = 30
 ALL_RIGHT = "Everything is all right"
@@ -52,10 +55,35 @@ class Truth:
             self.paged_outage_ended = next(successes, 0.0)
         self.unpaged_outage = None
 
+    def problems(self) -> list[dict]:
+        """Leaves out the notices, which are about the past."""
+        return [problem for problem in self.cluster.problems() if "alert ack" not in problem["hint"]]
+
+    def reports_problem(self, unless: Callable[[], bool] = lambda: False) -> bool:
+        """Waits for a new problem. One that may be left from an earlier step counts only if it is still there in the end."""
+        current = lambda: {(problem["kind"], problem["subject"]) for problem in self.problems()}
+        known = current()
+        is_new = self.judge.wait(lambda: current() - known or unless(), stretched(REPORT_SECONDS), interval=2)
+        return is_new or bool(current())
+
+    def expect_problem(self, cause: str, unless: Callable[[], bool] = lambda: False) -> None:
+        if not self.reports_problem(unless):
+            raise Violation(3, f"{cause}, and `fizz status` has no problem after {REPORT_SECONDS} s")
+
+    def expect_full_disk(self, cause: str) -> None:
+        is_reported = lambda: any(problem["kind"] == "disk_full" for problem in self.problems())
+        if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
+            raise Violation(3, f"{cause}, and `fizz status` names no full disk after {REPORT_SECONDS} s")
+
+    def expect_status_like_doctor(self, node: str) -> None:
+        """What `fizz doctor` calls an error is either repaired, or a problem in the status."""
+        passes = lambda: node in self.cluster.lab.off or self.cluster.fizz.ask("doctor", node=node).status == 0
+        self.expect_problem(f"`fizz doctor` fails on {node}", unless=passes)
+
     def expect_quiet(self) -> None:
         """Called while nothing is broken."""
         began = time.time()
         is_quiet = lambda: QUIET_SECONDS < time.time() - max(began, self.customer.last_failure())
         self.judge.expect(4, lambda: self.judge.wait(is_quiet, QUIET_SECONDS), "requests keep failing without a fault")
-        if problems := [problem["title"] for problem in self.cluster.problems() if "alert ack" not in problem["hint"]]:
+        if problems := [problem["title"] for problem in self.problems()]:
             raise Violation(3, f"requests have succeeded for {QUIET_SECONDS} s, and status reports: {'; '.join(problems)}")

@@ -1,4 +1,4 @@
-"""Rule 6: the nodes whose kernels have the floating address."""
+"""Rule 8: the nodes whose kernels have the floating address."""
 
 import time
 from pathlib import Path
@@ -15,8 +15,6 @@ class Holders:
     def __init__(self, lab: Lab, judge: Judge) -> None:
         self.lab = lab
         self.judge = judge
-        # A node without its cable keeps the address, but is on no network.
-        self.unplugged: set[str] = set()
         self.refreshed = 0.0
         judge.spawn(self.watch)
 
@@ -30,11 +28,11 @@ class Holders:
             elif overlap_began is None:
                 overlap_began = time.monotonic()
             elif stretched(OVERLAP_SECONDS_MAX) < before - overlap_began:
-                raise Violation(6, f"{' and '.join(nodes)} have had the floating address for {before - overlap_began:.1f} s")
+                raise Violation(8, f"{' and '.join(nodes)} have had the floating address for {before - overlap_began:.1f} s")
             self.judge.sleep(INTERVAL_SECONDS)
 
     def nodes(self) -> list[str]:
-        return [node for node in NODES if node not in self.lab.off | self.unplugged and self.has_address(node)]
+        return [node for node in NODES if node not in self.lab.off | self.lab.unplugged and self.has_address(node)]
 
     def has_address(self, node: str) -> bool:
         try:

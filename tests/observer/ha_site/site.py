@@ -7,10 +7,11 @@ from installation import RECOVERY_SECONDS, Installation
 from judge import Judge, Violation, stretched
 from lab import NODES, OUTSIDE, Lab
 from servers import Program, Servers
+from source import Source
 from writes import StrictWrites
 
 from .holders import Holders
-from .project import EXAMPLES, MEMBERS, WEBS, Version, build_image, copy_recipe, override_file
+from .project import EXAMPLES, IMAGE, MEMBERS, Version, build_image, fixed_files, override_file
 from .visitor import Visitor
 
 PROGRAMS = [
@@ -24,28 +25,36 @@ RESTARTS_MAX = 3
 
 
 class Site(Installation):
-    def __init__(self, lab: Lab, judge: Judge, _engine: str, _setup: dict[str, str]) -> None:
-        super().__init__(lab, judge, Visitor(lab, judge), Servers(lab, judge, PROGRAMS, {"postgres", "db", "etcd"}))
-        self.version = Version()
+    project = "postgres"
+    volume = "postgres_data"
+    data_path = "/var/lib/postgresql"
+    image = IMAGE
+    database_kind = "db"
+    member_kind = "db"
+
+    def __init__(self, lab: Lab, judge: Judge, _engine: str, setup: dict[str, str]) -> None:
+        servers = Servers(lab, judge, PROGRAMS, {"postgres", "db", "etcd"})
+        super().__init__(lab, judge, Visitor(lab, judge), servers, StrictWrites)
+        self.version = Version(self.repository_url, setup["migration"], setup["snapshot"], setup["backups"])
         self.address = lab.floating_address()
         self.holders = Holders(lab, judge)
-        self.writes = StrictWrites(judge, self.cluster, self.customer, self.pager)
-        self.ledger = self.writes.ledger
+        self.source = Source(self)
+        self.fixed_files = fixed_files()
         # By a container's id, at the end of the last step.
         self.restarts: dict[str, int] = {}
+        self.are_restarts_excused = False
 
     def install(self, is_standalone: bool) -> None:
-        copy_recipe(self.lab)
+        self.serve_backups()
         build_image(self.lab, NODES[0])
         for node in NODES[1:]:
             load_image(self.lab, node)
         self.form_cluster()
         self.add_pager()
-        self.fizz.must("secret", "create", "token", stdin="1\n")
+        self.create_secrets()
         self.insist(lambda: self.fizz.must("address", "add", self.address))
         root_certificate = self.start_authority()
         self.insist(lambda: self.deploy(self.version))
-        self.insist(lambda: self.execute_sql("CREATE TABLE IF NOT EXISTS orders (id integer)"))
         self.customer.begin(root_certificate)
         self.expect_version()
         self.settles()
@@ -64,8 +73,17 @@ class Site(Installation):
         psql = 'PGPASSWORD=$(cat /run/secrets/password) psql -h primary.db -U postgres -c "$0"'
         self.fizz.must("exec", "-T", "db", "sh", "-c", psql, statement)
 
-    def write_file(self, version: Version) -> None:
-        (self.lab.dir / "compose.override.yaml").write_text(override_file(version))
+    def files(self, version: Version) -> dict[str, str]:
+        return self.fixed_files | {"compose.override.yaml": override_file(version)}
+
+    def database_services(self) -> list[str]:
+        return ["db", "etcd"]
+
+    def excuse_restarts(self) -> None:
+        self.are_restarts_excused = True
+
+    def member_on(self, node: str) -> int:
+        return next(it["slot"] for it in self.containers() if it["service"] == "db" and it["node_name"] == node)
 
     def prepare_step(self) -> None:
         self.judge.expect(4, self.find_roles, "the database has no primary with two standbys, or the address no holder")
@@ -82,14 +100,15 @@ class Site(Installation):
         if len(members) != MEMBERS or len(holders) != 1:
             return False
         nodes = {role: members.pop(name) for role, name in standbys.items()}
-        self.nodes = nodes | {"primary": members.popitem()[1], "holder": holders[0]}
+        primary = members.popitem()[1]
+        self.nodes = nodes | {"primary": primary, "owner": primary, "holder": holders[0]}
         return True
 
     def containers(self) -> list[dict]:
-        return self.fizz.query("-p", "postgres", "ps", "--all") or []
+        return self.fizz.query("-p", self.project, "ps", "--all") or []
 
     def server_counts(self) -> dict[str, int]:
-        return {"postgres": MEMBERS, "db": MEMBERS, "etcd": MEMBERS, "web": WEBS}
+        return {"postgres": MEMBERS, "db": MEMBERS, "etcd": MEMBERS, "web": self.version.webs}
 
     def settles(self) -> bool:
         """The site needs no repair. It must be able to lose any node again before the next step begins."""
@@ -98,7 +117,7 @@ class Site(Installation):
             containers = self.containers()
             self.check_restarts(containers)
             healthy = [it for it in containers if it["state"] == "healthy" and "node_state" not in it]
-            is_running = len(healthy) == 2 * MEMBERS + WEBS and self.has_all_servers()
+            is_running = len(healthy) == 2 * MEMBERS + self.version.webs and self.has_all_servers()
             return is_running and self.find_roles() and self.can_fail_over()
 
         if not self.judge.wait(is_whole, interval=2):
@@ -112,15 +131,18 @@ class Site(Installation):
         return members.count('"sync_standby"') == MEMBERS - 1
 
     def check_restarts(self, containers: list[dict]) -> None:
+        if self.are_restarts_excused:
+            return
         for it in containers:
             if RESTARTS_MAX < (count := it["restarts"] - self.restarts.get(it["id"], 0)):
-                raise Violation(7, f"{it['service']}-{it['slot']} on {it['node_name']} was restarted {count} times")
+                raise Violation(9, f"{it['service']}-{it['slot']} on {it['node_name']} was restarted {count} times")
 
     def audit(self) -> None:
         self.writes.audit(set())
         containers = self.containers()
         self.check_restarts(containers)
         self.restarts |= {it["id"]: it["restarts"] for it in containers}
+        self.are_restarts_excused = False
 
     def outlast(self, node: str, length: str) -> None:
         if length == "brief":

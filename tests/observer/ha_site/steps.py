@@ -1,70 +1,48 @@
-"""The site's steps and faults. Those that are the same for the shop come from its files."""
+"""The steps and faults that the site needs in a form of its own."""
 
-import shutil
 import time
 from collections.abc import Callable
-from dataclasses import replace
 
 from command_line import hinted_commands
 from image import load_image
-from judge import Violation, stretched
-from steps import deployments, faults, nodes, services
-from table import Table
+from judge import Violation
+from steps import faults, nodes
+from table import ROLES, fault, step
 
 from .project import Version
 from .site import Site
 
-SITE_KINDS = Table()
-step = SITE_KINDS.step
-fault = SITE_KINDS.fault
-
-# The node of the primary, of a standby, of the other standby, or of the floating address.
-ROLES = ("primary", "primary", "standby", "other", "holder")
-# Until the site answers without the node, over at once, or until the node is dead.
-LENGTHS = ("long", "long", "brief", "noticed")
-UPGRADE_SECONDS_MAX = 300
 # In the daemon's warnings about a hook that has failed or timed out.
 FAILED_HOOK = "pre_stop hook"
 
-step(2)(deployments.rotate_secret)
-step(0.3)(services.idle)
-fault(3, node=ROLES, length=LENGTHS)(faults.power_cut)
-fault(2, node=ROLES, length=LENGTHS)(faults.reboot)
-fault(2, node=ROLES, length=LENGTHS, direction=("both",))(faults.partition)
 
-
-@step(2)
-def update_web(site: Site) -> None:
-    with site.exposed():
-        site.deploy(site.next_version())
+@step(4, on="site", change=("web", "web", "db", "db,etcd"))
+def up(site: Site, change: str) -> None:
+    kinds = change.split(",")
+    replace_servers(site, kinds, lambda: site.deploy(with_new_revisions(site, kinds)))
     site.expect_version()
 
 
-@step(2, what=("db", "db,etcd"))
-def update_database(site: Site, what: str) -> None:
-    kinds = what.split(",")
-    replace_servers(site, kinds, lambda: site.deploy(with_new_revisions(site, kinds)))
-
-
-@step(2, what=("web", "db"))
+@step(2, on="site", what=("web", "db"))
 def rollback(site: Site, what: str) -> None:
     earlier = site.version
-    site.deploy(site.next_version() if what == "web" else with_new_revisions(site, [what]))
+    site.deploy(with_new_revisions(site, [what]))
     site.settles()
-    replace_servers(site, [what], lambda: site.fizz.must("rollback"))
     site.edit_file(earlier)
     site.version = earlier
+    replace_servers(site, [what], lambda: site.fizz.must("rollback"))
     site.expect_version()
 
 
-@step(2, what=("db", "etcd", "web", "all"))
+@step(2, on="site", what=("db", "etcd", "web", "all"))
 def restart(site: Site, what: str) -> None:
     kinds = ["db", "etcd", "web"] if what == "all" else [what]
     replace_servers(site, kinds, lambda: site.fizz.must("restart", *kinds))
 
 
 def with_new_revisions(site: Site, kinds: list[str]) -> Version:
-    return replace(site.version, **dict.fromkeys(kinds, next(site.numbers)))
+    fields = {"web": "number", "db": "database_revision", "etcd": "etcd_revision"}
+    return site.version.changed(**{fields[kind]: next(site.numbers) for kind in kinds})
 
 
 def replace_servers(site: Site, kinds: list[str], command: Callable[[], object]) -> None:
@@ -79,7 +57,7 @@ def replace_servers(site: Site, kinds: list[str], command: Callable[[], object])
         raise Violation(5, "the command succeeded, but a member's `pre_stop` hook has failed")
 
 
-@step(2, node=ROLES, members=("stop", "stop", "stay"))
+@step(2, on="site", node=ROLES, members=("stop", "stop", "stay"))
 def drain(site: Site, node: str, members: str) -> None:
     """The members can't leave their data, so they keep running unless the operator stops them."""
     name = site.nodes[node]
@@ -97,8 +75,8 @@ def drain(site: Site, node: str, members: str) -> None:
             site.fizz.must(*words)
 
 
-@step(2)
-def move_address(site: Site) -> None:
+@step(2, on="site")
+def floating_address(site: Site) -> None:
     with site.exposed():
         move_address_to(site, next(node for node in site.fizz.nodes if node != site.nodes["holder"]))
 
@@ -109,56 +87,19 @@ def move_address_to(site: Site, node: str) -> None:
         raise Violation(5, f"`{result.command}` succeeded, but these nodes have the address: {holders}")
 
 
-@step(1.5, needs=("node reboot",), node=ROLES, count=("1", "1", "2"))
+@step(1.5, on="site", needs=("node reboot",), node=ROLES, count=("1", "1", "2"))
 def node_reboot(site: Site, node: str, count: str) -> None:
     nodes.reboot_in_turn(site, site.nodes[node], int(count))
 
 
-@step(1.5)
-def cluster_upgrade(site: Site) -> None:
-    """Bytes at the end of the program make it another one."""
-    program = shutil.copy(site.lab.fizz, site.lab.dir / "upgrade")
-    with open(program, "a") as file:
-        file.write(f"upgrade {next(site.numbers)}")
-    before = set(site.servers.all())
-    site.fizz.must("cluster", "upgrade", "--file", program)
-    is_done = lambda: (site.fizz.query("cluster", "upgrade", "status") or {}).get("state") == "done"
-    if not site.judge.wait(is_done, stretched(UPGRADE_SECONDS_MAX), interval=1):
-        raise Violation(5, f"the upgrade does not finish: {site.fizz.ask('cluster', 'upgrade', 'status').text}")
-    if ended := before - set(site.servers.all()):
-        raise Violation(5, f"the upgrade has ended these servers: {ended}")
-
-
-@fault(2, node=ROLES)
-def restart_daemon(site: Site, node: str) -> None:
-    faults.restart_program(site, node, "daemon")
-
-
-@fault(2, node=ROLES)
-def restart_engine(site: Site, node: str) -> None:
-    faults.restart_program(site, node, "engine")
-
-
-@fault(2, kind=("postgres", "db", "etcd", "web"), node=ROLES)
+@fault(2, on="site", kind=("postgres", "db", "etcd", "web"), node=ROLES)
 def kill_process(site: Site, kind: str, node: str) -> None:
     """`db` is Patroni. A node without a web server leaves the choice to another one."""
     server = min(site.servers.of_kind(kind), key=lambda it: it.node != site.nodes[node])
     site.lab.act_on(server.node, "kill", "-KILL", server.pid)
 
 
-@fault(1.5, node=ROLES, length=LENGTHS)
-def unplug(site: Site, node: str, length: str) -> None:
-    """Unlike in a partition, the node loses the customer and ARP, too."""
-    name = site.nodes[node]
-    chain = lambda hook: f"chain {hook}_side {{ type filter hook {hook} device eth0 priority 0; policy drop; }};"
-    site.holders.unplugged.add(name)
-    site.lab.act_on(name, "nft", f"table netdev cable {{ {chain('ingress')} {chain('egress')} }}")
-    site.outlast(name, length)
-    site.lab.act_on(name, "nft", "delete table netdev cable")
-    site.holders.unplugged.discard(name)
-
-
-@fault(2)
+@fault(2, on="site")
 def power_cut_primary_holder(site: Site) -> None:
     """The node has both the primary and the floating address."""
     if site.nodes["holder"] != site.nodes["primary"]:
@@ -167,11 +108,11 @@ def power_cut_primary_holder(site: Site) -> None:
     faults.power_cut(site, "primary", "long")
 
 
-@fault(1.5, node=ROLES)
+@fault(1.5, on="site", node=ROLES)
 def replace_node(site: Site, node: str) -> None:
     """Its outage is that of the replacement alone, as the power cut is a step of its own."""
     name = site.nodes[node]
-    site.lab.power_off(name)
+    site.lab.cut_power(name)
     site.fizz.nodes = [other for other in site.fizz.nodes if other != name]
     site.outlast(name, "long")
     site.take_orders()

@@ -1,4 +1,4 @@
-"""The web service, which runs in a container. `?NUMBER` stores an order, and `?orders` or `?standbys` lists rows.
+"""The web service, which runs in a container. `?NUMBER` stores an order, and a name in `LISTINGS` lists rows.
 
 Like most applications, it keeps a pool of connections, does not retry a statement, and has no timeout for one.
 """
@@ -6,6 +6,7 @@ Like most applications, it keeps a pool of connections, does not retry a stateme
 import http.server
 import os
 import queue
+import sys
 import threading
 from pathlib import Path
 
@@ -16,6 +17,7 @@ PASSWORD = Path("/run/secrets/password").read_text()
 TOKEN = Path("/run/secrets/token").read_text().strip()
 LISTINGS = {
     "orders": "SELECT id FROM orders",
+    "migrations": "SELECT version FROM migrations",
     "standbys": "SELECT application_name || '=' || sync_state FROM pg_stat_replication WHERE state = 'streaming'",
 }
 SLOTS = threading.Semaphore(CONNECTIONS_MAX)
@@ -69,5 +71,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
+    # The observer fills this file to make a server crash.
+    if os.path.exists("/crash") and os.path.getsize("/crash"):
+        sys.exit(1)
     http.server.ThreadingHTTPServer.request_queue_size = 128
     http.server.ThreadingHTTPServer(("", 80), Handler).serve_forever()

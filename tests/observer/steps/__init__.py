@@ -1,4 +1,5 @@
-"""All steps and faults, by subject. A new command that changes anything gets a function in one of these files."""
+"""All steps, faults and breakages, by subject. A new command that changes anything gets a function in one of these files."""
 
 # They fill the table.
-from . import addresses, backups, commits, copies, deployments, faults, nodes, removals, services  # noqa: F401
+from . import addresses, backups, breakages, commits, copies, deployments, disasters  # noqa: F401
+from . import faults, neighbour, nodes, removals, services  # noqa: F401

@@ -5,7 +5,7 @@ from shop import Shop
 from table import ROLES, step
 
 
-@step(2, needs=("cluster", "address"), node=ROLES, then=("stay", "move", "remove"))
+@step(2, on="shop", needs=("cluster", "address"), node=ROLES, then=("stay", "move", "remove"))
 def floating_address(shop: Shop, node: str, then: str) -> None:
     """Adds the address unless it exists. It stays for the later steps, unless this one removes it."""
     name = shop.nodes[node]

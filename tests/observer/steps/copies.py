@@ -13,23 +13,23 @@ from table import YES_OR_NO, Skipped, step
 from .backups import back_up, restore_backup, start_database, stop_database
 
 
-@step(3, needs=("cluster",), to=("standby", "third"))
+@step(3, on="shop", needs=("cluster",), to=("standby", "third"))
 def move(shop: Shop, to: str) -> None:
     with shop.exposed():
         shop.fizz.must("volume", "mv", VOLUME, shop.nodes[to])
-    if not shop.has_fault and (nodes := shop.servers.database_nodes()) != {shop.nodes[to]}:
+    if not shop.has_fault and (nodes := shop.database_nodes()) != {shop.nodes[to]}:
         raise Violation(5, f"the move to {shop.nodes[to]} succeeded, but the database runs on {nodes}")
     shop.expect_version()
 
 
-@step(1, every=("5m", "20s", "none"))
+@step(1, on="shop", every=("5m", "20s", "none"))
 def change_standby(shop: Shop, every: str) -> None:
     with shop.exposed():
         shop.deploy(shop.version.changed(standby=every))
     shop.expect_version()
 
 
-@step(3, needs=("volume revert",), named=YES_OR_NO)
+@step(3, on="shop", needs=("volume revert",), named=YES_OR_NO)
 def revert(shop: Shop, named: str) -> None:
     copies = stop_with_earlier_copies(shop)
     copy, node = copies[0 if named == "yes" else -1]
@@ -59,7 +59,7 @@ def revert_volume(shop: Shop, *copy: str) -> None:
         shop.fizz.must(*words)
 
 
-@step(0.7)
+@step(0.7, on="shop")
 def adopt_copy(shop: Shop) -> None:
     """Fizz may refuse this way back, but must not pretend that it has taken it."""
     copy, node = stop_with_earlier_copies(shop)[-1]
@@ -95,7 +95,7 @@ def contents_of(shop: Shop, copy: str, node: str) -> Contents:
     return Contents(frozenset(rows), max((request.sent for request in shop.ledger.requests(rows)), default=0))
 
 
-@step(1, needs=("cluster",))
+@step(1, on="shop", needs=("cluster",))
 def image_only_on_owner(shop: Shop) -> None:
     """The database gets an image that the other nodes lack, so none of them could take over."""
     if not shop.cluster.standby_nodes():

@@ -10,7 +10,7 @@ from shop import Shop
 from table import YES_OR_NO, Skipped, step
 
 
-@step(4, change=("web", "web", "database"))
+@step(4, on="shop", change=("web", "web", "database"))
 def up(shop: Shop, change: str) -> None:
     revision = shop.version.database_revision + (change == "database")
     with shop.exposed():
@@ -18,7 +18,7 @@ def up(shop: Shop, change: str) -> None:
     shop.expect_version()
 
 
-@step(2, migration=("fails", "succeeds"))
+@step(2, on="shop", migration=("fails", "succeeds"))
 def rollback(shop: Shop, migration: str) -> None:
     with shop.exposed():
         try_update(shop, migration)
@@ -27,7 +27,7 @@ def rollback(shop: Shop, migration: str) -> None:
 
 
 @step(3, needs=("rollback --with-data",), migration=("fails", "succeeds"))
-def rollback_with_data(shop: Shop, migration: str) -> None:
+def rollback_with_data(shop: Installation, migration: str) -> None:
     if shop.version.snapshot == "no":
         shop.deploy(shop.version.changed(snapshot="yes"))
     began = time.time()
@@ -38,11 +38,11 @@ def rollback_with_data(shop: Shop, migration: str) -> None:
     with shop.exposed(), shop.ledger.returning_to(before_update):
         shop.fizz.must("rollback", "--with-data", "--yes")
     shop.expect_version()
-    if not shop.has_fault and str(number) in shop.writes.read("migrations"):
+    if not shop.has_fault and any(run.version == number for run in shop.once.runs()):
         raise Violation(5, f"`fizz rollback --with-data` succeeded, but the data has the migration of version {number}")
 
 
-def try_update(shop: Shop, migration: str) -> int:
+def try_update(shop: Installation, migration: str) -> int:
     """Deploys a version that is then rolled back, and returns its number."""
     version = shop.next_version(migration_status=int(migration == "fails"))
     result = shop.try_version(version)
@@ -53,7 +53,7 @@ def try_update(shop: Shop, migration: str) -> int:
     return version.number
 
 
-@step(2, first=("plain", "plain", "remove-orphans"))
+@step(2, on="shop", first=("plain", "plain", "remove-orphans"))
 def rename_database(shop: Shop, first: str) -> None:
     renamed = shop.next_version(database="store" if shop.version.database == "db" else "db")
     shop.plan_outage()
@@ -67,7 +67,7 @@ def rename_database(shop: Shop, first: str) -> None:
     shop.expect_version()
 
 
-@step(1.5)
+@step(1.5, on="shop")
 def change_mount(shop: Shop) -> None:
     """The database then finds no data at its path. That is the operator's order only if the plan has said so."""
     expected = shop.ledger.expected(time.time())
@@ -90,7 +90,7 @@ def rotate_secret(shop: Installation) -> None:
     shop.expect_answers(token=token)
 
 
-@step(0, update_fails=YES_OR_NO)
+@step(0, on="shop", update_fails=YES_OR_NO)
 def init(shop: Shop, update_fails: str) -> None:
     """The plan has this step once if the shop starts on a standalone node."""
     if shop.is_cluster:

@@ -1,19 +1,22 @@
 """What goes wrong without the operator. Two faults can overlap, so each tolerates a node that is off."""
 
-import os
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
-from installation import Installation
+from installation import BACKUP_PORT, FAILOVER_SECONDS, FAULT_SECONDS_MAX, Installation
 from judge import Violation, stretched
 from lab import OUTSIDE
 from pager import PORT as PAGER_PORT
-from shop import BACKUP_PORT, FAILOVER_SECONDS, FAULT_SECONDS_MAX, Shop
-from table import ROLES, fault
+from shop import Shop
+from table import ROLES, Each, fault
 
 # Over at once, until the node is dead, until about when the failover begins, or until that is done.
-LENGTHS = ("long", "long", "brief", "noticed", "borderline")
+LENGTHS = Each(shop=("long", "long", "brief", "noticed", "borderline"), site=("long", "long", "brief", "noticed"))
+DIRECTIONS = Each(shop=("both", "both", "in", "out"), site=("both",))
+# How the command lines of a node's programs begin.
+DAEMON = b"fizz\0daemon\0"
+ENGINE = b"dockerd\0"
 SHUTDOWN_SECONDS = 60
 # Fizz gives up on a stalled pass after 10 s.
 FROZEN_SECONDS_MAX = 60
@@ -23,18 +26,18 @@ FROZEN_SECONDS_MAX = 60
 def power_cut(shop: Installation, node: str, length: str) -> None:
     name = shop.nodes[node]
     with shop.failing(name):
-        shop.lab.power_off(name)
+        shop.lab.cut_power(name)
         shop.outlast(name, length)
         shop.lab.boot(name)
 
 
 @fault(1.5, last=ROLES, length=("brief", "long"))
-def blackout(shop: Shop, last: str, length: str) -> None:
+def blackout(shop: Installation, last: str, length: str) -> None:
     """All nodes lose power, and one of them boots after the others."""
     name = shop.nodes[last]
     nodes = shop.fizz.nodes
     with shop.failing(*nodes):
-        shop.lab.power_off(*nodes)
+        shop.lab.cut_power(*nodes)
         for other in nodes:
             if other != name:
                 shop.lab.boot(other)
@@ -47,8 +50,8 @@ def reboot(shop: Installation, node: str, length: str) -> None:
     """The machine shuts down cleanly, but nobody has told Fizz."""
     name = shop.nodes[node]
     with shop.failing(name):
-        end_program(shop, name, b"fizz\0daemon\0")
-        end_program(shop, name, b"dockerd\0")
+        end_program(shop, name, DAEMON)
+        end_program(shop, name, ENGINE)
         shop.lab.power_off(name)
         shop.outlast(name, length)
         shop.lab.boot(name)
@@ -58,11 +61,11 @@ def reboot(shop: Installation, node: str, length: str) -> None:
 def restart_program(shop: Installation, node: str, program: str) -> None:
     name = shop.nodes[node]
     with shop.failing(name):
-        end_program(shop, name, b"dockerd\0" if program == "engine" else b"fizz\0daemon\0")
+        end_program(shop, name, ENGINE if program == "engine" else DAEMON)
         shop.lab.boot(name)
 
 
-@fault(3, needs=("cluster",), node=ROLES, length=LENGTHS, direction=("both", "both", "in", "out"))
+@fault(3, needs=("cluster",), node=ROLES, length=LENGTHS, direction=DIRECTIONS)
 def partition(shop: Installation, node: str, length: str, direction: str) -> None:
     """The customer still reaches both sides."""
     name = shop.nodes[node]
@@ -74,25 +77,20 @@ def partition(shop: Installation, node: str, length: str, direction: str) -> Non
         shop.lab.act("heal")
 
 
-@fault(1.5, node=ROLES)
-def full_disk(shop: Shop, node: str) -> None:
+@fault(1.5, needs=("cluster",), node=ROLES, length=LENGTHS)
+def unplug(shop: Installation, node: str, length: str) -> None:
+    """Unlike in a partition, the node loses the customer and ARP, too."""
     name = shop.nodes[node]
-    filler = shop.lab.disk(name) / "filler"
-    shop.journal.action(f": fill the disk of {name}")
+    chain = lambda hook: f"chain {hook}_side {{ type filter hook {hook} device eth0 priority 0; policy drop; }};"
     with shop.failing(name):
-        with filler.open("wb") as file:
-            for size in (1 << 28, 1 << 20, 1 << 12):
-                with suppress(OSError):
-                    while True:
-                        os.posix_fallocate(file.fileno(), filler.stat().st_size, size)
-        began = time.time()
-        shop.judge.wait(lambda: any(it["kind"] == "disk_full" for it in shop.pager.alerts(since=began)), FAULT_SECONDS_MAX)
-        shop.judge.wait(shop.commands_ended.is_set, FAILOVER_SECONDS)
-        shop.journal.action(f": free the disk of {name}")
-        filler.unlink()
+        shop.lab.unplugged.add(name)
+        shop.lab.act_on(name, "nft", f"table netdev cable {{ {chain('ingress')} {chain('egress')} }}")
+        shop.outlast(name, length)
+        shop.lab.act_on(name, "nft", "delete table netdev cable")
+        shop.lab.unplugged.discard(name)
 
 
-@fault(1.5, kind=("database", "web", "member"))
+@fault(1.5, on="shop", kind=("database", "web", "member"))
 def kill_process(shop: Shop, kind: str) -> None:
     servers = shop.servers.of_kind(kind)
     # Without a restart policy, a process that has failed is meant to stay down.
@@ -101,13 +99,13 @@ def kill_process(shop: Shop, kind: str) -> None:
 
 
 @fault(1)
-def receiver_down(shop: Shop) -> None:
+def receiver_down(shop: Installation) -> None:
     with unreachable(shop, PAGER_PORT):
         shop.judge.wait(shop.commands_ended.is_set, 2 * FAULT_SECONDS_MAX)
 
 
 @fault(1)
-def backup_target_down(shop: Shop) -> None:
+def backup_target_down(shop: Installation) -> None:
     began = time.time()
     with unreachable(shop, BACKUP_PORT):
         is_thawed = lambda: shop.commands_ended.is_set() or shop.customer.is_served(began)
@@ -135,7 +133,7 @@ def end_program(shop: Installation, node: str, command: bytes) -> None:
 
 
 @contextmanager
-def unreachable(shop: Shop, port: int) -> Iterator[None]:
+def unreachable(shop: Installation, port: int) -> Iterator[None]:
     """The outside machine drops what a connection to a port sends, so that clients hang and no connect timeout helps."""
     table = f"inet port{port}"
     chain = f"chain input {{ type filter hook input priority 0; tcp dport {port} tcp flags & syn == 0 drop; }}"

@@ -1,11 +1,12 @@
 """Maintenance of the machines."""
 
+import shutil
 import time
 
 from application import MEMBER_VOLUME
 from image import load_image
 from installation import Installation
-from judge import Violation
+from judge import Violation, stretched
 from shop import Shop
 from table import ROLES, Skipped, step
 
@@ -14,9 +15,10 @@ from .backups import back_up, restore_backup
 # Longer than the nodes wait before they fail over.
 MAINTENANCE_SECONDS = 45
 SOME_REMAIN = 3
+UPGRADE_SECONDS_MAX = 300
 
 
-@step(5, needs=("cluster",), node=ROLES, then=("uncordon", "stop", "power-off", "power-off"))
+@step(5, on="shop", needs=("cluster",), node=ROLES, then=("uncordon", "stop", "power-off", "power-off"))
 def drain(shop: Shop, node: str, then: str) -> None:
     name = shop.nodes[node]
     with shop.exposed():
@@ -27,7 +29,7 @@ def drain(shop: Shop, node: str, then: str) -> None:
     if result.status == 0 and not shop.has_fault and (containers := shop.cluster.containers_on(name)):
         raise Violation(5, f"`{result.command}` succeeded, but these containers still run there: {containers}")
     shop.members.audit()
-    if then == "power-off" and name not in shop.servers.database_nodes():
+    if then == "power-off" and name not in shop.database_nodes():
         power_off_for_maintenance(shop, name)
     shop.fizz.must("uncordon", name)
     if shop.truth.is_outage_planned:
@@ -35,7 +37,7 @@ def drain(shop: Shop, node: str, then: str) -> None:
     shop.expect_version()
 
 
-def power_off_for_maintenance(shop: Shop, node: str, with_others: bool = False) -> None:
+def power_off_for_maintenance(shop: Installation, node: str, with_others: bool = False) -> None:
     """The database does not run on the node, so this is no failure that may lose writes. The node is the last to boot."""
     others = [other for other in shop.fizz.nodes if other != node and with_others]
     shop.lab.power_off(node, *others)
@@ -43,13 +45,13 @@ def power_off_for_maintenance(shop: Shop, node: str, with_others: bool = False) 
         shop.lab.boot(*others)
     if shop.is_cluster:
         # Only the time shows that nothing fails over. A node without the data need only be missed.
-        has_data = shop.cluster.database_volume().get("node_name", node) == node and shop.version.standby != "none"
+        has_data = shop.cluster.database_volume().get("node_name", node) == node and shop.has_standby_copies
         shop.judge.sleep(MAINTENANCE_SECONDS) if has_data else shop.judge.wait(lambda: shop.cluster.is_dead(node))
     shop.lab.boot(node)
     shop.judge.wait(shop.cluster.is_whole)
 
 
-@step(1, needs=("cluster", "node reboot"), node=ROLES, count=("1", "1", "2"))
+@step(1, on="shop", needs=("cluster", "node reboot"), node=ROLES, count=("1", "1", "2"))
 def node_reboot(shop: Shop, node: str, count: str) -> None:
     """A database that can't move stops meanwhile, but it loses no row."""
     shop.plan_outage()
@@ -75,15 +77,32 @@ def reboot_in_turn(shop: Installation, first: str, count: int) -> None:
         raise Violation(5, f"`fizz node reboot` succeeded, but not each replica runs once; {shop.status()}")
 
 
+@step(1, needs=("cluster", "cluster upgrade"))
+def cluster_upgrade(shop: Installation) -> None:
+    """Bytes at the end of the program make it another one."""
+    program = shutil.copy(shop.lab.fizz, shop.lab.dir / "upgrade")
+    with open(program, "a") as file:
+        file.write(f"upgrade {next(shop.numbers)}")
+    before = {server for kind in shop.server_counts() for server in shop.servers.of_kind(kind)}
+    shop.fizz.must("cluster", "upgrade", "--file", program)
+    is_done = lambda: (shop.fizz.query("cluster", "upgrade", "status") or {}).get("state") == "done"
+    if not shop.judge.wait(is_done, stretched(UPGRADE_SECONDS_MAX), interval=1):
+        raise Violation(5, f"the upgrade does not finish: {shop.fizz.ask('cluster', 'upgrade', 'status').text}")
+    if not shop.has_fault and (ended := before - set(shop.servers.all())):
+        raise Violation(5, f"the upgrade has ended these servers: {ended}")
+    with shop.exposed():
+        shop.take_orders()
+
+
 @step(1, needs=("cluster",))
-def rebalance(shop: Shop) -> None:
+def rebalance(shop: Installation) -> None:
     with shop.exposed():
         shop.fizz.must("rebalance")
-        shop.fizz.attempt("watch", "shop")
+        shop.fizz.attempt("watch", shop.project)
     shop.expect_version()
 
 
-@step(2, needs=("cluster",), node=ROLES)
+@step(2, on="shop", needs=("cluster",), node=ROLES)
 def replace_node(shop: Shop, node: str) -> None:
     """Follows "Replace a dead machine" in the guide."""
     name = shop.nodes[node]
@@ -110,8 +129,7 @@ def replace_node(shop: Shop, node: str) -> None:
     shop.customer.entrances.add(name)
     if snapshot:
         shop.insist(lambda: restore_backup(shop, snapshot, "--node", name))
-    lost = [it["name"] for it in shop.cluster.volumes() if it.get("data", {}).get("state") == "lost"]
-    for volume in dict.fromkeys(it for it in lost if it.startswith(MEMBER_VOLUME)):
+    for volume in (it for it in shop.cluster.lost_volumes() if it.startswith(MEMBER_VOLUME)):
         shop.insist(lambda: shop.fizz.must("volume", "reset", "--yes", volume))
     has_members = lambda: len(shop.servers.of_kind("member")) == shop.version.members
     shop.judge.expect(5, has_members, f"{name} is replaced and its data is reset, but a replica of member does not start")

@@ -2,11 +2,9 @@
 
 import json
 
-from application import ARCHIVE_VOLUME, PROJECT, VOLUME
-from image import IMAGE
+from installation import Installation
 from judge import Violation
 from ledger import Contents
-from shop import Shop
 from table import Skipped, step
 
 # A node removes a copy that is no longer wanted within this time.
@@ -14,7 +12,7 @@ CLEANUP_SECONDS = 10
 
 
 @step(2)
-def down(shop: Shop) -> None:
+def down(shop: Installation) -> None:
     copies = standby_volumes(shop)
     shop.plan_outage()
     with shop.exposed():
@@ -29,19 +27,18 @@ def down(shop: Shop) -> None:
 
 
 @step(1)
-def down_with_volumes(shop: Shop) -> None:
+def down_with_volumes(shop: Installation) -> None:
     """Deletes the shop's data, but not that of a profile that is not active."""
     shop.edit_file(shop.version)
     shop.fizz.must("--profile", "archive", "up", "--wait")
-    archive = next(it["node_name"] for it in shop.cluster.volumes() if it["name"] == ARCHIVE_VOLUME)
+    archive = f"{shop.project}_archive"
+    node = next(it["node_name"] for it in shop.cluster.volumes() if it["name"] == archive)
     shop.plan_outage()
-    shop.members.forget()
-    shop.may_lack_owner = True
-    shop.members.begin_placement()
+    shop.forget_data()
     with shop.ledger.returning_to(Contents(frozenset(), completed=0)):
         shop.fizz.must("--profile", "debug", "down", "--volumes")
-    if not shop.cluster.has_volume(archive, ARCHIVE_VOLUME):
-        raise Violation(1, f"`fizz --profile debug down --volumes` deleted {ARCHIVE_VOLUME}, a volume of another profile")
+    if not shop.cluster.has_volume(node, archive):
+        raise Violation(1, f"`fizz --profile debug down --volumes` deleted {archive}, a volume of another profile")
     shop.fizz.must("--profile", "archive", "down", "--volumes")
     with shop.exposed():
         shop.deploy(shop.next_version())
@@ -49,19 +46,21 @@ def down_with_volumes(shop: Shop) -> None:
 
 
 @step(1)
-def down_other_file(shop: Shop) -> None:
+def down_other_file(shop: Installation) -> None:
     """Another file of the same project has none of the shop's services or volumes."""
-    tool = {"image": IMAGE, "volumes": ["scratch:/tmp"]}
-    other = {"name": PROJECT, "services": {"tool": tool}, "volumes": {"scratch": {}}}
+    tool = {"image": shop.image, "volumes": ["scratch:/tmp"]}
+    other = {"name": shop.project, "services": {"tool": tool}, "volumes": {"scratch": {}}}
     (shop.lab.dir / "other.yaml").write_text(json.dumps(other))
+    owner = shop.nodes["owner"]
+    volumes = [it["name"] for it in shop.cluster.volumes() if it["node_name"] == owner and shop.cluster.is_data(it["name"])]
     with shop.exposed():
         shop.fizz.must("-f", "other.yaml", "down", "--volumes")
-    if not shop.has_fault and not shop.cluster.has_volume(shop.nodes["owner"], VOLUME):
-        raise Violation(1, f"`fizz -f other.yaml down --volumes` deleted {VOLUME}, which is not in that file")
+    if not shop.has_fault and not all(shop.cluster.has_volume(owner, name) for name in volumes):
+        raise Violation(1, f"`fizz -f other.yaml down --volumes` deleted one of {volumes}, which are not in that file")
 
 
-@step(1, needs=("cluster",))
-def remove_standby_copy(shop: Shop) -> None:
+@step(1, on="shop", needs=("cluster",))
+def remove_standby_copy(shop: Installation) -> None:
     copies = standby_volumes(shop)
     if not copies:
         raise Skipped("there is no standby copy")
@@ -73,7 +72,7 @@ def remove_standby_copy(shop: Shop) -> None:
 
 
 @step(1)
-def remove_earlier_copies(shop: Shop) -> None:
+def remove_earlier_copies(shop: Installation) -> None:
     copies = shop.cluster.earlier_copies()
     if not copies:
         raise Skipped("there is no earlier copy")
@@ -84,6 +83,7 @@ def remove_earlier_copies(shop: Shop) -> None:
         raise Violation(5, f"`fizz volume rm` succeeded, but these volumes remain: {remaining}")
 
 
-def standby_volumes(shop: Shop) -> list[tuple[str, str]]:
+def standby_volumes(shop: Installation) -> list[tuple[str, str]]:
     holders = shop.cluster.standby_nodes()
-    return [(f"{VOLUME}.fizz-copy", node) for node in holders if shop.cluster.has_volume(node, f"{VOLUME}.fizz-copy")]
+    name = f"{shop.volume}.fizz-copy"
+    return [(name, node) for node in holders if shop.cluster.has_volume(node, name)]

@@ -3,18 +3,20 @@
 from installation import Installation
 from judge import Violation
 from shop import Shop
-from table import step
+from table import Each, step
 
 from .nodes import power_off_for_maintenance
 
+REPLICATED = Each(shop=("web", "member"), site=("web", "db", "etcd"))
+
 
 @step(3, what=("database", "all"), power_off=("none", "none", "owner", "all"))
-def stop(shop: Shop, what: str, power_off: str) -> None:
+def stop(shop: Installation, what: str, power_off: str) -> None:
     services = [shop.version.database] if what == "database" else []
     shop.plan_outage()
     with shop.exposed():
         shop.fizz.must("stop", *services)
-    if not shop.has_fault and (nodes := shop.servers.database_nodes()):
+    if not shop.has_fault and (nodes := shop.database_nodes()):
         raise Violation(5, f"`fizz stop` succeeded, but the database still runs on {nodes}")
     if power_off != "none":
         power_off_for_maintenance(shop, shop.nodes["owner"], with_others=power_off == "all")
@@ -22,7 +24,7 @@ def stop(shop: Shop, what: str, power_off: str) -> None:
     shop.expect_version()
 
 
-@step(2, what=("database", "web", "member", "all"))
+@step(2, on="shop", what=("database", "web", "member", "all"))
 def restart(shop: Shop, what: str) -> None:
     services = {"database": [shop.version.database], "all": []}.get(what, [what])
     before = {server for server in shop.servers.all() if what in (server.kind, "all")}
@@ -33,8 +35,8 @@ def restart(shop: Shop, what: str) -> None:
     shop.expect_version()
 
 
-@step(1, needs=("restart --rolling",), what=("web", "member"))
-def restart_rolling(shop: Shop, what: str) -> None:
+@step(1, needs=("restart --rolling",), what=REPLICATED)
+def restart_rolling(shop: Installation, what: str) -> None:
     before = set(shop.servers.of_kind(what))
     with shop.exposed():
         shop.fizz.must("restart", "--rolling", what)
@@ -46,8 +48,8 @@ def restart_rolling(shop: Shop, what: str) -> None:
     shop.expect_version()
 
 
-@step(1, needs=("restart --index",), what=("web", "member"))
-def restart_one(shop: Shop, what: str) -> None:
+@step(1, needs=("restart --index",), what=REPLICATED)
+def restart_one(shop: Installation, what: str) -> None:
     before = set(shop.servers.of_kind(what))
     with shop.exposed():
         shop.fizz.must("restart", "--index", "1", what)
@@ -59,25 +61,25 @@ def restart_one(shop: Shop, what: str) -> None:
 
 
 @step(1, needs=("stop --index",), end=("start", "restart"))
-def stop_one(shop: Shop, end: str) -> None:
-    before = set(shop.servers.of_kind("member"))
+def stop_one(shop: Installation, end: str) -> None:
+    before = set(shop.servers.of_kind(shop.member_kind))
     with shop.exposed():
-        shop.fizz.must("stop", "--index", "1", "member")
-    if not shop.has_fault and len(ended := before - set(shop.servers.of_kind("member"))) != 1:
+        shop.fizz.must("stop", "--index", "1", shop.member_kind)
+    if not shop.has_fault and len(ended := before - set(shop.servers.of_kind(shop.member_kind))) != 1:
         raise Violation(5, f"`fizz stop --index 1` succeeded, but it ended these servers: {ended}")
     words = ("start", "--wait") if end == "start" else ("restart", "--index", "1")
-    shop.insist(lambda: shop.fizz.must(*words, "member"))
+    shop.insist(lambda: shop.fizz.must(*words, shop.member_kind))
     if not shop.has_fault:
-        expect_count(shop, "member", len(before), " ".join(words))
+        expect_count(shop, shop.member_kind, len(before), " ".join(words))
 
 
-def expect_count(shop: Shop, kind: str, count: int, command: str) -> None:
+def expect_count(shop: Installation, kind: str, count: int, command: str) -> None:
     has_count = lambda: len(shop.servers.of_kind(kind)) == count
     shop.judge.expect(5, has_count, f"`fizz {command}` succeeded, but not {count} servers of {kind} run")
 
 
 @step(0.7, needs=("pause",), what=("database", "all"), end=("unpause", "unpause", "restart"))
-def pause(shop: Shop, what: str, end: str) -> None:
+def pause(shop: Installation, what: str, end: str) -> None:
     services = [shop.version.database] if what == "database" else []
     shop.plan_outage()
     with shop.exposed():
@@ -89,13 +91,13 @@ def pause(shop: Shop, what: str, end: str) -> None:
 
 
 @step(1, replicas=("1", "3", "4"))
-def scale_web(shop: Shop, replicas: str) -> None:
+def scale_web(shop: Installation, replicas: str) -> None:
     shop.version = shop.version.changed(webs=int(replicas))
     with shop.exposed():
         scale(shop, "web", int(replicas))
 
 
-@step(1.5, needs=("cluster",))
+@step(1.5, on="shop", needs=("cluster",))
 def scale_members(shop: Shop) -> None:
     """Never more replicas than living nodes, as an explicit `scale` may then put two of them on one directory."""
     with shop.exposed():
@@ -104,7 +106,7 @@ def scale_members(shop: Shop) -> None:
     scale(shop, "member", 3)
 
 
-def scale(shop: Shop, service: str, replicas: int) -> None:
+def scale(shop: Installation, service: str, replicas: int) -> None:
     shop.edit_file(shop.version)
     shop.fizz.must("scale", f"{service}={replicas}")
     if not shop.has_fault:

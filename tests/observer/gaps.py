@@ -1,0 +1,35 @@
+"""Every step runs on every application, unless this list gives the reason why it cannot."""
+
+from table import Table
+
+NO_STANDBY_COPY = "PostgreSQL replicates the data, and Fizz keeps no standby copy of it"
+REASONS = {
+    "shop": {
+        "power-cut-primary-holder": "the customer uses every node, so none of them holds the entrance",
+        "stale-standby": "the daemons make the standby copy, so only a partition stops it, and that is a step of its own",
+    },
+    "site": {
+        "adopt-copy": "it adopts one volume on one node, and the copy of one member is not the database",
+        "change-mount": "the recipe fixes the data directory, which its user can't create outside the volume",
+        "change-standby": NO_STANDBY_COPY,
+        "image-only-on-owner": NO_STANDBY_COPY,
+        "init": "`x-fizz.primary` needs a mesh, so the site can't start on a standalone node",
+        "move": "each of the three nodes has a member, so there is no node that one could move to",
+        "remove-standby-copy": NO_STANDBY_COPY,
+        "rename-database": "the clients reach the database as `primary.db`, and the recipe's files depend on that name",
+    },
+}
+
+
+def table_errors(tables: dict[str, Table]) -> list[str]:
+    """Finds the gaps that have no reason, and the reasons that have no gap."""
+    names = {name for table in tables.values() for name in table}
+    errors = []
+    for application, table in tables.items():
+        gaps = names - table.keys()
+        reasons = REASONS.get(application, {}).keys()
+        for name in sorted(gaps - reasons):
+            errors.append(f"`{name}` does not run on the {application}; declare it there, or add the reason to gaps.py")
+        for name in sorted(reasons - gaps):
+            errors.append(f"`{name}` is no gap of the {application}; remove its reason from gaps.py")
+    return errors
