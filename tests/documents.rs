@@ -15,8 +15,6 @@ mod crates;
 mod events;
 #[path = "documents/formats.rs"]
 mod formats;
-#[path = "documents/length.rs"]
-mod length;
 #[path = "documents/links.rs"]
 mod links;
 #[path = "documents/page.rs"]
