@@ -3,7 +3,7 @@
 use axum::{
     Json,
     extract::State,
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
 use fizz_node::{
@@ -20,7 +20,7 @@ use crate::{
     confinement::{self, Trust},
     deploy::request::parse_services,
     extract::{self, PathParams, QueryParams},
-    fan_out::Scope,
+    fan_out::{Scope, warning_headers},
     lookup,
     problem::{ApiError, ApiResult},
     render, rollouts,
@@ -87,6 +87,9 @@ async fn choose_version_with_data(app: &App, request: &mut RollbackRequest) -> A
         let key = last_version_with_data(state, &project)?;
         request.version = Some(key.version);
         request.content = Some(key.content.to_string());
+        // An update that is applied meanwhile has a newer snapshot.
+        let current = state.deployments().get(&project).map(|deployment| deployment.version);
+        request.if_version = request.if_version.or(current);
     }
     let (key, record) = rollback_target(state, request)?;
     volume_reverts::check_snapshots(app, &snapshots_of_version(state, (&key, &record))?).await
@@ -189,12 +192,14 @@ pub(super) async fn plan_scale(
     State(app): State<App>,
     PathParams((project, service)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ScalePlanQuery>,
-) -> ApiResult<Json<Vec<wire::DataChange>>> {
+) -> ApiResult<(HeaderMap, Json<Vec<wire::DataChange>>)> {
     let request = Request::PlanScale(parse_key(&project, &service)?, query.replicas);
     let NodeResponse::Planned(plan) = app.send_request(request).await? else {
         return Err(unexpected_response());
     };
-    Ok(Json(plan.data.into_iter().map(render::data_change).collect()))
+    let warnings: Vec<String> = plan.warnings.into_iter().map(|it| it.message).collect();
+    let changes = plan.data.into_iter().map(render::data_change).collect();
+    Ok((warning_headers(&warnings), Json(changes)))
 }
 
 pub(super) async fn rebalance(

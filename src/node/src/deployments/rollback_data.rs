@@ -12,6 +12,7 @@ use super::decision::{ServiceDecision, changed_services};
 use crate::{
     DataChange, DataEffect, Now, Refusal, describe_data, leftover_data_name,
     store::Store,
+    volumes::group_reverts::include_whole_groups,
     volumes::revert::{EarlierCopy, is_of_other_version, plan_revert},
 };
 
@@ -29,29 +30,53 @@ pub struct KeptSnapshot {
     pub taken: WallTime,
 }
 
-/// The version that a rollback with data returns to by default: the last one that worked and has snapshots.
+/// The version that a rollback with data returns to by default: the one before the last update, with the newest snapshot.
+/// Going back further discards more writes, so a user must name such a version, and also one that did not work.
 pub fn last_version_with_data(
     state: &ClusterState,
     project: &ProjectName,
 ) -> Result<RevisionKey, Refusal> {
-    let newest = |is_wanted: fn(&SnapshotRecord) -> bool| {
-        let kept = of_project(state, project).filter(|(key, snapshot)| {
-            matches!(snapshot.stage, SnapshotStage::Kept { .. })
-                && is_wanted(snapshot)
-                && revision_of(state, key, snapshot).is_some()
-        });
-        let (key, snapshot) = kept.max_by_key(|(key, _)| key.time)?;
-        revision_of(state, key, snapshot).map(|(revision, _)| revision.clone())
+    let Some((key, snapshot)) = of_project(state, project).max_by_key(|(key, _)| key.time) else {
+        return Err(Refusal::Conflict(no_snapshot(&format!("`{project}`"))));
     };
-    newest(|snapshot| snapshot.was_working).ok_or_else(|| {
-        Refusal::Conflict(match newest(|_| true) {
-            Some(RevisionKey { version, .. }) => format!(
-                "not all services of `{project}` were ready when its snapshots were made. Name the version that you \
-                 want, such as `fizz rollback {project} {version} --with-data`"
-            ),
-            None => no_snapshot(&format!("`{project}`")),
-        })
-    })
+    let time = key.time.utc();
+    let Some((revision, record)) = revision_of(state, key, snapshot) else {
+        return Err(Refusal::Conflict(format!(
+            "the newest snapshot of `{project}`, from {time}, belongs to a version that is no longer in `fizz history`. \
+             To return to that data, run `fizz volume revert {} {}`",
+            key.data.name,
+            leftover_data_name(&key.data.name, key.time)
+        )));
+    };
+    let snapshots = snapshots_of_version(state, (revision, record))?;
+    let version = revision.version;
+    let command = format!("`fizz rollback {project} {version} --with-data`");
+    if !snapshot.was_working {
+        return Err(Refusal::Conflict(format!(
+            "not all services of `{project}` were ready at version {version}, which has the newest snapshot, from {time}. \
+             To return to it anyway, run {command}. An earlier version from `fizz history` discards more writes"
+        )));
+    }
+    if updates_since(state, revision) > 1 || snapshots.iter().any(|it| it.time != key.time) {
+        return Err(Refusal::Conflict(format!(
+            "`{project}` was updated more than once since the snapshot of version {version}. To undo all these \
+             updates, and discard the writes since the first of them, run {command}"
+        )));
+    }
+    Ok(revision.clone())
+}
+
+/// How many updates after a version have added a service or replaced containers. Rollbacks do not count.
+fn updates_since(state: &ClusterState, first: &RevisionKey) -> usize {
+    let revisions = || state.revisions_of(&first.project).skip_while(|(key, _)| *key != first);
+    let updates = revisions().zip(revisions().skip(1)).filter(|((_, before), (_, after))| {
+        let mut services = after.services.iter();
+        after.returns_to.is_none()
+            && services.any(|(name, template)| {
+                before.services.get(name).is_none_or(|it| !it.is_same(template))
+            })
+    });
+    updates.count()
 }
 
 /// The snapshots from the end of a version: those of the first update that changed its services.
@@ -145,14 +170,15 @@ pub(super) fn services_to_stop(
 }
 
 /// The reverts to some snapshots, and their lines in the plan. They also stop the services in `stopped`, and are part
-/// of the rollback that becomes `version`.
+/// of the rollback to `target` that becomes `version`.
 pub(super) fn plan_reverts(
     store: &Store,
     snapshots: &[KeptSnapshot],
     stopped: &BTreeSet<ServiceKey>,
-    (project, version): (&ProjectName, u64),
+    (target, version): (&RevisionKey, u64),
     now: Now,
 ) -> Result<(Vec<RevertRecord>, Vec<DataChange>), Refusal> {
+    let project = &target.project;
     let mut reverts: Vec<RevertRecord> = vec![];
     let mut changes = vec![];
     for KeptSnapshot { volume, node, time, taken } in snapshots {
@@ -184,16 +210,61 @@ pub(super) fn plan_reverts(
         let data = store.state.data_named(volume).next().map(|(_, data)| data);
         changes.push(DataChange {
             effect: DataEffect::Reverted,
-            subject: data.map_or_else(|| volume.clone(), |data| describe_data(volume, &data.kind)),
+            subject: subject_of(&store.state, volume),
             message: format!(
-                "returns to its snapshot on {}; the writes since {} are discarded, and the current data is set aside",
+                "returns to its snapshot of version {} on {}; the writes since {} are discarded, and the current data is \
+                 set aside",
+                target.version,
                 store.state.node_name(*node),
                 taken.utc()
             ),
             last_backup: data.and_then(|data| data.backup.last_success),
         });
     }
+    if let Some(chosen) = snapshots.first() {
+        changes.extend(skipped_snapshots(&store.state, project, chosen.time));
+    }
+    include_whole_groups(store, &mut reverts).map_err(Refusal::Conflict)?;
+    for revert in reverts.iter().filter(|revert| revert.suffix.is_none()) {
+        changes.push(DataChange {
+            effect: DataEffect::Reverted,
+            subject: format!("volume {}", revert.group.join(", ")),
+            message:
+                "starts empty, as its data would undo the rollback; the current data is set aside"
+                    .to_owned(),
+            last_backup: None,
+        });
+    }
     Ok((reverts, changes))
+}
+
+/// The lines of a plan about the snapshots that are newer than the chosen ones.
+fn skipped_snapshots(
+    state: &ClusterState,
+    project: &ProjectName,
+    chosen: WallTime,
+) -> Vec<DataChange> {
+    let mut changes = vec![];
+    for (key, snapshot) in of_project(state, project).filter(|(key, _)| key.time > chosen) {
+        let SnapshotStage::Kept { taken, .. } = snapshot.stage else { continue };
+        changes.push(DataChange {
+            effect: DataEffect::Reverted,
+            subject: subject_of(state, &key.data.name),
+            message: format!(
+                "skips its newer snapshot of version {}, from {}",
+                snapshot.revision.version,
+                taken.utc()
+            ),
+            last_backup: None,
+        });
+    }
+    changes
+}
+
+/// The name of a volume or path in a plan.
+fn subject_of(state: &ClusterState, volume: &str) -> String {
+    let data = state.data_named(volume).next();
+    data.map_or_else(|| volume.to_owned(), |(_, data)| describe_data(volume, &data.kind))
 }
 
 /// All services of the groups of these services. They stay stopped until each has its earlier data, or the first to start

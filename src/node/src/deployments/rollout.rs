@@ -32,7 +32,8 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     rollback_data::{
-        KeptSnapshot, abandon_later_versions, plan_reverts, services_to_stop, snapshots_of_version,
+        KeptSnapshot, abandon_later_versions, last_version_with_data, plan_reverts,
+        services_to_stop, snapshots_of_version,
     },
     second_writers::NextVersion,
 };
@@ -124,7 +125,10 @@ pub(crate) fn roll_back(
     let name = &request.project;
     refuse_during_removal(store, name)?;
     let deployment = deployment_at_version(store, name, request.if_version)?;
-    let (target, record) = rollback_target(&store.state, request)?;
+    let (target, record) = match data {
+        RollbackData::Keep => rollback_target(&store.state, request)?,
+        RollbackData::Revert => target_with_data(&store.state, request)?,
+    };
     let services =
         record.services.iter().map(|(name, template)| (name.clone(), &*template.definition));
     let target_spec = definition::decode_deployment(&record.model, services)?;
@@ -165,7 +169,7 @@ pub(crate) fn roll_back(
     let mut reverts = vec![];
     if data == RollbackData::Revert {
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;
-        reverts = plan_data(store, name, &snapshots, (&decisions, &removed), &mut plan, now)?;
+        reverts = plan_data(store, &target, &snapshots, (&decisions, &removed), &mut plan, now)?;
         abandon_later_versions(&mut decisions);
     }
     if !request.dry_run {
@@ -186,6 +190,20 @@ pub(crate) fn roll_back(
         apply(store, name, next, decisions, &removed, now);
     }
     Ok(Response::Planned(Box::new(plan)))
+}
+
+/// The version that a rollback with data returns to: the requested one, or else the one before the last update.
+fn target_with_data(
+    state: &ClusterState,
+    request: &RollbackRequest,
+) -> Result<(RevisionKey, Arc<RevisionRecord>), Refusal> {
+    let mut request = request.clone();
+    if request.version.is_none() {
+        let key = last_version_with_data(state, &request.project)?;
+        request.version = Some(key.version);
+        request.content = Some(key.content.to_string());
+    }
+    rollback_target(state, &request)
 }
 
 /// The spec of a service in the target version, if the request rolls that service back.
@@ -221,15 +239,15 @@ fn check_rollback(
 /// The reverts of a rollback with data. Adds them to its plan.
 fn plan_data(
     store: &mut Store,
-    name: &ProjectName,
+    target: &RevisionKey,
     snapshots: &[KeptSnapshot],
     (decisions, removed): (&[ServiceDecision], &[ServiceKey]),
     plan: &mut DeploymentPlan,
     now: Now,
 ) -> Result<Vec<RevertRecord>, Refusal> {
     store.refresh_node_cache();
-    let stopped = services_to_stop(store, name, decisions, removed);
-    let (reverts, changes) = plan_reverts(store, snapshots, &stopped, (name, plan.version), now)?;
+    let stopped = services_to_stop(store, &target.project, decisions, removed);
+    let (reverts, changes) = plan_reverts(store, snapshots, &stopped, (target, plan.version), now)?;
     plan.data.extend(changes);
     Ok(reverts)
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::harness::Harness;
 use crate::{
-    DeployRequest, RecordRequest, Request, VolumeAction, VolumeRequest, VolumeTask,
+    DeployRequest, RecordRequest, Request, Response, VolumeAction, VolumeRequest, VolumeTask,
     volumes::snapshots::SNAPSHOTS,
 };
 
@@ -214,4 +214,88 @@ fn a_node_that_has_missed_the_swap_does_not_restart_the_abandoned_version() {
     let log = harness.log();
     assert!(harness.images("web").contains(&"app:1".to_owned()), "{log:?}");
     assert!(!log.iter().any(|line| line.starts_with("start shop-web")), "{log:?}");
+}
+
+/// Deploys a version, and makes the snapshot that it waits for.
+fn update(harness: &mut Harness, number: u32) {
+    up(harness, version(number), |_| ());
+    finish(harness.view().volume_tasks, harness);
+    harness.advance(60_000);
+}
+
+/// A harness at this version. Each earlier one has a snapshot.
+fn updated_to(last: u32) -> Harness {
+    let mut harness = Harness::new();
+    for number in 1..=last {
+        update(&mut harness, number);
+    }
+    harness
+}
+
+/// Rolls back with data. Returns the plan's lines about data, or the refusal.
+fn try_roll_back_with_data(
+    harness: &mut Harness,
+    version: Option<u64>,
+) -> Result<Vec<String>, String> {
+    let Request::Rollback(request) = Harness::rollback_request(None, version) else { panic!() };
+    let response = harness.request(Request::RollbackWithData(request));
+    let Response::Planned(plan) = response.map_err(|refusal| refusal.to_string())? else {
+        panic!()
+    };
+    harness.advance(1_000);
+    finish(reverts(harness), harness);
+    harness.advance(60_000);
+    Ok(plan.data.into_iter().map(|change| change.message).collect())
+}
+
+#[test]
+fn a_rollback_with_data_undoes_only_the_last_update_unless_it_names_a_version() {
+    let mut harness = updated_to(3);
+    let plan = try_roll_back_with_data(&mut harness, None).unwrap();
+    assert_eq!(plan.len(), 1, "{plan:?}");
+    assert!(plan[0].starts_with("returns to its snapshot of version 2 on "), "{plan:?}");
+    assert_eq!(harness.images("web"), ["app:2"]);
+
+    let refusal = try_roll_back_with_data(&mut harness, None).unwrap_err();
+    assert!(refusal.contains("was updated more than once"), "{refusal}");
+    assert!(refusal.contains("`fizz rollback shop 1 --with-data`"), "{refusal}");
+    try_roll_back_with_data(&mut harness, Some(1)).unwrap();
+    assert_eq!(harness.images("web"), ["app:1"]);
+}
+
+#[test]
+fn the_snapshot_of_a_version_that_did_not_work_is_not_skipped() {
+    let mut harness = updated_to(2);
+    harness.exit_container("shop-web-1", 1);
+    update(&mut harness, 3);
+    let refusal = try_roll_back_with_data(&mut harness, None).unwrap_err();
+    assert!(refusal.contains("`fizz rollback shop 2 --with-data`"), "{refusal}");
+    assert_eq!(harness.images("web"), ["app:3"]);
+}
+
+#[test]
+fn a_snapshot_that_is_still_awaited_is_not_skipped() {
+    let mut harness = updated_to(2);
+    up(&mut harness, version(3), |_| ());
+    let refusal = try_roll_back_with_data(&mut harness, None).unwrap_err();
+    assert!(refusal.contains("still waits for its snapshot"), "{refusal}");
+}
+
+#[test]
+fn a_rollback_without_data_does_not_count_as_an_update() {
+    let mut harness = updated_to(2);
+    harness.roll_back(None, None).unwrap();
+    harness.advance(60_000);
+    let plan = try_roll_back_with_data(&mut harness, None).unwrap();
+    assert!(plan[0].starts_with("returns to its snapshot of version 1 on "), "{plan:?}");
+}
+
+#[test]
+fn the_plan_for_a_named_version_lists_each_snapshot_that_it_skips() {
+    let mut harness = updated_to(4);
+    let plan = try_roll_back_with_data(&mut harness, Some(1)).unwrap();
+    assert_eq!(plan.len(), 3, "{plan:?}");
+    assert!(plan[0].starts_with("returns to its snapshot of version 1 on "), "{plan:?}");
+    assert!(plan[1].starts_with("skips its newer snapshot of version 2, from "), "{plan:?}");
+    assert!(plan[2].starts_with("skips its newer snapshot of version 3, from "), "{plan:?}");
 }

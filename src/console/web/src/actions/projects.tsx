@@ -93,7 +93,7 @@ export function rollBack(project: string, { version, content, name }: Revision):
   };
 }
 
-/** Returns to the last version that worked and has a snapshot. */
+/** Returns to the version before the last update, and to its snapshot. */
 export function rollBackWithData(project: string): Action {
   return {
     verb: "Roll back with data",
