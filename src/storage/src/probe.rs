@@ -1,11 +1,12 @@
 //! Looks at a volume or path: whether it exists, has content, and how it is recognised. All functions block.
 
 use std::{
+    collections::BTreeSet,
     ffi::OsStr,
     fs::{self, DirEntry, Metadata},
     io::{self, ErrorKind},
     os::unix::fs::{FileTypeExt, MetadataExt},
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -16,7 +17,11 @@ use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
 /// The time of emptying of something that no container can have emptied.
-const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
+#[doc(hidden)]
+pub const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
+
+/// A directory with more entries, at all depths, has content without a further look.
+const MOUNT_POINT_ENTRIES_MAX: usize = 256;
 
 /// The labels by which a volume is recognised, the most specific first. The engine's creation time is of no use: Docker
 /// derives it from a directory's ctime, which changes with the content before version 23, and with any copy of its disk.
@@ -103,6 +108,35 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
     Ok(DataFinding::Empty { identity, since: time_of_emptying(&fs::metadata(path)?) })
 }
 
+/// The empty directories and empty files in a directory, relative to it. An engine creates these where it mounts something
+/// inside of the directory. `None` if the directory has any other content than these and their parents, or can't be read.
+#[must_use]
+#[doc(hidden)]
+pub fn possible_mount_points(root: &Path) -> Option<BTreeSet<PathBuf>> {
+    let mut leaves = BTreeSet::new();
+    let mut directories = vec![PathBuf::new()];
+    let mut entries_left = MOUNT_POINT_ENTRIES_MAX;
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root.join(&directory)).ok()? {
+            let entry = entry.ok()?;
+            entries_left = entries_left.checked_sub(1)?;
+            if directory.as_os_str().is_empty() && !is_content(&entry) {
+                continue;
+            }
+            let metadata = entry.metadata().ok()?;
+            let path = directory.join(entry.file_name());
+            if metadata.is_dir() {
+                directories.push(path.clone());
+            } else if !metadata.is_file() || metadata.len() != 0 {
+                return None;
+            }
+            leaves.remove(&directory);
+            leaves.insert(path);
+        }
+    }
+    Some(leaves)
+}
+
 /// When something empty lost its content. A directory that is unmodified since its creation, as on a new disk, never had
 /// any.
 fn time_of_emptying(metadata: &Metadata) -> WallTime {
@@ -186,6 +220,23 @@ mod tests {
         fs::rename(&new, &path).unwrap();
         assert!(!was_emptied(known));
         fs::remove_dir_all(parent).unwrap();
+    }
+
+    #[test]
+    fn only_empty_directories_and_files_may_be_mount_points() {
+        let path = std::env::temp_dir().join(format!("fizz-mounts-{}", std::process::id()));
+        for directory in ["data", "18/docker", "etc", "lost+found"] {
+            fs::create_dir_all(path.join(directory)).unwrap();
+        }
+        fs::write(path.join("etc/app.conf"), "").unwrap();
+        let expected = ["data", "18/docker", "etc/app.conf"].map(PathBuf::from);
+        assert_eq!(possible_mount_points(&path), Some(expected.into()));
+        std::os::unix::fs::symlink("data", path.join("link")).unwrap();
+        assert_eq!(possible_mount_points(&path), None);
+        fs::remove_file(path.join("link")).unwrap();
+        fs::write(path.join("18/docker/table"), "1").unwrap();
+        assert_eq!(possible_mount_points(&path), None);
+        fs::remove_dir_all(path).unwrap();
     }
 
     #[test]

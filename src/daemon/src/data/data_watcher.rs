@@ -10,21 +10,24 @@ use std::{
 };
 
 use fizz_cluster::state::{DataCondition, DataFinding, DataIdentity, DataKey, DataRecord};
-use fizz_model::{ContainerId, RuntimeId, WallTime, is_path};
+use fizz_model::{ContainerId, NodeId, RuntimeId, WallTime, is_path};
 use fizz_node::{
     AnonymousMounts, DataReport, DataSurvey, Event, NodeView, RuntimeStatus, describe_loss,
 };
 use fizz_runtime::{
     Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
 };
-use fizz_storage::probe::{probe_known_path, probe_volume};
+use fizz_storage::probe::{NEVER_EMPTIED, possible_mount_points, probe_known_path, probe_volume};
 use tokio::{
     sync::{Mutex, mpsc, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::debug;
 
-use super::{data_paths, known_directories::KnownDirectories};
+use super::{
+    data_disks::DataDisks, data_paths, known_directories::KnownDirectories,
+    mount_points::MountPoints,
+};
 use crate::{activity::Activity, tasks};
 
 /// How often all data is looked at.
@@ -43,6 +46,8 @@ pub(crate) struct DataWatcher {
     events: mpsc::Sender<Event>,
     /// Locked from the first look until the report is sent, so that an older finding never follows a newer one.
     memory: Mutex<Memory>,
+    /// Measures the disks that the data is on.
+    pub(crate) disks: DataDisks,
 }
 
 struct Memory {
@@ -53,6 +58,7 @@ struct Memory {
     /// One lock for each name, so that a disk that hangs blocks one thread, and delays one report.
     probes: BTreeMap<String, Arc<Mutex<()>>>,
     directories: KnownDirectories,
+    mount_points: MountPoints,
 }
 
 /// What makes a new report due when it changes: the records, and which containers exist and run.
@@ -72,8 +78,9 @@ impl DataWatcher {
             anonymous_mounts: AnonymousMounts::new(),
             probes: BTreeMap::new(),
             directories: KnownDirectories::open(data_dir),
+            mount_points: MountPoints::new(Arc::clone(&runtime)),
         };
-        Self { runtime, view, events, memory: Mutex::new(memory) }
+        Self { runtime, view, events, memory: Mutex::new(memory), disks: DataDisks::default() }
     }
 
     /// Reports until the daemon stops.
@@ -143,13 +150,13 @@ impl DataWatcher {
         Arc::clone(&self.view.borrow())
     }
 
-    /// Whether data that was empty so far has content. The runtime is not asked.
+    /// Whether data that was empty so far has content. The runtime is asked only about new mount points.
     async fn has_new_content(&self, view: &NodeView) -> bool {
         let unused = unused_records(view);
         if unused.is_empty() {
             return false;
         }
-        let findings = self.memory.lock().await.look_at(&unused).await;
+        let findings = self.memory.lock().await.look_at(view.me, &unused).await;
         findings.values().any(|finding| matches!(finding, Ok(DataFinding::Filled(_))))
     }
 
@@ -162,6 +169,7 @@ impl DataWatcher {
         let mut memory = self.memory.lock().await;
         let listed = async {
             let volumes = self.runtime.volumes(None).await?;
+            self.disks.record_volumes(&volumes);
             memory.volumes =
                 volumes.into_iter().map(|volume| (volume.name.clone(), volume)).collect();
             match with_survey {
@@ -172,7 +180,7 @@ impl DataWatcher {
         let survey = timeout(ANSWER_TIMEOUT, listed).await;
         let survey = survey.map_err(|_| "timed out listing the runtime's volumes")?;
         let survey = survey.map_err(|error| error.to_string())?;
-        let findings = memory.look_at(&records).await;
+        let findings = memory.look_at(view.me, &records).await;
         let reported = records.into_iter().filter_map(|(name, record)| {
             let finding = findings.get(&name)?.as_ref().ok()?.clone();
             Some((name, (record.since, finding)))
@@ -197,6 +205,7 @@ impl DataWatcher {
         let is_recorded = |name: &str| view.state.data(name, view.me).is_some();
         memory.probes.retain(|name, _| is_recorded(name));
         memory.directories.retain(is_recorded);
+        memory.mount_points.retain(is_recorded);
         let has_anonymous = memory.volumes.keys().any(|name| is_anonymous_volume(name));
         for (id, runtime_id) in containers.into_iter().filter(|_| has_anonymous) {
             if memory.anonymous_mounts.contains_key(&id) {
@@ -230,7 +239,11 @@ impl DataWatcher {
 impl Memory {
     /// The findings for these records. Data that cannot be judged is left out: a volume with a driver, and a path whose
     /// automount is idle.
-    async fn look_at(&mut self, records: &Records) -> BTreeMap<String, io::Result<DataFinding>> {
+    async fn look_at(
+        &mut self,
+        node: NodeId,
+        records: &Records,
+    ) -> BTreeMap<String, io::Result<DataFinding>> {
         let names = || records.iter().map(|(name, _)| name.clone());
         let paths: BTreeSet<String> = names().filter(|name| is_path(name)).collect();
         let locations = data_paths::locate(paths, &BTreeSet::new()).await;
@@ -252,8 +265,42 @@ impl Memory {
             };
             findings.extend(finding.transpose().map(|finding| (name, finding)));
         }
+        for (name, record) in records {
+            if let Some(Ok(DataFinding::Filled(identity))) = findings.get(name)
+                && *identity != DataIdentity::NetworkFileSystem
+                && self.mount_points.is_unused(name, record)
+            {
+                if self.has_only_mount_points(node, name, record).await {
+                    let identity = identity.clone();
+                    let empty = DataFinding::Empty { identity, since: NEVER_EMPTIED };
+                    findings.insert(name.clone(), Ok(empty));
+                } else {
+                    self.mount_points.mark_used(name, record);
+                }
+            }
+        }
         drop(timeout(ANSWER_TIMEOUT, self.directories.save()).await);
         findings
+    }
+
+    /// Whether all content of a volume or path is known to be mount points.
+    async fn has_only_mount_points(
+        &mut self,
+        node: NodeId,
+        name: &str,
+        record: &DataRecord,
+    ) -> bool {
+        let root = PathBuf::from(self.volumes.get(name).map_or(name, |it| &it.mountpoint));
+        let found = self.blocking(name, move || Ok(possible_mount_points(&root))).await;
+        let Ok(Some(paths)) = found else { return false };
+        if !self.mount_points.contains_all(name, &paths) {
+            let learned =
+                timeout(ANSWER_TIMEOUT, self.mount_points.learn(node, &record.project)).await;
+            if !matches!(learned, Ok(Ok(()))) {
+                debug!(name, "can't find the mount points in data, so they count as content");
+            }
+        }
+        self.mount_points.contains_all(name, &paths)
     }
 
     async fn look_at_path(&mut self, name: &str) -> io::Result<DataFinding> {
