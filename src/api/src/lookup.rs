@@ -130,7 +130,14 @@ fn find_one<T>(
 pub(super) fn runtime_id(view: &NodeView, record: &ContainerRecord) -> ApiResult<RuntimeId> {
     require_local(view, record)?;
     record.runtime_id.clone().ok_or_else(|| {
-        ApiError::Conflict(format!("`{}` is {} and not created yet", record.name, record.state))
+        let ContainerRecord { name, state, .. } = record;
+        ApiError::Conflict(if record.is_pruned() {
+            format!(
+                "`{name}` has exited, and another tool has removed it; `fizz restart` runs it again"
+            )
+        } else {
+            format!("`{name}` is {state} and not created yet")
+        })
     })
 }
 

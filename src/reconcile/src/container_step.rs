@@ -143,7 +143,8 @@ pub(super) fn next_step(
                 StartReason::Wanted if !is_restart => ctx.blocked,
                 StartReason::Wanted | StartReason::RestartPolicy => ctx.restart_waits_for,
             };
-            Some(match gate_reason.as_ref().or(blocked) {
+            let missing_container = if record.is_pruned() { ctx.missing_container } else { None };
+            Some(match gate_reason.as_ref().or(blocked).or(missing_container) {
                 Some(reason) => Step::Wait(id, reason.clone()),
                 None => Step::Start(id, cause),
             })

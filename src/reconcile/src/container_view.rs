@@ -80,6 +80,12 @@ impl ContainerView<'_> {
             && service.restart_requests <= self.record.handled_restart_requests
     }
 
+    /// Whether the runtime has it, or had it until it was pruned and no user has asked for it since.
+    pub(super) fn counts_as_created(&self, service: &ServiceRecord) -> bool {
+        self.record.runtime_id.is_some()
+            || (self.record.is_pruned() && self.has_handled_start_and_restart_requests(service))
+    }
+
     /// Whether it runs and must stop for a restart request, or for the restart of a dependency.
     pub(super) fn needs_restart(&self, service: &ServiceRecord) -> bool {
         let is_running = self.is_up() && self.record.one_off.is_none();
@@ -168,6 +174,16 @@ pub fn runs_or_will_run(
         && !needs_replacement(container, restart)
         && !restarts_by_policy(container, restart);
     !is_final
+}
+
+/// Whether a container has ended, and only a request or an update would make its replica run again.
+#[must_use]
+#[doc(hidden)]
+pub fn has_final_result(container: &ContainerRecord, restart: RestartSpec) -> bool {
+    container.state.has_ended()
+        && !container.is_withdrawn()
+        && !needs_replacement(container, restart)
+        && !restarts_by_policy(container, restart)
 }
 
 /// Whether the container must be replaced by a new one from the same template.

@@ -23,7 +23,7 @@ mod service;
 mod tests;
 
 pub use container_step::{StartReason, Step, TemplateVersion};
-pub use container_view::{ContainerView, SharedNamespaces, runs_or_will_run};
+pub use container_view::{ContainerView, SharedNamespaces, has_final_result, runs_or_will_run};
 pub use group::{Absence, Group, Member, Obstacle, Taking};
 pub use job::{is_finished, job_runs};
 pub use job_runs::JobRuns;

@@ -155,13 +155,30 @@ pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -
             );
         (!is_created).then(|| format!("{name} to be created").into())
     };
+    services_needed_for_creation(view).iter().find_map(if_missing)
+}
+
+/// The services whose containers must exist before those of a service can be created.
+fn services_needed_for_creation(view: &ServiceView<'_>) -> Vec<ServiceName> {
+    let mut services = shared_namespace_services(view.spec);
     // In overlay networks, links are DNS names and need no container.
-    let links = view.spec.container.links.iter().filter(|_| !view.uses_overlay);
-    let linked = links.map(|(name, _)| name.clone());
-    shared_namespace_services(view.spec)
-        .into_iter()
-        .chain(linked)
-        .find_map(|name| if_missing(&name))
+    if !view.uses_overlay {
+        services.extend(view.spec.container.links.iter().map(|(name, _)| name.clone()));
+    }
+    services
+}
+
+/// Whether this node is to create a container that needs one of the service `name` for that.
+pub(super) fn is_needed_for_creation(project: &Project<'_>, name: &ServiceName) -> bool {
+    project.services.values().any(|view| {
+        let restart = view.spec.deploy.restart;
+        let awaits_creation = view.containers.iter().any(|container| {
+            container.record.node == project.me
+                && container.record.runtime_id.is_none()
+                && !container_view::has_ended_for_good(container, view.record, restart)
+        });
+        awaits_creation && services_needed_for_creation(view).contains(name)
+    })
 }
 
 /// The services whose namespaces or volumes a service's containers share.

@@ -68,10 +68,11 @@ fn steps_to_keep_stopped(
             vec![]
         };
     };
-    if current.record.runtime_id.is_none() {
+    if !current.counts_as_created(service) {
         let create =
             create_step(current.record.id, false, StartReason::Wanted, ctx.missing_container);
         let is_requested = !current.record.state.has_ended()
+            || current.record.is_pruned()
             || !current.record.has_handled_start_requests(service);
         return if is_local && is_requested && !current.operation_pending {
             vec![create]
@@ -256,7 +257,7 @@ fn old_container_step(
         let is_replaced = current.is_serving() && ctx.update.monitor <= current.time_in_state;
         is_replaced || current.is_done(ctx.restart) || container.must_be_replaced(ctx.restart)
     };
-    let is_created = current.record.runtime_id.is_some();
+    let is_created = current.counts_as_created(service);
     let is_removable = is_created && (may_stop || !container.alive);
     is_removable
         .then(|| remove_step(container, service.renew_volumes, ctx.has_running_dependents))

@@ -68,7 +68,8 @@ pub(super) fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'
 
 /// Whether an attempt to create a container has failed, even if another one follows.
 pub(super) fn creation_has_failed(container: &ContainerView<'_>) -> bool {
-    container.record.runtime_id.is_none() && container.record.reason.is_some()
+    let record = container.record;
+    record.runtime_id.is_none() && record.reason.is_some() && !record.is_pruned()
 }
 
 /// Whether a container from the new template has failed. One that starts again after a reboot, or because a person has asked

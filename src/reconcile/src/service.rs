@@ -9,7 +9,8 @@ use fizz_cluster::state::{DesiredState, Stage};
 use fizz_model::{ContainerId, ContainerState, Millis, NodeId, ServiceName};
 
 use super::{
-    ContainerView, ContainersByReplica, Project, RolloutOutcome, ServiceView, Step, Unplaced,
+    ContainerView, ContainersByReplica, Project, RolloutOutcome, ServiceView, StartReason, Step,
+    Unplaced,
     container_step::{self, ReplicaContext},
     container_view, job,
     order::{self, Blocked, JobRequirement},
@@ -64,7 +65,8 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
             true => job::progress(view, &containers_by_replica),
             false => rollout::progress(view, &containers_by_replica, jobs_completed),
         };
-        let steps = steps(project.me, view, &context, &containers_by_replica, &progress);
+        let mut steps = steps(project.me, view, &context, &containers_by_replica, &progress);
+        create_pruned_container(project, view, &context, &mut steps);
         plan.steps.extend(steps.into_iter().map(|step| (name.clone(), step)));
         let gate_wake = view
             .singleton_gate
@@ -213,6 +215,31 @@ fn stop_for_restart(
     }
 }
 
+/// Adds the step that creates a pruned container again, without starting it, if another one can't be created without it.
+fn create_pruned_container(
+    project: &Project<'_>,
+    view: &ServiceView<'_>,
+    context: &ServiceContext<'_>,
+    steps: &mut Vec<Step>,
+) {
+    let pruned = view.containers.iter().find(|container| {
+        let record = container.record;
+        record.is_pruned()
+            && record.node == project.me
+            && record.one_off.is_none()
+            && !container.operation_pending
+            && view.has_assignment(record)
+            && steps.iter().all(|step| step.container() != Some(record.id))
+    });
+    if let Some(container) = pruned
+        && order::is_needed_for_creation(project, &view.spec.name)
+    {
+        let missing = context.missing_container.as_ref();
+        let id = container.record.id;
+        steps.push(container_step::create_step(id, false, StartReason::Wanted, missing));
+    }
+}
+
 /// The next step of a one-off container, which `fizz run` has created.
 fn one_off_step(
     view: &ServiceView<'_>,
@@ -289,7 +316,7 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
         DesiredState::Stop => {
             let is_created = |container: &ContainerView<'_>| {
                 container.matches_template(&view.record.template)
-                    && container.record.runtime_id.is_some()
+                    && container.counts_as_created(view.record)
             };
             let is_stopped = |container: &ContainerView<'_>| {
                 !container.alive && !container.operation_pending && is_created(container)
@@ -323,6 +350,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
             let creation_failed =
                 container.record.state.has_ended() && container.record.runtime_id.is_none();
             creation_failed
+                && !container.record.is_pruned()
                 && !container.operation_pending
                 && container.has_handled_start_and_restart_requests(view.record)
         }

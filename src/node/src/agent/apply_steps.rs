@@ -83,15 +83,16 @@ impl ContainerAgent {
         now: Now,
     ) {
         let Some(record) = store.state.container(id) else { return };
+        // A pruned container that is only created keeps the result of its last run.
+        let begins_run = record.state.has_ended() && (start || !record.is_pruned());
         // A singleton, which must never run twice, is only created now and starts with a later step, which checks again
         // that it may run: the pull of its image can take long.
         let start =
             start && !(record.one_off.is_none() && store.projects.is_singleton(&record.service));
-        let has_ended = record.state.has_ended();
         if !self.ensure_address(store, id, now) {
             return;
         }
-        if has_ended {
+        if begins_run {
             self.begin_run(store, id, cause == StartReason::RestartPolicy, now);
         } else if start {
             mark_starts_applied(store, id, true, now);

@@ -14,7 +14,10 @@ use fizz_reconcile::{
 };
 use fizz_scheduler::PlacementRules;
 
-use super::{ContainerAgent, replica_gate::is_held, undo_gate::hold_back_for_snapshots};
+use super::{
+    ContainerAgent, bootstrap_gate::hold_back_empty_members, replica_gate::is_held,
+    undo_gate::hold_back_for_snapshots,
+};
 use crate::{
     Now, Placements,
     deployments::replica_requests::is_stopped_replica,
@@ -54,6 +57,7 @@ impl ContainerAgent {
             let mut plan =
                 self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
             store.projects.set_placements(name, placements);
+            hold_back_empty_members(store, name, &batch.services, &mut plan, now);
             self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
             return plan;
         }
@@ -77,6 +81,7 @@ impl ContainerAgent {
         );
         let mut plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
         store.projects.set_placements(name, placements);
+        hold_back_empty_members(store, name, &batch.services, &mut plan, now);
         self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
         plan
     }
@@ -176,12 +181,10 @@ impl ContainerAgent {
             waits_for_attach: local_container.is_some_and(|container| container.waits_for_attach),
             has_kept_quorum: local_container.is_some_and(|container| container.has_kept_quorum),
             writes_volumes: local_container.is_some_and(|container| container.writes_volumes),
-            shared_namespaces: local_container.map_or(
-                SharedNamespaces::Unchanged,
-                |local_container| {
-                    self.shared_namespaces_of(store, local_container, &record.service)
-                },
-            ),
+            shared_namespaces: local_container
+                .map_or(SharedNamespaces::Unchanged, |local_container| {
+                    self.shared_namespaces_of(store, local_container, record)
+                }),
         }
     }
 }

@@ -20,8 +20,17 @@ impl ContainerAgent {
         &self,
         store: &Store,
         local_container: &LocalContainer,
-        service: &ServiceKey,
+        container: &ContainerRecord,
     ) -> SharedNamespaces {
+        let service = &container.service;
+        // A container that has ended needs no namespaces until it is to run again. Replacing it would run it.
+        if !local_container.namespace_owners.is_empty()
+            && let Some(record) = store.state.services().get(service)
+            && let Some(spec) = store.projects.spec_of(service)
+            && !reconcile::runs_or_will_run(container, record, spec)
+        {
+            return SharedNamespaces::Unchanged;
+        }
         if local_container.network_connection == NetworkConnection::ReconnectFailed {
             return SharedNamespaces::Gone;
         }

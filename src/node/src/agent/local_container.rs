@@ -161,6 +161,15 @@ impl LocalContainer {
         self.operation_failures = self.operation_failures.saturating_add(1);
     }
 
+    /// Forgets what belongs to the process of a container that is gone.
+    pub(super) fn forget_process(&mut self) {
+        self.alive = false;
+        self.health_monitor = None;
+        self.run_deadline = None;
+        self.namespace_owners.clear();
+        self.network_connection = NetworkConnection::Connected;
+    }
+
     /// Adds the result of a health check.
     pub(super) fn record_check(&mut self, passed: bool, output: Arc<str>, now: Now) {
         let kept =

@@ -6,6 +6,7 @@
 pub(super) mod addresses;
 mod apply_steps;
 mod batch;
+mod bootstrap_gate;
 mod container_links;
 mod container_removal;
 mod group_gate;
@@ -15,6 +16,7 @@ mod interruptions;
 mod job;
 mod local_container;
 mod local_containers;
+mod missing_containers;
 mod network_connection;
 mod observation;
 mod one_off;
@@ -163,6 +165,8 @@ pub(super) fn enqueue_affected_projects(store: &mut Store, agent: &ContainerAgen
         | Event::OperationProgressed(..)
         | Event::NodeInventory(_)
         | Event::DataReported(_)
+        | Event::DiskFull(_)
+        | Event::PreStopFailed(..)
         | Event::Datagram(..)
         | Event::Persisted(_)
         | Event::WritesFetched(..)

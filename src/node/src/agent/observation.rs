@@ -179,7 +179,12 @@ impl ContainerAgent {
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         local_container.health_monitor = None;
-        if failure.is_transient {
+        if record.is_pruned() {
+            // It was only to be created, and keeps the result of its last run.
+            local_container.delay_retry(now.monotonic);
+            let reason = format!("it can't be created again: {}", failure.reason);
+            store.update_container_record(id, now, |record| record.reason = Some(reason.into()));
+        } else if failure.is_transient {
             local_container.delay_retry(now.monotonic);
             store.update_container_record(id, now, |record| {
                 record.reason = Some(failure.reason.clone())
@@ -244,29 +249,6 @@ impl ContainerAgent {
                     }
                 }
             }
-        }
-    }
-
-    /// Handles a container that the runtime does not have any more, because a user removed it. Its replica then gets a
-    /// new container.
-    fn container_missing(&mut self, store: &mut Store, id: ContainerId, now: Now) {
-        self.containers.forget_unrecorded(id);
-        let Some(record) = store.state.container(id) else { return };
-        let is_busy =
-            self.containers.get(&id).is_some_and(|container| container.operation.is_some());
-        if store.projects.is_job_finished(record, &store.state) && !is_busy {
-            // A completed job stays completed after its container was removed.
-            return store.update_container_record(id, now, |record| record.runtime_id = None);
-        }
-        if record.runtime_id.is_some() && !is_busy {
-            store.transition(id, ContainerEvent::Failed, Some("it was removed".into()), now);
-            // Its network connection and files still exist.
-            store.pending_output.push(Effect::Remove {
-                container: id,
-                runtime_id: None,
-                volumes: false,
-            });
-            self.delete_container_record(store, id, now);
         }
     }
 

@@ -112,7 +112,7 @@ impl PlacementInput {
     }
 }
 
-/// Replicas of a locally built image that a rollout may not change yet.
+/// Replicas that a rollout may not change yet.
 pub(super) struct FrozenReplicas<'a> {
     /// The template that they keep.
     template: &'a Template,
@@ -264,6 +264,14 @@ fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
                 record.is_some_and(|container| container.matches_template(frozen.template));
         }
     }
+    // A full disk is no reason to abandon anonymous volumes.
+    for volume in anonymous_volumes(store, key).filter(|volume| volume.record.is_needed()) {
+        let node = volume.key.node;
+        let mut of_slot = containers.iter().filter(|existing| existing.slot == volume.slot);
+        if store.node_cache.nodes().has_full_disk(node) && of_slot.all(|it| it.node == node) {
+            target_nodes.entry(volume.slot).or_insert(node);
+        }
+    }
     input.runs = job_runs(store, key, record, now);
     input.slots_to_place = input.runs.as_ref().map(|runs| job_slots(store, key, runs));
     input.nodes_with_init_done = nodes_with_init_done(store, key, record);
@@ -292,12 +300,40 @@ pub(super) fn existing_containers(
     let containers =
         containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
     let existing_container = |container: &Arc<ContainerRecord>| {
-        existing_container(container, service, has_synced(store, container.node, now.monotonic))
+        let has_synced = has_synced(store, container.node, now.monotonic);
+        let mut existing = existing_container(container, service, has_synced);
+        if store.node_cache.nodes().has_full_disk(container.node) {
+            // The scheduler moves the replicas that need a new container there.
+            if has_failed_to_start(container) {
+                existing.keep_priority = u8::from(container.runtime_id.is_some());
+            }
+            existing.is_current |= keeps_running_outdated(store, container, service, now);
+        }
+        existing
     };
     match store.projects.is_singleton(key) {
         true => singleton_containers(&containers.collect::<Vec<_>>(), existing_container),
         false => containers.map(existing_container).collect(),
     }
+}
+
+/// Whether the runtime could not create or start a container. One that has run has an exit status.
+fn has_failed_to_start(container: &ContainerRecord) -> bool {
+    container.state == ContainerState::Failed && container.exit_code.is_none()
+}
+
+/// Whether a container runs, and no update replaces it for now: it is a scheduled run, or its rollout waits.
+fn keeps_running_outdated(
+    store: &Store,
+    container: &ContainerRecord,
+    service: &ServiceRecord,
+    now: Now,
+) -> bool {
+    let key = &container.service;
+    let is_scheduled = store.projects.spec_of(key).is_some_and(|spec| spec.x_fizz.cron.is_some());
+    let held_back = held_back_replicas(store, key, service, now);
+    container.state.is_up()
+        && (is_scheduled || held_back.is_some_and(|replicas| replicas.contains(container.slot)))
 }
 
 /// The replicas that a rollout may not change yet, if their image was built locally.
@@ -307,8 +343,18 @@ pub(super) fn frozen_replicas<'a>(
     record: &'a ServiceRecord,
     now: Now,
 ) -> Option<FrozenReplicas<'a>> {
+    record.previous.as_deref()?.image.as_ref().and_then(local_image_key)?;
+    held_back_replicas(store, key, record, now)
+}
+
+/// The replicas that a rollout may not change yet, whatever their image.
+fn held_back_replicas<'a>(
+    store: &Store,
+    key: &ServiceKey,
+    record: &'a ServiceRecord,
+    now: Now,
+) -> Option<FrozenReplicas<'a>> {
     let template = record.previous.as_deref()?;
-    template.image.as_ref().and_then(local_image_key)?;
     let spec = store.projects.spec_of(key)?;
     let is_pending = |job: &ServiceName| {
         let job = ServiceKey { project: key.project.clone(), service: job.clone() };
@@ -440,7 +486,7 @@ fn existing_container(
     };
     let is_current = is_current
         && container.matches_template(&service.template)
-        && container.runtime_id.is_some();
+        && (container.runtime_id.is_some() || container.is_pruned());
     ExistingContainer {
         slot: container.slot,
         node: container.node,

@@ -167,6 +167,13 @@ impl ContainerRecord {
         self.state.is_up() || self.exit_code.is_some() || 0 < self.restart_count
     }
 
+    /// Whether its run has ended, and another tool has removed it from the runtime since. The record keeps the result.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_pruned(&self) -> bool {
+        self.runtime_id.is_none() && self.state.has_ended() && self.exit_code.is_some()
+    }
+
     /// Whether it proves that the init containers of its service have completed on its node: a container with the
     /// current template has run there. During a rollback any template counts, as init containers do not run again.
     #[must_use]

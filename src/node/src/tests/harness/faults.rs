@@ -7,7 +7,8 @@ use std::{
 
 use fizz_cluster::state::{self, ClusterState, StateUpdate, WriterId};
 use fizz_model::{
-    ContainerState, ImageId, Millis, ObservedContainer, RuntimeId, RuntimeState, WallTime,
+    ContainerId, ContainerState, ImageId, Millis, ObservedContainer, RuntimeId, RuntimeState,
+    WallTime,
 };
 
 use super::{Harness, ME, shop, startup_record};
@@ -287,6 +288,24 @@ impl Harness {
         self.containers.remove(&record.runtime_id.unwrap());
         self.events.push_back(Event::ContainerObserved(record.id, Observation::default()));
         self.handle_events();
+    }
+
+    /// Removes all containers that do not run, as `docker system prune` does.
+    pub(crate) fn prune(&mut self) {
+        for id in self.prune_unseen() {
+            self.events.push_back(Event::ContainerObserved(id, Observation::default()));
+        }
+        self.handle_events();
+    }
+
+    /// Like [`Self::prune`], but reports nothing. Returns the removed containers.
+    pub(crate) fn prune_unseen(&mut self) -> Vec<ContainerId> {
+        let (running, removed): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            std::mem::take(&mut self.containers)
+                .into_iter()
+                .partition(|(_, it)| matches!(it.state, RuntimeState::Running { .. }));
+        self.containers = running;
+        removed.values().map(|container| container.container).collect()
     }
 
     /// Ends the process of one of the running containers, if there is any.
