@@ -11,7 +11,7 @@ services:
     user: postgres
     hostname: db{{.Task.Slot}}
     command: [sh, /start-patroni.sh]
-    configs: [check-health.sh, patroni.yml, start-patroni.sh, switch-over.sh]
+    configs: [check-health.sh, patroni.yml, run-patroni.py, start-patroni.sh, switch-over.sh]
     secrets: [password]
     volumes: [data:/var/lib/postgresql]
     networks: [default, etcd]
@@ -28,8 +28,9 @@ services:
     deploy: {replicas: 3}
     x-fizz:
       group: db
-      health: {failed_after: 120}
-      primary: {http: {port: 8008, path: /primary}, interval: 500ms}
+      # A restart does not help a standby that cannot replicate, so an unhealthy member keeps running.
+      health: {failed_after: 1000000}
+      primary: {http: {port: 8008, path: /writable}, interval: 500ms}
 
   etcd:
     build: .
@@ -59,7 +60,8 @@ networks:
 
 volumes:
   data: {x-fizz: {sharing: per_replica}}
-  etcd: {x-fizz: {sharing: per_replica}}
+  # etcd only has the roles of the members, so it starts empty when the database is restored.
+  etcd: {x-fizz: {sharing: per_replica, derived_from: data}}
 
 secrets:
   # PostgreSQL stores it at the first start. To change it, alter the roles `postgres` and `replicator` first.
@@ -69,6 +71,7 @@ configs:
   check-health.sh: {file: ./check-health.sh}
   hand-over-etcd.sh: {file: ./hand-over-etcd.sh}
   patroni.yml: {file: ./patroni.yml}
+  run-patroni.py: {file: ./run-patroni.py}
   start-etcd.sh: {file: ./start-etcd.sh}
   start-patroni.sh: {file: ./start-patroni.sh}
   switch-over.sh: {file: ./switch-over.sh}

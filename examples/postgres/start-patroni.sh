@@ -9,11 +9,4 @@ export PATRONI_POSTGRESQL_CONNECT_ADDRESS="$name:5432" PATRONI_RESTAPI_CONNECT_A
 export PATRONI_SUPERUSER_PASSWORD="$password" PATRONI_REPLICATION_PASSWORD="$password"
 export PATRONI_RESTAPI_USERNAME=patroni PATRONI_RESTAPI_PASSWORD="$password"
 
-# Patroni keeps the address of a name for ten minutes, and has no setting for that. A replaced container has a new address,
-# so Patroni would reach neither a replaced member of etcd, nor a replaced replica for a switchover.
-exec python3 -c '
-from functools import partialmethod
-from patroni.__main__ import main
-from patroni.dcs.etcd import DnsCachingResolver
-DnsCachingResolver.__init__ = partialmethod(DnsCachingResolver.__init__, cache_time=0)
-main()' /patroni.yml
+exec python3 /run-patroni.py /patroni.yml

@@ -9,4 +9,7 @@ for _ in $(seq 15); do
     curl -fsS -u "patroni:$(cat /run/secrets/password)" -d "{\"leader\": \"$(hostname)\"}" "$api/switchover" && exit 0
     sleep 1
 done
-exit 1
+
+# The hook has failed only if a standby could have taken over. There is none if all members stop, or if this is the only one.
+standbys=$(psql -XAt -h /tmp -U postgres -c "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") || exit 0
+[ "$standbys" = 0 ]

@@ -7,6 +7,16 @@ is_primary() {
     redis-cli info replication | grep -q ^role:master
 }
 
+# Succeeds if this member is the primary, and has the replica that `min-replicas-to-write` requires.
+accepts_writes() {
+    info=$(redis-cli info replication)
+    echo "$info" | grep -q ^role:master && ! echo "$info" | grep -q ^min_slaves_good_slaves:0
+}
+
+has_replica() {
+    redis-cli info replication | grep -q state=online
+}
+
 # Sends a command to one Sentinel. Its node may be dead.
 ask_sentinel() {
     sentinel=$1

@@ -9,7 +9,7 @@ name: redis
 x-common: &common
   image: redis:7
   user: redis
-  configs: [common.sh, start-redis.sh, start-sentinel.sh, switch-over.sh]
+  configs: [check-health.sh, common.sh, start-redis.sh, start-sentinel.sh, switch-over.sh]
   secrets: [password]
   init: true
   restart: always
@@ -26,16 +26,13 @@ services:
     pre_stop:
       - command: [sh, /switch-over.sh]
     stop_grace_period: 1m
-    # A replica is healthy once it has the primary's data.
-    healthcheck:
-      test: . /common.sh && redis-cli info replication | grep -Eq '^(role:master|master_link_status:up)'
-      interval: 5s
-      start_period: 1h
-      start_interval: 1s
+    # The start period is the time that a new replica has to copy the data.
+    healthcheck: {test: [CMD, sh, /check-health.sh], interval: 5s, start_period: 1h, start_interval: 1s}
     x-fizz:
       group: redis
-      health: {failed_after: 120}
-      primary: {test: . /common.sh && is_primary}
+      # A restart does not help a replica that cannot replicate, so an unhealthy member keeps running.
+      health: {failed_after: 1000000}
+      primary: {test: . /common.sh && accepts_writes}
 
   sentinel:
     <<: *common
@@ -55,13 +52,15 @@ services:
 
 volumes:
   data: {x-fizz: {sharing: per_replica}}
-  sentinel: {x-fizz: {sharing: per_replica}}
+  # The Sentinels only know the roles of the members, so they start empty when the data is restored.
+  sentinel: {x-fizz: {sharing: per_replica, derived_from: data}}
 
 secrets:
   # Sentinel stores it at the first start. Use only letters and digits.
   password: {environment: REDIS_PASSWORD}
 
 configs:
+  check-health.sh: {file: ./check-health.sh}
   common.sh: {file: ./common.sh}
   start-redis.sh: {file: ./start-redis.sh}
   start-sentinel.sh: {file: ./start-sentinel.sh}

@@ -5,9 +5,16 @@ set -eu
 . /common.sh
 is_primary || exit 0
 
+# The hook has failed only if a replica could have taken over. There is none if all members stop.
+give_up() {
+    has_replica || exit 0
+    echo "$1" >&2
+    exit 1
+}
+
 # Sentinel promotes a replica without telling the primary, whose later writes would be lost. So the primary takes
 # no more, and waits until both replicas have the earlier ones. After ten seconds one is enough, as the other may be dead.
-redis-cli info replication | grep -q state=online || exit 0
+has_replica || exit 0
 redis-cli client pause 60000 write
 paused=$(date +%s)
 while :; do
@@ -17,7 +24,7 @@ while :; do
     complete=$(echo "$info" | grep -c "state=online,offset=$offset,") || true
     [ "$complete" -lt $((waited < 10 ? 2 : 1)) ] || break
     # Without a switchover, this member keeps its role and its writes.
-    [ "$waited" -lt 15 ] || exit 1
+    [ "$waited" -lt 15 ] || give_up "no replica has caught up within 15 seconds"
     sleep 0.1
 done
 
@@ -33,4 +40,4 @@ while [ "$(date +%s)" -lt "$deadline" ]; do
     fi
     sleep 0.2
 done
-exit 1
+give_up "the Sentinels have not promoted a replica within 20 seconds"

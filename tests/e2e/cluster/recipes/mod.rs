@@ -40,6 +40,14 @@ struct Recipe {
 }
 
 impl Recipe {
+    fn postgres() -> Self {
+        Self::start("postgres", ["db", "etcd"], &["patroni", "etcd", "etcdctl", "psql"])
+    }
+
+    fn redis() -> Self {
+        Self::start("redis", ["redis", "sentinel"], &["redis-server"])
+    }
+
     fn start(name: &'static str, services: [&'static str; 2], programs: &[&str]) -> Self {
         for program in programs {
             let packages = "patroni python3-etcd etcd-server etcd-client postgresql redis-server";
@@ -159,6 +167,91 @@ impl Recipe {
         );
     }
 
+    /// Runs `fizz` with these arguments on the recipe's project.
+    fn run(&self, args: &[&str]) -> String {
+        self.nodes.run("a", &[&["-p", self.name], args].concat())
+    }
+
+    /// Runs a shell script in a member of the service with the primary.
+    fn exec(&self, member: &str, script: &str) -> String {
+        self.run(&["exec", "-T", "--index", member, self.services[0], "sh", "-c", script])
+    }
+
+    /// The numbers of the members with this role.
+    fn members_with_role(&self, role: &str) -> Vec<String> {
+        let replicas = self.replicas();
+        let members = replicas.iter().filter(|replica| replica["role"] == role);
+        members.map(|replica| replica["slot"].to_string()).collect()
+    }
+
+    fn wait_for_problem(&self, text: &str) {
+        self.nodes.wait_until(&format!("the status says `{text}`"), || {
+            let output = self.nodes.fizz("a", &["status"]).output().unwrap();
+            !output.status.success() && String::from_utf8_lossy(&output.stdout).contains(text)
+        });
+    }
+
+    /// `disconnect` is a script that keeps a standby from replicating, and `reconnect` undoes it.
+    fn reports_a_standby_that_does_not_replicate(&self, disconnect: &str, reconnect: &str) {
+        self.wait_until_settled();
+        let service = self.services[0];
+        let [broken, working] = &self.members_with_role("replica")[..] else {
+            panic!("there are not two standbys: {:?}", self.replicas());
+        };
+        self.exec(broken, disconnect);
+        self.wait_for_problem("is degraded: 2 of 3 replicas are healthy");
+
+        let stop = ["-p", self.name, "stop", "--index", working, service];
+        let mut stop = self.nodes.fizz("a", &stop).spawn().unwrap();
+        self.nodes.wait_until("the stop waits for the broken standby", || {
+            self.run(&["ps", service]).contains(&format!("waiting for {service}-{broken}"))
+        });
+        self.wait_for_writes(&NODES);
+
+        self.exec(broken, reconnect);
+        assert!(stop.wait().unwrap().success());
+        self.run(&["start", service]);
+        self.wait_until_settled();
+    }
+
+    fn reports_a_primary_without_standbys(&self) {
+        let service = self.services[0];
+        self.check("scaling down to one member and up again", &NODES, || {
+            let scale = ["-p", self.name, "scale", &format!("{service}=1")];
+            let warnings = self.nodes.run_for_stderr("a", &scale);
+            assert!(warnings.contains("may stop accepting writes"), "{warnings}");
+            self.nodes.wait_until("the last member is healthy, but gets no connections", || {
+                let replicas = self.replicas();
+                matches!(&replicas[..], [last] if last["state"] == "healthy" && last["role"] != "primary")
+            });
+            self.wait_for_problem("has no primary");
+            self.run(&["scale", &format!("{service}=3")]);
+            self.wait_until_settled();
+        });
+    }
+
+    /// Stops a standby while the primary removes the WAL that it needs.
+    fn repairs_a_standby_whose_wal_is_gone(&self) {
+        self.wait_until_settled();
+        let primary = &self.members_with_role("primary")[0];
+        let standby = &self.members_with_role("replica")[0];
+        let sql = |query: &str| self.exec(primary, &format!("psql -XAt -h /tmp -c \"{query}\""));
+        let limits = "-p wal_keep_size=16MB -p max_slot_wal_keep_size=32MB";
+        self.exec(primary, &format!("patronictl -c /patroni.yml edit-config --force {limits}"));
+        self.run(&["stop", "--index", standby, "db"]);
+        let needed = sql("SELECT pg_walfile_name(pg_current_wal_lsn())");
+        let kept = format!("SELECT name FROM pg_ls_waldir() WHERE name = '{}'", needed.trim());
+        self.nodes.wait_until("the primary has removed the WAL", || {
+            sql("SELECT pg_switch_wal()");
+            sql("CHECKPOINT");
+            sql(&kept).trim().is_empty()
+        });
+        self.run(&["start", "db"]);
+        self.wait_until_settled();
+        let streaming = sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'");
+        assert_eq!(streaming.trim(), "2");
+    }
+
     fn survives_an_update_a_restart_and_a_power_cut(&self) {
         let nodes = &self.nodes;
         let first_primary = self.wait_until_settled();
@@ -192,12 +285,32 @@ impl Drop for Recipe {
 
 #[test]
 fn postgresql_with_patroni_loses_no_acknowledged_row() {
-    Recipe::start("postgres", ["db", "etcd"], &["patroni", "etcd", "etcdctl", "psql"])
-        .survives_an_update_a_restart_and_a_power_cut();
+    Recipe::postgres().survives_an_update_a_restart_and_a_power_cut();
+}
+
+#[test]
+fn postgresql_with_patroni_reports_what_does_not_replicate() {
+    let recipe = Recipe::postgres();
+    let receiver = "$(psql -XAt -h /tmp -c 'SELECT pid FROM pg_stat_wal_receiver')";
+    recipe.reports_a_standby_that_does_not_replicate(
+        &format!("kill -STOP {receiver}"),
+        &format!("kill -CONT {receiver}"),
+    );
+    recipe.repairs_a_standby_whose_wal_is_gone();
+    recipe.reports_a_primary_without_standbys();
 }
 
 #[test]
 fn redis_with_sentinel_loses_no_acknowledged_row() {
-    Recipe::start("redis", ["redis", "sentinel"], &["redis-server"])
-        .survives_an_update_a_restart_and_a_power_cut();
+    Recipe::redis().survives_an_update_a_restart_and_a_power_cut();
+}
+
+#[test]
+fn redis_with_sentinel_reports_what_does_not_replicate() {
+    let recipe = Recipe::redis();
+    recipe.reports_a_standby_that_does_not_replicate(
+        ". /common.sh; redis-cli config set masterauth wrong; redis-cli client kill type master",
+        ". /common.sh; redis-cli config set masterauth secret",
+    );
+    recipe.reports_a_primary_without_standbys();
 }
