@@ -67,6 +67,18 @@ async fn the_plan_of_a_scale_lists_new_volumes_and_changes_nothing() {
 }
 
 #[tokio::test]
+async fn the_plan_of_a_scale_warns_if_a_group_loses_its_majority() {
+    let harness = Harness::new();
+    let db = json!({"image": "db", "scale": 3, "x-fizz": {"group": "db"}});
+    harness.deploy("shop", json!({"db": db})).await;
+    let plan = harness.get("/v1/deployments/shop/services/db/scale-plan?replicas=1").await;
+    let warning = plan.headers["fizz-warning"].to_str().unwrap();
+    assert!(warning.contains("may stop accepting writes"), "{warning}");
+    let plan = harness.get("/v1/deployments/shop/services/db/scale-plan?replicas=2").await;
+    assert!(!plan.headers.contains_key("fizz-warning"));
+}
+
+#[tokio::test]
 async fn a_replica_without_a_node_lists_the_objections_of_each_node() {
     let harness = Harness::new();
     let constraints = json!({"placement": {"constraints": ["node.labels.disk == ssd"]}});

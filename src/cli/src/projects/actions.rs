@@ -497,8 +497,8 @@ async fn start_stopped_dependencies(
     Ok(())
 }
 
-/// What scaling would do to data. A daemon before version 0.4 has no such plan, and an unknown project or service is
-/// reported when it is scaled.
+/// Prints the warnings of scaling, and returns what it would do to data. A daemon before version 0.4 has no such plan,
+/// and an unknown project or service is reported when it is scaled.
 async fn plan_scale(
     invocation: &Invocation,
     scale: &BTreeMap<String, u32>,
@@ -507,14 +507,16 @@ async fn plan_scale(
     let mut changes = vec![];
     for (service, replicas) in scale {
         let route = Route::new(&["deployments", &project, "services", service, "scale-plan"]);
-        match invocation
-            .client
-            .get::<Vec<DataChange>>(&route.with_param("replicas", replicas))
-            .await
-        {
-            Err(error) if error.is_not_found() => {}
-            planned => changes.extend(planned?),
+        let route = route.with_param("replicas", replicas);
+        let (planned, warnings): (Vec<DataChange>, _) =
+            match invocation.client.get_with_warnings(&route).await {
+                Err(error) if error.is_not_found() => continue,
+                result => result?,
+            };
+        for warning in &warnings {
+            invocation.output.warn(warning);
         }
+        changes.extend(planned);
     }
     Ok(changes)
 }

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
     data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
-    groups::force::force,
+    groups::{force::force, scaling_down::lost_majority_warnings},
     projects::definition,
     sources::pause_for_removal,
     store::Store,
@@ -340,7 +340,7 @@ fn place_removed_replicas(store: &mut Store, key: &ServiceKey, verb: &ServiceVer
     }
 }
 
-/// What scaling a service would do to data.
+/// What scaling a service would do to data, and to its group.
 pub(crate) fn plan_scale(
     store: &mut Store,
     key: &ServiceKey,
@@ -353,7 +353,9 @@ pub(crate) fn plan_scale(
     }
     let (_, plan) = plan_replicas(store, key, Some(replicas), now).unzip();
     let data = plan.unwrap_or_default().changes;
-    Ok(Response::Planned(Box::new(DeploymentPlan { data, ..DeploymentPlan::default() })))
+    let planned = BTreeMap::from([(key.service.clone(), replicas)]);
+    let warnings = lost_majority_warnings(store, &key.project, &planned);
+    Ok(Response::Planned(Box::new(DeploymentPlan { data, warnings, ..DeploymentPlan::default() })))
 }
 
 /// The record of a service that is to run, with the target nodes of its new replicas, and their plan. `scale` is the

@@ -34,7 +34,7 @@ use super::{
     new_replicas::plan_new_replicas,
     overlay::can_use_overlay,
     placement_checks::check_placement,
-    planned_members::{choose_nodes_for_members, group_warnings},
+    planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
@@ -184,6 +184,7 @@ fn choose_nodes(
         }
     }
     plan.warnings = group_warnings(store, parsed, decisions, now);
+    plan.warnings.extend(scaling_warnings(store, &parsed.spec.name, &plan.services));
 }
 
 /// The current version of a project's deployment, if a request may change it. It is 0 if there is none.

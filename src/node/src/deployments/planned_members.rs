@@ -3,15 +3,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::MemberId;
-use fizz_model::{GroupName, ServiceKey, ServiceName, spec::ProjectSpec};
+use fizz_model::{GroupName, ProjectName, ServiceKey, ServiceName, spec::ProjectSpec};
 use fizz_scheduler::{PlacedContainer, PlacementRules};
 
 use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
 use crate::{
-    FieldError, Now, PlannedAction,
+    FieldError, Now, PlannedAction, PlannedService,
     groups::{
         members::group_of,
         obstacles::describe_absence,
+        scaling_down::lost_majority_warnings,
         separation::{Places, shared_fate},
     },
     placement::{inputs::NewReplicas, services::simulate_placement_on},
@@ -78,6 +79,16 @@ pub(super) fn group_warnings(
         }
     }
     warnings
+}
+
+/// Warnings about groups that lose their majority as services are scaled down or removed.
+pub(super) fn scaling_warnings(
+    store: &Store,
+    project: &ProjectName,
+    services: &[PlannedService],
+) -> Vec<FieldError> {
+    let planned = services.iter().map(|it| (it.service.clone(), it.replicas_after));
+    lost_majority_warnings(store, project, &planned.collect())
 }
 
 /// Warnings about members that are replaced by a version without a group, and so do not take turns.

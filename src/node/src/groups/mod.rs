@@ -2,16 +2,19 @@
 //!
 //! [`fizz_reconcile::Group`] has the rule, [`members`] its input, and `agent::group_gate` applies it.
 
+pub(crate) mod bootstrap;
 pub(crate) mod force;
 pub(crate) mod lost_members;
 pub(crate) mod members;
 pub(crate) mod obstacles;
+pub(crate) mod scaling_down;
 pub(crate) mod separation;
 pub(crate) mod status;
+pub(crate) mod volume;
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{Change, EncodingVersion, Feature, TurnKey};
+use fizz_cluster::state::{Change, EncodingVersion, Feature, GroupKey, TurnKey};
 use fizz_model::{ServiceName, spec::ProjectSpec};
 
 use crate::{FieldError, Now, store::Store};
@@ -50,5 +53,18 @@ pub(crate) fn remove_obsolete_records(store: &mut Store, now: Now) {
     let requests = requests.filter(|key| is_first && store.state.services().get(key).is_none());
     let removals = turns.map(|key| Change::Turn(key.clone(), None));
     let removals = removals.chain(requests.map(|key| Change::Replicas(key.clone(), None)));
+    let bootstraps = store.state.bootstraps().iter().map(|(key, _)| key);
+    let bootstraps = bootstraps.filter(|key| is_first && is_bootstrap_obsolete(store, key));
+    let removals = removals.chain(bootstraps.map(|key| Change::Bootstrap(key.clone(), None)));
     store.write_batch(removals.collect(), now);
+}
+
+/// A group that has never been healthy is still new after `fizz down`, as long as its project has data.
+fn is_bootstrap_obsolete(store: &Store, key: &GroupKey) -> bool {
+    if let Some(parsed) = store.projects.get(&key.project) {
+        return !parsed.groups.contains_key(&key.group);
+    }
+    let mut data = store.state.all_data().map(|(_, record)| record);
+    store.state.deployments().get(&key.project).is_none()
+        && !data.any(|record| record.project == key.project && record.is_needed())
 }

@@ -37,8 +37,9 @@ export function scale(service: Service): Action {
           ),
         };
       const path = url`/v1/deployments/${project}/services/${name}/scale-plan?replicas=${wanted}`;
-      const { data } = await request<DataChange[]>(path);
+      const { data, warning } = await request<DataChange[]>(path);
       const warnings = [
+        ...(warning ? [warning] : []),
         ...data.map(describe),
         ...(sourceOf(project) ? ["The next deployment returns to the number in the Compose file"] : []),
         ...(wanted === 0 ? [`Service ${name} is then unavailable`] : []),
