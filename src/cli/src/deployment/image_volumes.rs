@@ -1,14 +1,21 @@
 //! After `fizz up` in a cluster: warns about the anonymous volumes that new services get from `VOLUME` in their images.
 //! The plan can't list them, as it is made before the images are pulled or built.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use fizz_client::{Project, Route};
+use fizz_model::spec::{MountKind, ServiceSpec};
 use fizz_wire::{Cluster, Plan, PlannedAction, anonymous_mounts};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
-use super::watch::read_snapshot;
+use super::{data_plan::list_data, watch::read_snapshot};
 use crate::{error::CliError, invocation::Invocation};
+
+/// How long a service may take to write to an anonymous volume, and its node to record that.
+const FIRST_USE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Prints the warnings. The project is deployed already, so a failure is only a warning, too.
 pub(crate) async fn warn(invocation: &Invocation, project: &Project, plan: &Plan) {
@@ -34,6 +41,7 @@ async fn warn_of_each(
         return Ok(());
     }
     let containers = read_snapshot(invocation, &project.name).await?.containers;
+    let deadline = Instant::now() + FIRST_USE_TIMEOUT;
     for spec in specs {
         let replica = containers.iter().find(|container| {
             container.service == spec.name.as_str() && container.state.is_up() && !container.one_off
@@ -41,13 +49,18 @@ async fn warn_of_each(
         let Some(replica) = replica else { continue };
         let inspection: Value =
             client.get(&Route::new(&["containers", &replica.id, "inspect"])).await?;
-        for target in anonymous_mounts(&inspection).keys() {
+        for (target, volume) in &anonymous_mounts(&inspection) {
             let is_in_file = spec
                 .container
                 .mounts
                 .iter()
                 .any(|mount| Path::new(&mount.target) == Path::new(target));
-            if !is_in_file && !spec.x_fizz.is_disposable(target) {
+            if is_in_file || spec.x_fizz.is_disposable(target) {
+                continue;
+            }
+            if !keeps_data_below(spec, target)
+                || is_used_by(deadline, invocation, project, volume).await?
+            {
                 invocation.output.warn(&format!(
                     "the image of {} keeps {target} in an anonymous volume, and the service starts without that data \
                      if its node dies; if the data matters, mount a named volume there",
@@ -57,4 +70,31 @@ async fn warn_of_each(
         }
     }
     Ok(())
+}
+
+/// Whether a service writes to a named volume or a host path inside of `target`. An anonymous volume there may then have
+/// nothing but that mount point.
+fn keeps_data_below(spec: &ServiceSpec, target: &str) -> bool {
+    spec.container.mounts.iter().any(|mount| {
+        matches!(mount.kind, MountKind::Volume { name: Some(_), .. } | MountKind::Bind(_))
+            && !mount.read_only
+            && Path::new(&mount.target).starts_with(target)
+    })
+}
+
+/// Whether a volume has content before the deadline.
+async fn is_used_by(
+    deadline: Instant,
+    invocation: &Invocation,
+    project: &Project,
+    volume: &str,
+) -> Result<bool, CliError> {
+    loop {
+        let all = list_data(invocation, Some(&project.name)).await?;
+        let is_used = all.iter().any(|data| data.name == volume && data.used);
+        if is_used || Instant::now() >= deadline {
+            return Ok(is_used);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
