@@ -59,6 +59,8 @@ DEEP=(
     cluster::volume_backups::containers_are
     # These wait for a schedule or for restic's retries. cluster::backup_faults::a_missing has failing backups, too.
     cluster::backup_faults::a_schedule cluster::backup_faults::an_append_only
+    # These make many backups, or wait for restic's retries. storage::restic:: finds and repairs a lost file, too.
+    cluster::backup_repositories::a_lost_file
     # storage::restic:: and the daemon's unit tests have the rules of retention, restores and pauses.
     cluster::backup_mistakes:: cluster::paused_passes::
     # cluster::backup_faults::two_commands restores all lost data, too.
@@ -107,6 +109,8 @@ DEEP=(
     cluster::monitoring::history::three_nodes cluster::monitoring::notifications::
     # The API's tests of status:: have the same faults, with evidence that they record themselves.
     cluster::monitoring::evidence::
+    # It waits for several of a daemon's own examinations. The tests of fizz_doctor::failures have the rule.
+    doctor::status::a_broken_network
     # The zone's and the doctor's own tests have the same cases, and stacks::builds:: has a base image.
     cluster::meshed::neighbours:: cluster::images::an_image_of_the_cluster
     # It is for the newest engines. cluster::meshed::http:: updates a website, too.
@@ -283,20 +287,38 @@ other_builds() {
 observer() {
     local observe=(tests/observer/observe.py target/debug/fizz --replays 2)
     if [[ -z $all ]]; then
-        tests "observer" "${observe[@]}" --seeds 9865 --steps 3 --seconds 100
-    else
-        tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2
-        tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres
-        tests "observer on small disks" "${observe[@]}" --setup start=cluster \
-            --step 'full-disk node=standby' --step 'node-reboot node=owner count=1'
-        tests "observer on a site" "${observe[@]}" --seeds 60 --steps 6 --application site
-        # The partition ends right after the failover, while the former primary may not know of it yet.
-        tests "observer on a split site" "${observe[@]}" --application site \
-            --step 'partition node=primary length=long direction=both'
-        # The first primary dies right after `up --wait`. The updates need members that find each other's new addresses.
-        tests "observer on a new site" "${observe[@]}" --application site --step 'replace-node node=primary' \
-            --step 'update-database what=db,etcd' --step 'update-database what=db,etcd'
+        tests "observer" "${observe[@]}" --seeds 9865 --setup 'disks=host migration=job' --steps 3 --seconds 100
+        return
     fi
+    # These seeds are chosen for their commands and the faults of machines. `observer_on_shared_machines` has the rest.
+    local drawn=(--setup migration=job --without cluster-upgrade unplug prune reload-firewall reload-sysctls
+        block-mesh-port wide-route crashing-service failed-update)
+    tests "observer" "${observe[@]}" --seeds 9865 6247 --steps 10 --labs 2 "${drawn[@]}"
+    tests "observer on postgres" "${observe[@]}" --seeds 155717 --steps 10 --database postgres "${drawn[@]}"
+    tests "observer on small disks" "${observe[@]}" --setup 'start=cluster migration=job' \
+        --step 'full-disk node=standby' --step 'node-reboot node=owner count=1'
+    observer_on_shared_machines "${observe[@]}"
+    observer_on_sites "${observe[@]}" --application site
+}
+
+observer_on_shared_machines() {
+    tests "observer with a neighbour" "$@" --seeds 9865 --setup 'disks=own migration=plain' --step prune --step reload-sysctls \
+        --step block-mesh-port --step wide-route --step damage-repository --step up \
+        --step 'rollback-with-data migration=succeeds while crashing-service'
+}
+
+observer_on_sites() {
+    local plain=(--setup 'disks=own migration=job snapshot=no backups=manual')
+    tests "observer on a site" "$@" "${plain[@]}" --step drain --step rotate-secret --step restart-program \
+        --step power-cut --step power-cut-primary-holder --step drain
+    # The partition ends right after the failover, while the former primary may not know of it yet.
+    tests "observer on a split site" "$@" "${plain[@]}" --step 'partition node=primary length=long direction=both'
+    # The first primary dies right after `up --wait`. The updates need members that find each other's new addresses.
+    tests "observer on a new site" "$@" "${plain[@]}" --step 'replace-node node=primary' \
+        --step 'up change=db,etcd' --step 'up change=db,etcd'
+    # The first `up` creates the repository for all three members.
+    tests "observer on a rebuilt site" "$@" --setup 'disks=own migration=job snapshot=no backups=scheduled' --step revert \
+        --step 'stale-standby then=stop' --step 'scale-members replicas=1' --step rebuild
 }
 
 # The checks that only --all runs. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
@@ -604,8 +626,9 @@ shell_scripts() {
     shellcheck "${scripts[@]}"
 }
 
-# Lints all Python files, and checks the types of those that are not tests.
+# Lints all Python files, and checks the types of those that are not tests. The observer checks its table at each start.
 python_scripts() {
+    tests/observer/observe.py --list >/dev/null || return
     flake8 --config .config/flake8.ini packaging tests && mypy --strict --cache-dir /dev/null packaging
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_doctor::TaskState;
+use fizz_doctor::{Failure, TaskState};
 use fizz_model::{
     ContainerId, Millis, MonotonicTime, ServiceKey, WallTime,
     federation::ServiceHealth,
@@ -43,6 +43,7 @@ pub struct Evidence {
     pub(crate) listeners: BTreeMap<&'static str, String>,
     pub(crate) gateway: Option<Gateway>,
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
+    pub(crate) failures: Vec<Failure>,
 }
 
 /// One run of a container: its id, and the number of its restarts.
@@ -255,6 +256,12 @@ impl Evidence {
     /// Records the states of the daemon's background tasks.
     pub fn record_tasks(&mut self, tasks: BTreeMap<&'static str, TaskState>) {
         self.tasks = tasks;
+    }
+
+    /// Records all failures of this node's last examination.
+    #[doc(hidden)]
+    pub fn record_failures(&mut self, failures: Vec<Failure>) {
+        self.failures = failures;
     }
 
     /// Records this node's links to other clusters, if it is a gateway.

@@ -56,7 +56,7 @@ pub(super) async fn assemble(
     alert_memory: AlertMemory,
     tasks: &Tasks,
 ) -> Result<(EventLoop, Services, Background), DaemonError> {
-    let mesh = open_mesh(config, data).await?;
+    let mesh = open_mesh(config, data, &state).await?;
     let node = create_node(config, data, state, mesh.as_ref(), clock.now())?;
     let (view_sender, views) = watch::channel(Arc::new(node.view()));
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
@@ -159,6 +159,7 @@ fn shared_services(
             federation: federation.clone(),
             volumes: Arc::clone(&volumes),
             images: images.clone(),
+            creation_mutex: Arc::default(),
             start_checks,
         },
         node,
@@ -216,11 +217,12 @@ fn api_backend(
 async fn open_mesh(
     config: &Config,
     data: &DataDirectory,
+    state: &ClusterState,
 ) -> Result<Option<MeshController>, DaemonError> {
     let me = data.identity.id();
     let mesh = match &data.credentials {
         Some(cluster) => {
-            MeshController::open(config, cluster.id, cluster.keys.newest(), me).await?
+            MeshController::open(config, cluster.id, cluster.keys.newest(), me, state).await?
         }
         None => None,
     };

@@ -28,6 +28,7 @@ impl ViewUpdate {
             | Event::RuntimeFound(_)
             | Event::Datagram(..)
             | Event::Persisted(_)
+            | Event::ProbeMembers(_)
             | Event::WritesFetched(..)
             | Event::FetchEnded(..) => Self::Keep,
             Event::ContainerObserved(..)

@@ -70,7 +70,7 @@ fn setting_finding(value: &FactResult<bool>, setting: &str, has_mesh: bool) -> O
         Ok(false) if !has_mesh => None,
         Ok(false) => {
             let finding = Finding::failed(format!("forwarding is off ({setting})"))
-                .seen(format!("{setting} is 0; the daemon sets it to 1 at startup, so something has reset it"))
+                .seen(format!("{setting} is 0; the daemon sets it to 1 every few seconds, so something keeps resetting it or prevents that"))
                 .why("packets between containers on different nodes, and to published ports, are dropped")
                 .fix(format!("run `sysctl -w {setting}=1`"))
                 .fix(format!("to make it permanent, add `{setting} = 1` to /etc/sysctl.d/90-fizz.conf, and remove any line that sets it to 0 (`grep -r forward /etc/sysctl.d /etc/sysctl.conf`)"));

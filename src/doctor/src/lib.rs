@@ -9,9 +9,11 @@ mod clock;
 mod data;
 mod disk;
 mod docker_user;
+mod failures;
 mod federation;
 mod finding;
 mod forwarding;
+mod free_range;
 mod http;
 mod identity;
 mod mtu;
@@ -34,6 +36,7 @@ pub use data::{DataFacts, LostData};
 pub use disk::FileSystem;
 pub use dns::{DnsFacts, DnsServerStatus, Resolver};
 pub use docker_user::restricting_rules;
+pub use failures::{Failure, failures};
 pub use federation::{FederationFacts, LinkFacts, LinkProblem};
 pub use finding::{Check, FactResult, Finding, Severity};
 pub use forwarding::ForwardingFacts;
@@ -101,7 +104,7 @@ pub fn examine(facts: &Facts) -> Vec<Check> {
         wireguard::check(&facts.wireguard),
         bpf::check(&facts.bpf),
         clock::check(&facts.clock, &facts.peers),
-        range::check(&facts.range, &facts.peers, mesh),
+        range::check(&facts.range, &facts.peers, mesh, facts.forwarding.has_mesh),
         identity::check(&facts.identity, &facts.peers),
         runtime::check(&facts.runtime),
         forwarding::check(&facts.forwarding, mesh),

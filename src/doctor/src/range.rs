@@ -3,9 +3,15 @@
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::{Check, FactResult, Finding, MeshMode, Peer};
+use super::{
+    Check, FactResult, Finding, MeshMode, Peer,
+    free_range::{free_range, overlaps},
+};
 
 const NAME: &str = "range";
+
+/// The prefix length of the widest private network, 10.0.0.0/8.
+const NETWORK_PREFIX_MIN: u8 = 8;
 
 /// A route or an address of the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,43 +37,54 @@ pub struct RangeFacts {
     pub pools: Vec<Ipv4Net>,
 }
 
-pub(super) fn check(facts: &RangeFacts, peers: &FactResult<Vec<Peer>>, mesh: MeshMode) -> Check {
+/// `has_mesh`: whether this node is in a mesh now.
+pub(super) fn check(
+    facts: &RangeFacts,
+    peers: &FactResult<Vec<Peer>>,
+    mesh: MeshMode,
+    has_mesh: bool,
+) -> Check {
     if mesh == MeshMode::Disabled {
         return Check::new(NAME, "the mesh is disabled: the runtime assigns addresses", vec![]);
     }
     let overlay = facts.overlay;
-    let routes = match &facts.routes {
-        Ok(routes) => routes,
+    let routes: Vec<&Route> = match &facts.routes {
+        Ok(routes) => routes.iter().filter(|route| !is_default(route)).collect(),
         Err(error) => return Check::unchecked(NAME, error.clone()),
     };
-    let mut findings: Vec<Finding> = routes
-        .iter()
-        .filter(|route| overlaps(overlay, route.destination))
-        .map(|route| route_finding(overlay, route))
-        .collect();
-    findings.extend(
-        facts
-            .pools
-            .iter()
-            .filter(|network| overlaps(overlay, IpNet::V4(**network)))
-            .map(|pool| pool_finding(overlay, *pool)),
-    );
+    let cure = other_range_cure(facts, &routes);
+    let mut findings = Vec::new();
+    for route in routes.iter().filter(|route| overlaps(overlay, route.destination)) {
+        findings.push(route_finding(overlay, route, has_mesh, &cure));
+    }
+    for pool in facts.pools.iter().filter(|pool| overlaps(overlay, IpNet::V4(**pool))) {
+        findings.push(pool_finding(overlay, *pool, &cure));
+    }
     findings.extend(peers.iter().flatten().filter_map(|peer| peer_mismatch(facts, peer)));
     Check::new(NAME, format!("{overlay} is used only by this cluster"), findings)
 }
 
-/// Whether a route overlaps with the overlay. A default route does not count.
-fn overlaps(overlay: Ipv4Net, other_range: IpNet) -> bool {
-    let overlay = IpNet::V4(overlay);
-    other_range.prefix_len() != 0
-        && (overlay.contains(&other_range) || other_range.contains(&overlay))
+/// Whether a route is wider than any private network, as the default route is, and the halves of it that VPNs add.
+fn is_default(route: &Route) -> bool {
+    route.destination.prefix_len() < NETWORK_PREFIX_MIN
 }
 
-fn add_range_cure(finding: Finding) -> Finding {
-    finding.fix("set `network.overlay` to an unused range, such as 10.200.0.0/16 or 172.30.0.0/16, in /etc/fizz/config.yaml on all nodes, and restart fizz on each")
+/// The step that moves the cluster to a range of the same size that this machine does not use.
+fn other_range_cure(facts: &RangeFacts, routes: &[&Route]) -> String {
+    let mut used: Vec<IpNet> = routes.iter().map(|route| route.destination).collect();
+    used.extend(facts.pools.iter().copied().map(IpNet::V4));
+    let place = "in /etc/fizz/config.yaml on all nodes, and restart fizz on each";
+    match free_range(facts.overlay.prefix_len(), &used) {
+        Some(range) => format!(
+            "set `network.overlay` to a range that no node uses {place}; {range} is free on this machine"
+        ),
+        None => format!(
+            "no private range of this size is free on this machine: set `network.overlay` to a smaller one, or to one whose addresses no node needs to reach, {place}"
+        ),
+    }
 }
 
-fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
+fn route_finding(overlay: Ipv4Net, route: &Route, has_mesh: bool, cure: &str) -> Finding {
     let Route { destination, link, is_address } = route;
     let (kind, seen, remove_command) = if *is_address {
         (
@@ -79,21 +96,30 @@ fn route_finding(overlay: Ipv4Net, route: &Route) -> Finding {
         let seen = format!("this machine routes {destination} to {link}");
         ("route to", seen, format!("ip route del {destination} dev {link}"))
     };
-    add_range_cure(
-        Finding::failed(format!("{overlay} overlaps with the {kind} {destination} ({link})"))
-            .seen(seen)
-            .why("container traffic would be misrouted, or that network would become unreachable; in a cluster, the daemon does not start"),
-    )
-    .fix(format!("or remove it if it is no longer needed: `{remove_command}`"))
+    let fault = format!("{overlay} overlaps with the {kind} {destination} ({link})");
+    let finding = if destination.prefix_len() >= overlay.prefix_len() {
+        Finding::failed(fault).why("container traffic may be misrouted, or that network may become unreachable; a new member of a cluster does not start beside such a route")
+    } else if has_mesh {
+        Finding::failed(fault).why(format!(
+            "containers work, but they hide the hosts of that network that have addresses in {overlay}"
+        ))
+    } else {
+        Finding::warning(fault).why(format!(
+            "in a cluster, containers hide the hosts of that network that have addresses in {overlay}"
+        ))
+    };
+    finding
+        .seen(seen)
+        .fix(cure)
+        .fix(format!("or remove it if it is no longer needed: `{remove_command}`"))
 }
 
-fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net) -> Finding {
-    add_range_cure(
-        Finding::warning(format!("{overlay} overlaps with a Docker address pool: {pool}"))
-            .seen("`default-address-pools` in Docker's configuration")
-            .why("the next network that Docker creates may use these addresses, making containers on other nodes unreachable"),
-    )
-    .fix("or remove the range from `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
+fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net, cure: &str) -> Finding {
+    Finding::warning(format!("{overlay} overlaps with a Docker address pool: {pool}"))
+        .seen("`default-address-pools` in Docker's configuration")
+        .why("the next network that Docker creates may use these addresses, making containers on other nodes unreachable")
+        .fix(cure)
+        .fix("or remove the range from `default-address-pools` in /etc/docker/daemon.json, and restart Docker")
 }
 
 fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
@@ -128,7 +154,7 @@ mod tests {
         };
         let mut peer = healthy_peer("b");
         change(&mut facts, &mut peer);
-        check(&facts, &Ok(vec![peer]), MeshMode::Auto)
+        check(&facts, &Ok(vec![peer]), MeshMode::Auto, true)
     }
 
     fn route_to(destination: &str) -> Route {
@@ -154,7 +180,7 @@ mod tests {
         });
         assert_eq!(address.summary, "10.100.0.0/16 overlaps with the address 10.100.0.1/32 (eth0)");
         assert!(address.findings[0].cure[1].contains("`ip addr del 10.100.0.1/32 dev eth0`"));
-        for destination in ["10.101.0.0/16", "::/0", "fd00::/8"] {
+        for destination in ["10.101.0.0/16", "0.0.0.0/1", "::/0", "fd00::/8"] {
             let no_conflict =
                 run_check(|facts, _| facts.routes.as_mut().unwrap().push(route_to(destination)));
             assert_eq!(no_conflict.severity, Severity::Ok, "{destination}");
@@ -163,6 +189,36 @@ mod tests {
             run_check(|facts, _| facts.routes = Err("no".to_owned())).severity,
             Severity::Unchecked
         );
+    }
+
+    #[test]
+    fn a_wider_route_is_only_a_warning_outside_a_cluster() {
+        for (destination, severity) in
+            [("10.0.0.0/8", Severity::Warning), ("10.100.0.0/16", Severity::Failed)]
+        {
+            let overlay = "10.100.0.0/16".parse().unwrap();
+            assert_eq!(
+                route_finding(overlay, &route_to(destination), false, "").severity,
+                severity
+            );
+        }
+    }
+
+    #[test]
+    fn the_suggested_range_overlaps_with_no_route_and_no_pool() {
+        for (routes, suggestion) in [
+            (&["10.100.7.0/24", "0.0.0.0/1"][..], "10.200.0.0/16 is free"),
+            (&["10.100.7.0/24", "10.200.3.0/24"], "10.201.0.0/16 is free"),
+            (&["10.0.0.0/8"], "172.16.0.0/16 is free"),
+            (&["10.0.0.0/8", "172.16.0.0/24"], "172.18.0.0/16 is free"),
+            (&["10.0.0.0/8", "172.16.0.0/12", "192.168.1.0/24"], "100.64.0.0/16 is free"),
+            (&["10.0.0.0/8", "172.16.0.0/12", "192.168.1.0/24", "100.64.0.0/10"], "no private"),
+        ] {
+            let routes = routes.iter().copied().map(route_to).collect();
+            let conflict = run_check(|facts, _| facts.routes = Ok(routes));
+            let cure = &conflict.findings[0].cure[0];
+            assert!(cure.contains(suggestion), "{cure}");
+        }
     }
 
     #[test]

@@ -4,7 +4,8 @@
 use std::{io, net::IpAddr};
 
 use nix::libc::{
-    ENOBUFS, MSG_DONTWAIT, NFNLGRP_NFTABLES, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR, RTMGRP_LINK,
+    ENOBUFS, MSG_DONTWAIT, NFNLGRP_NFTABLES, RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE,
+    RTMGRP_IPV6_IFADDR, RTMGRP_LINK,
 };
 use rtnetlink::sys::{
     Socket, SocketAddr,
@@ -52,6 +53,29 @@ impl InterfaceCache {
             },
         };
         Ok(self.cached.insert(interfaces))
+    }
+}
+
+/// The changes of the links, IPv4 addresses and IPv4 routes in this thread's network namespace.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct RouteChanges {
+    notifications: Option<Socket>,
+    generation: u64,
+}
+
+impl RouteChanges {
+    /// A number that differs from that of the last call if something may have changed since then.
+    pub fn generation(&mut self) -> u64 {
+        if self.notifications.as_ref().is_none_or(drain) {
+            self.generation += 1;
+        }
+        if self.notifications.is_none() {
+            // The kernel does not announce the routes that it removes together with a link or an address.
+            let groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE;
+            self.notifications = subscribe(NETLINK_ROUTE, groups).ok();
+        }
+        self.generation
     }
 }
 

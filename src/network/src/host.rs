@@ -341,6 +341,19 @@ pub fn enable_route_localnet(link: &str) -> io::Result<()> {
     fs::write(format!("/proc/sys/net/ipv4/conf/{link}/route_localnet"), "1")
 }
 
+/// Whether another program has undone [`enable_ipv6`] or [`enable_route_localnet`] for a link.
+#[doc(hidden)]
+#[must_use]
+pub fn has_lost_sysctls(link: &str) -> bool {
+    let wrong_values = [
+        (format!("/proc/sys/net/ipv6/conf/{link}/disable_ipv6"), "1"),
+        (format!("/proc/sys/net/ipv4/conf/{link}/route_localnet"), "0"),
+    ];
+    wrong_values.iter().any(|(setting, wrong)| {
+        fs::read_to_string(setting).is_ok_and(|value| value.trim() == *wrong)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -79,6 +79,14 @@ text_enum! {
         SourceFailing = "source_failing",
         /// A followed image has a newer version that is not deployed, or its registry can't be asked.
         ImageOutdated = "image_outdated",
+        /// A notice: the restore of a backup failed.
+        RestoreFailed = "restore_failed",
+        /// A notice: a backup repository is damaged, or has lost data and was repaired.
+        RepositoryDamaged = "repository_damaged",
+        /// A notice: a `pre_stop` hook failed or timed out, and its container was stopped anyway.
+        HookFailed = "hook_failed",
+        /// A check of `fizz doctor` fails, and no other kind of alert reports that.
+        CheckFailed = "check_failed",
     }
 }
 

@@ -136,7 +136,8 @@ fn every_node_can_report_the_faults_of_another_node() {
     let nodes = Nodes::cluster(3, "none");
     // With a metric, as a node may have drawn this block, and then there is a route to it already.
     nodes.shell("b", "ip route add 10.100.7.0/24 dev eth0 metric 100");
-    nodes.shell("c", "sysctl -qw net.ipv4.ip_forward=0");
+    let chain = "chain onward { type filter hook forward priority 0; policy drop; }";
+    nodes.shell("c", &format!("nft 'table inet site {{ {chain}; }}'"));
     let output = nodes.fizz("a", &["doctor", "--node", "b"]).output().unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1));
@@ -152,9 +153,10 @@ fn every_node_can_report_the_faults_of_another_node() {
     assert_eq!((reports.len(), &report_of("a")["by"]), (3, &"daemon".into()));
     assert_eq!(check_result(report_of("a"), "range").0, "ok");
     assert_eq!(check_result(report_of("b"), "range").0, "failed");
-    let faults = vec!["forwarding is off (net.ipv4.ip_forward)".to_owned()];
+    let faults =
+        vec!["a firewall drops containers' packets: chain onward of table inet site".to_owned()];
     assert_eq!(check_result(report_of("c"), "forwarding"), ("failed".to_owned(), faults));
-    assert!(cures(report_of("c"), "forwarding").contains("`sysctl -w net.ipv4.ip_forward=1`"));
+    assert!(cures(report_of("c"), "forwarding").contains("nft insert rule inet site onward"));
 
     // Warnings fail the command only with `--strict`. Here, all nodes have the machine-id of one machine.
     assert_eq!(nodes.fizz("a", &["doctor"]).output().unwrap().status.code(), Some(0));

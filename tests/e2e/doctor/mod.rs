@@ -2,6 +2,7 @@
 
 mod machine;
 mod members;
+mod status;
 
 use serde_json::Value;
 

@@ -1,6 +1,7 @@
 //! Gives every subject its state. Ordinary operations, such as rollouts, drains, upgrades and reboots, cause no problem.
 
 mod addresses;
+mod checks;
 mod data;
 mod dns;
 mod federation;
@@ -36,6 +37,7 @@ pub fn assess(
     let index = ClusterIndex::new(view);
     nodes::assess(view, &index.moving, now, &mut assessment);
     assessment.own_problems(view.me, nodes::own_problems(view, facts, evidence));
+    assessment.own_problems(view.me, checks::problems(view, &evidence.failures));
     assessment.problems(nodes::failed_upgrade(view));
     assessment.problems(nodes::failed_reboot(view, now));
     services::assess(view, &index, evidence, now, &mut assessment);

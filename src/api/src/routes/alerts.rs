@@ -126,6 +126,7 @@ fn concerns_caller(app: &App, view: &NodeView, alert: &wire::Alert) -> bool {
     };
     app.projects.is_all()
         || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
+        || (alert.kind == AlertKind::CheckFailed && alert.severity == wire::AlertSeverity::Critical)
         || (alert.kind == AlertKind::ListenerFailed && alert.id.ends_with(PROXY_LISTENER))
         || alert.subject.strip_prefix("certificate:").is_some_and(uses_certificate)
 }

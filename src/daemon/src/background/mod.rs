@@ -22,6 +22,7 @@ use crate::{
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
     delivery::{Attempts, Delivery, FailedRollouts, ImageUpdates, Polls, webhooks},
     dns_records::DnsRecords,
+    doctor::Doctor,
     federation::GatewayLoop,
     floating::{AddressJobs, FloatingAddresses},
     history::{copies, sampler::Sampler},
@@ -97,8 +98,7 @@ impl Background {
         }
         let addresses = Arc::new(FloatingAddresses::new(services));
         run.duty("floating addresses", Arc::clone(&addresses));
-        let runtime = Arc::clone(&services.runtime);
-        run.task("disks", SHORT, |it| disks::watch(config.clone(), runtime, measured_disks, it));
+        run.task("disks", SHORT, |it| disks::DiskWatcher::new(services).run(measured_disks, it));
         run.duty("backup schedules", Arc::clone(&backups));
         run.server("backup requests", backups.serve(self.backup_jobs, tasks.clone()));
         run.server("history", async move { history.run().await });
@@ -154,6 +154,9 @@ fn watch_problems(
     run.task("alerts", SHORT, |it| alerts().watch_problems(it));
     run.task("alert facts", SHORT, |it| {
         alerts().gather_facts(disks, services.recorder.history.clone(), it)
+    });
+    run.task("doctor", SHORT, |it| {
+        Doctor::for_daemon(services).watch(services.evidence.clone(), it)
     });
     run.task("ports", SHORT, |it| alerts().watch_ports(it));
     run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));

@@ -1,6 +1,6 @@
 //! Collects the results of the cluster's backups of volumes from the replicated state, which `fizz doctor` evaluates.
 
-use fizz_cluster::state::DATA_RECORDS;
+use fizz_cluster::state::{BackupNotice, DATA_RECORDS, NoticeKind};
 use fizz_doctor::{BackupFacts, FactResult, VolumeBackupFacts};
 use fizz_model::{Millis, WallTime};
 use fizz_node::{ConfiguredBackup, NodeView};
@@ -14,7 +14,11 @@ pub(super) fn facts(view: &NodeView, now: WallTime) -> FactResult<BackupFacts> {
         for node in &backup.source.holders(view) | &backup.source.lost_on(view) {
             let Some(record) = backup.source.record(view, node) else { continue };
             let status = &record.backup;
-            let failure = status.failure.as_ref();
+            // A later backup by another member of its group makes up for a failure.
+            let failure = status.failure.as_ref().filter(|(time, _)| {
+                !backup.is_left_to_other_member(view, node)
+                    || Some(*time) >= backup.last_success(view, record)
+            });
             volumes.push(VolumeBackupFacts {
                 volume: backup.source.to_string(),
                 node: view.name_of(node),
@@ -24,5 +28,11 @@ pub(super) fn facts(view: &NodeView, now: WallTime) -> FactResult<BackupFacts> {
             });
         }
     }
-    Ok(BackupFacts { volumes, missing_capabilities: missing_capabilities() })
+    let mut damaged = Vec::new();
+    for (_, notice) in view.state.notices().iter().filter(|(_, it)| !it.is_acknowledged) {
+        if let NoticeKind::Backups(BackupNotice::Damaged { reason, .. }) = &notice.kind {
+            damaged.push((notice.data.clone(), reason.clone()));
+        }
+    }
+    Ok(BackupFacts { volumes, damaged, missing_capabilities: missing_capabilities() })
 }

@@ -2,6 +2,7 @@
 //!
 //! A running daemon collects them itself, with its own access to files, links and sockets. Without a daemon, the
 //! command `fizz doctor` runs the same code, but has no facts about other members. No check leaves a lasting change.
+//! The daemon also examines itself regularly for the status: see [`watch`].
 
 mod data;
 mod backups;
@@ -10,12 +11,15 @@ mod http;
 mod machine;
 mod network;
 mod peers;
+mod routine;
+mod screening;
 mod volumes;
+mod watch;
 
 pub(super) use fizz_doctor::FileSystem;
-pub(super) use machine::file_systems;
+pub(super) use machine::{FileSystems, own_file_systems, read_file_system};
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use fizz_api as api;
 use fizz_doctor::{self as doctor, FactResult, Facts, Finding, MeshMode};
@@ -36,7 +40,9 @@ use super::{
     members::ClusterAdmin,
     mesh::MeshController,
 };
-use crate::{activity::Activities, host::port_holders, services::Services};
+use crate::{
+    activity::Activities, data::data_watcher::DataWatcher, host::port_holders, services::Services,
+};
 
 /// Examines a machine.
 pub struct Doctor {
@@ -53,6 +59,7 @@ struct DaemonChecks {
     mesh: Option<MeshController>,
     http: HttpController,
     federation: FederationController,
+    data: Arc<DataWatcher>,
     events: mpsc::Sender<Event>,
     activities: Activities,
     clock: Clock,
@@ -86,6 +93,7 @@ impl Doctor {
             mesh: services.mesh.clone(),
             http: services.http.clone(),
             federation: services.federation.clone(),
+            data: Arc::clone(&services.data),
             events: services.node.events.clone(),
             activities: services.activities.clone(),
             clock: services.clock,
@@ -146,7 +154,7 @@ impl Doctor {
             },
             range,
             identity: self.identity_facts(),
-            disks: machine::file_systems(config, &runtime_root),
+            disks: self.disk_facts(&runtime_root).await,
             runtime,
             forwarding,
             dns,
@@ -160,6 +168,14 @@ impl Doctor {
             backups: self.backup_facts(),
             federation: self.federation_facts(),
             tasks: self.daemon.as_ref().map(|daemon| daemon.activities.states()),
+        }
+    }
+
+    async fn disk_facts(&self, runtime_root: &Option<PathBuf>) -> Vec<FactResult<FileSystem>> {
+        let own = own_file_systems(&self.config, runtime_root);
+        match &self.daemon {
+            Some(daemon) => daemon.data.disks.add_to(own, &daemon.admin.view()).await,
+            None => own.measured,
         }
     }
 

@@ -2,7 +2,6 @@
 //! firewalls, and DNS.
 
 use std::{
-    collections::BTreeSet,
     fs, io,
     net::{IpAddr, SocketAddr},
     path::Path,
@@ -37,6 +36,10 @@ use crate::{
 
 /// Docker's configuration file, which may set its address pools.
 const DOCKER_CONFIG: &str = "/etc/docker/daemon.json";
+
+/// The files of the sysctls for forwarding IPv4 and IPv6.
+pub(super) const FORWARDING_SYSCTLS: [&str; 2] =
+    ["/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv6/conf/all/forwarding"];
 
 /// Which implementations of WireGuard work on this machine.
 pub(super) async fn wireguard_facts(config: &Config, mode: MeshMode) -> WireguardFacts {
@@ -104,10 +107,11 @@ fn address_pools(docker_config: &str) -> Vec<Ipv4Net> {
 pub(super) async fn forwarding_facts(has_mesh: bool) -> ForwardingFacts {
     let blocking_chains =
         if is_root() { find_blocking_chains().await } else { Err(ONLY_ROOT.to_owned()) };
+    let [ipv4, ipv6] = FORWARDING_SYSCTLS.map(read_sysctl_flag);
     ForwardingFacts {
         has_mesh,
-        ipv4: read_sysctl_flag("/proc/sys/net/ipv4/ip_forward").map(|is_on| is_on.unwrap_or(false)),
-        ipv6: read_sysctl_flag("/proc/sys/net/ipv6/conf/all/forwarding"),
+        ipv4: ipv4.map(|is_on| is_on.unwrap_or(false)),
+        ipv6,
         blocking_chains,
         has_iptables: is_installed("iptables"),
         docker_user_rules: docker_user_rules().await,
@@ -127,7 +131,7 @@ pub(super) async fn docker_user_rules() -> FactResult<Vec<String>> {
 }
 
 /// Whether a boolean sysctl is on. `None` if the kernel does not have it.
-fn read_sysctl_flag(path: &str) -> FactResult<Option<bool>> {
+pub(super) fn read_sysctl_flag(path: &str) -> FactResult<Option<bool>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text.trim() != "0")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -151,18 +155,36 @@ async fn find_blocking_chains() -> FactResult<Result<Vec<BlockingChain>, String>
 
 /// The state of this node's DNS server, and of the host's resolvers.
 pub(super) async fn dns_facts(mesh: Option<&MeshController>) -> DnsFacts {
+    let mut facts = own_dns_facts(mesh).await;
+    join_all(facts.resolvers.iter_mut().flatten().map(query_resolver)).await;
+    if let DnsServerStatus::Running { other_program } = &mut facts.server
+        && let Ok(Holder::Other(program)) =
+            port_holders::holder("UDP", SocketAddr::new(RESOLVER.into(), dns::PORT))
+    {
+        *other_program = Some(program);
+    }
+    facts
+}
+
+/// What this node knows about DNS without looking at other programs. All resolvers count as responsive.
+pub(super) async fn own_dns_facts(mesh: Option<&MeshController>) -> DnsFacts {
     let status = mesh.map(MeshController::dns_status).unwrap_or_default();
+    let server = check_server(mesh.is_some(), &status).await;
+    DnsFacts { resolvers: read_resolvers(&status), server }
+}
+
+fn read_resolvers(status: &DnsStatus) -> FactResult<Vec<Resolver>> {
     let looping =
         status.looping_resolvers.as_ref().map(|resolvers| resolvers.current()).unwrap_or_default();
-    let resolvers = async {
-        let addresses =
-            dns::read_resolvers(Path::new(RESOLV_CONF)).map_err(|error| error.to_string())?;
-        let checks =
-            addresses.iter().map(|address| check_resolver(*address, &status.addresses, &looping));
-        Ok::<_, String>(join_all(checks).await)
-    };
-    let (resolvers, server) = tokio::join!(resolvers, check_server(mesh.is_some(), &status));
-    DnsFacts { resolvers, server }
+    let addresses =
+        dns::read_resolvers(Path::new(RESOLV_CONF)).map_err(|error| error.to_string())?;
+    let resolvers = addresses.into_iter().map(|address| Resolver {
+        address,
+        is_own_server: status.addresses.contains(&address),
+        is_looping: looping.contains(&address),
+        is_responsive: true,
+    });
+    Ok(resolvers.collect())
 }
 
 /// Queries this node's own server as its containers do.
@@ -176,31 +198,17 @@ async fn check_server(has_mesh: bool, status: &DnsStatus) -> DnsServerStatus {
     if status.addresses.is_empty() {
         return DnsServerStatus::Starting;
     }
-    let address = IpAddr::V4(RESOLVER);
-    let response = dns::check_server(address).await;
-    let port_holder = port_holders::holder("UDP", SocketAddr::new(address, dns::PORT));
-    match (response, port_holder) {
-        (Err(protocol), _) => DnsServerStatus::Unresponsive(protocol),
-        (Ok(()), Ok(Holder::Other(program))) => {
-            DnsServerStatus::Running { other_program: Some(program) }
-        }
-        (Ok(()), Ok(Holder::Nobody | Holder::Fizz) | Err(_)) => {
-            DnsServerStatus::Running { other_program: None }
-        }
+    match dns::check_server(IpAddr::V4(RESOLVER)).await {
+        Ok(()) => DnsServerStatus::Running { other_program: None },
+        Err(protocol) => DnsServerStatus::Unresponsive(protocol),
     }
 }
 
-/// Checks one of the host's resolvers. `server_addresses` are those of this node's server, `looping` the resolvers that
-/// forward queries back to it.
-async fn check_resolver(
-    address: IpAddr,
-    server_addresses: &BTreeSet<IpAddr>,
-    looping: &BTreeSet<IpAddr>,
-) -> Resolver {
-    let is_own_server = server_addresses.contains(&address);
-    let is_looping = looping.contains(&address);
-    let is_responsive = is_own_server || is_looping || dns::is_responsive(address).await;
-    Resolver { address, is_own_server, is_looping, is_responsive }
+/// Finds out whether one of the host's resolvers answers, unless the query would come back to this node.
+async fn query_resolver(resolver: &mut Resolver) {
+    if !resolver.is_own_server && !resolver.is_looping {
+        resolver.is_responsive = dns::is_responsive(resolver.address).await;
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use fizz_api as api;
+use fizz_cluster::topology::is_behind_nat;
 use fizz_doctor::{FactResult, MeshPath, Peer, PeerReport};
 use fizz_model::{Millis, MonotonicTime, NodeId, NodeState};
 use fizz_network::echo;
@@ -25,8 +26,8 @@ const CONCURRENT_CHECKS_MAX: usize = 32;
 const DATAGRAM_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// How long to wait for a view (a snapshot of this node's state) that reflects the received datagrams. Views are
-/// published each second.
-const VIEW_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// refreshed each second.
+const VIEW_DELAY: Duration = Duration::from_millis(1_500);
 
 /// How recent a datagram must be to count. This covers a whole check of a member by the times above.
 const DATAGRAM_AGE_MAX: Millis = Millis(3_500);
@@ -63,6 +64,11 @@ impl DaemonChecks {
         let member_ids = state.nodes().iter().map(|(id, _)| *id);
         let peer_ids = member_ids.filter(|id| *id != self.me && !state.has_left(*id));
         let peer_ids: Vec<NodeId> = peer_ids.collect();
+        Ok(self.examine_peers(peer_ids).await)
+    }
+
+    /// Checks these members.
+    pub(super) async fn examine_peers(&self, peer_ids: Vec<NodeId>) -> Vec<Peer> {
         let mut peers: Vec<(NodeId, Peer)> = stream::iter(peer_ids)
             .map(async |id| (id, self.examine_peer(id).await))
             .buffer_unordered(CONCURRENT_CHECKS_MAX)
@@ -70,7 +76,7 @@ impl DaemonChecks {
             .await;
         self.add_handshake_ages(&mut peers).await;
         peers.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
-        Ok(peers.into_iter().map(|(_, peer)| peer).collect())
+        peers.into_iter().map(|(_, peer)| peer).collect()
     }
 
     /// Adds the time since the last WireGuard handshake with each peer.
@@ -97,8 +103,7 @@ impl DaemonChecks {
             self.mesh_path(id),
             sleep(DATAGRAM_TIMEOUT)
         );
-        self.probe_by_datagram(id).await;
-        self.next_view().await;
+        let answers_udp = self.answers_udp(id).await;
         let view = self.admin.view();
         let contact = contact_of(view.cluster.as_ref(), id);
         let now = self.clock.now().monotonic;
@@ -109,12 +114,47 @@ impl DaemonChecks {
             name: name.unwrap_or_else(|| id.to_string()),
             address,
             state: status.map_or(NodeState::Joining, |status| status.state),
-            answers_udp: is_recent(contact.last_acked_ping, now),
+            answers_udp,
             udp_arrives_here: is_recent(contact.last_datagram, now),
             report: result.map(|(_, report)| report),
             path,
             duplicates: self.find_duplicates(id, run_id, &contact, now).await,
         }
+    }
+
+    /// Whether a member has just answered a ping of the failure detector, or answers one now.
+    pub(super) async fn answers_udp(&self, id: NodeId) -> bool {
+        let view = self.admin.view();
+        // Two nodes behind NATs need no direct path: other members probe for them, and relay the mesh.
+        if is_behind_nat(&view.state, self.me) && is_behind_nat(&view.state, id) {
+            return view.unreachable_state(id).is_none();
+        }
+        self.has_contact(id, |contact| contact.last_acked_ping).await
+    }
+
+    /// Whether a time of the contact with a member is recent, if necessary after a probe.
+    async fn has_contact(
+        &self,
+        id: NodeId,
+        time_of: fn(LastContact) -> Option<MonotonicTime>,
+    ) -> bool {
+        let is_in_view = || {
+            let contact = contact_of(self.admin.view().cluster.as_ref(), id);
+            is_recent(time_of(contact), self.clock.now().monotonic)
+        };
+        if is_in_view() {
+            return true;
+        }
+        self.probe_by_datagram(id).await;
+        sleep(VIEW_DELAY).await;
+        is_in_view()
+    }
+
+    /// Whether datagrams with a member's identity have recently come from another address.
+    pub(super) fn may_have_duplicate(&self, id: NodeId) -> bool {
+        let contact = contact_of(self.admin.view().cluster.as_ref(), id);
+        let now = self.clock.now().monotonic;
+        contact.replay_sources.values().any(|last_heard| now - *last_heard <= REPLAY_AGE_MAX)
     }
 
     /// Makes this node's state machine probe a member by datagram. If its queue is full, the probe is skipped, and the
@@ -123,12 +163,7 @@ impl DaemonChecks {
         drop(timeout(DATAGRAM_TIMEOUT, self.events.send(Event::ProbeMembers(vec![id]))).await);
     }
 
-    /// Waits for the node's next view.
-    async fn next_view(&self) {
-        drop(timeout(VIEW_TIMEOUT, self.admin.next_view()).await);
-    }
-
-    fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+    pub(super) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let view = self.admin.view();
         let address = view.cluster.as_ref().and_then(|cluster| cluster.endpoints.get(&id).copied());
         let address = address.or_else(|| view.state.nodes().get(&id)?.address);
@@ -177,7 +212,7 @@ impl DaemonChecks {
     }
 
     /// The path to a member through the WireGuard mesh. `None` unless both are in it.
-    async fn mesh_path(&self, id: NodeId) -> Option<MeshPath> {
+    pub(super) async fn mesh_path(&self, id: NodeId) -> Option<MeshPath> {
         let mesh_controller = self.mesh.as_ref()?;
         let record = self.admin.view().state.nodes().get(&id).cloned()?;
         let peer_mesh = record.mesh.as_ref()?;
@@ -228,8 +263,7 @@ impl DaemonChecks {
         let asked_ms = self.clock.now().wall.0;
         self.probe_by_datagram(peer).await;
         sleep(DATAGRAM_TIMEOUT).await;
-        self.probe_by_datagram(peer).await;
-        self.next_view().await;
+        self.has_contact(peer, |contact| contact.last_datagram).await;
         let view = self.admin.view();
         let cluster = view.cluster.as_ref().ok_or("this node is not in a cluster")?;
         let now = self.clock.now();

@@ -33,15 +33,55 @@ struct ServerUse {
     is_used_here: bool,
 }
 
+/// What the runtime knows about volumes.
+#[derive(Clone, Default)]
+pub(super) struct RuntimeVolumes {
+    uses_mount_helpers: bool,
+    existing: Vec<VolumeInfo>,
+}
+
+impl RuntimeVolumes {
+    pub(super) async fn read(runtime: &dyn Runtime) -> Self {
+        let answers = async { tokio::try_join!(runtime.info(), runtime.volumes(None)) };
+        match timeout(RUNTIME_TIMEOUT, answers).await {
+            // Docker calls mount(2) itself. The other runtimes need a mount helper, such as mount.nfs(8).
+            Ok(Ok((info, existing))) => {
+                Self { uses_mount_helpers: info.name != "docker", existing }
+            }
+            // The check `runtime` reports a runtime that does not answer.
+            Ok(Err(_)) | Err(_) => Self::default(),
+        }
+    }
+}
+
+/// The facts about the servers of all deployed volumes.
 pub(super) async fn facts(runtime: &dyn Runtime, view: &NodeView) -> Vec<FileServerFacts> {
-    // The check `runtime` reports a runtime that does not answer.
-    let answers = async { tokio::try_join!(runtime.info(), runtime.volumes(None)) };
-    let (uses_mount_helpers, existing) = match timeout(RUNTIME_TIMEOUT, answers).await {
-        // Docker calls mount(2) itself. The other runtimes need a mount helper, such as mount.nfs(8).
-        Ok(Ok((info, existing))) => (info.name != "docker", existing),
-        Ok(Err(_)) | Err(_) => (false, Vec::new()),
-    };
-    let servers = stream::iter(deployed_servers(view, &existing));
+    let volumes = RuntimeVolumes::read(runtime).await;
+    probe_servers(deployed_servers(view, &volumes.existing), volumes.uses_mount_helpers).await
+}
+
+/// The facts about the servers that this node's containers use.
+pub(super) async fn facts_of_used_servers(
+    view: &NodeView,
+    volumes: &RuntimeVolumes,
+) -> Vec<FileServerFacts> {
+    let mut servers = deployed_servers(view, &volumes.existing);
+    servers.retain(|_, uses| uses.is_used_here);
+    probe_servers(servers, volumes.uses_mount_helpers).await
+}
+
+/// The names of the deployed volumes that have a server, or that may have one because they are external.
+pub(super) fn possibly_remote(view: &NodeView) -> BTreeSet<String> {
+    let volumes = view.projects.values().flat_map(|project| project.volumes.values());
+    let remote = volumes.filter(|volume| volume.external || server_of(volume, &[]).is_some());
+    remote.map(|volume| volume.name.clone()).collect()
+}
+
+async fn probe_servers(
+    servers: BTreeMap<FileServer, ServerUse>,
+    uses_mount_helpers: bool,
+) -> Vec<FileServerFacts> {
+    let servers = stream::iter(servers);
     let facts = servers.map(|(server, uses)| server_facts(server, uses, uses_mount_helpers));
     facts.buffered(PROBES_MAX).collect().await
 }

@@ -16,6 +16,7 @@ mod ingress;
 mod ingress_health;
 mod ip_families;
 mod port_conflicts;
+mod range;
 mod teardown;
 mod underlay;
 
@@ -47,7 +48,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::{Instant, Interval, MissedTickBehavior},
 };
-use tracing::{error, warn};
+use tracing::{debug, error, warn};
 
 use super::{
     config::{ClusterSettings, Config, IngressDriver, NetworkDriver},
@@ -56,7 +57,7 @@ use super::{
 use crate::{
     activity::Activity,
     cooldown::Cooldown,
-    host::{link_names::is_own_link, systemd},
+    host::{link_names::MESH, systemd},
     node_handle::NodeHandle,
 };
 use attachments::Attachments;
@@ -123,6 +124,7 @@ impl MeshController {
         cluster: ClusterId,
         key_epoch: Epoch,
         me: NodeId,
+        state: &ClusterState,
     ) -> Result<Option<Self>, MeshError> {
         let driver = match config.network.driver {
             NetworkDriver::Bridge => return Ok(None),
@@ -132,9 +134,7 @@ impl MeshController {
         };
         let plan = AddressLayout::new(cluster, config.network.overlay, config.network.node_prefix)?;
         let host = Arc::new(Namespace::current()?);
-        let routes =
-            host::routes(&host, is_own_link).await?.into_iter().filter(|route| !route.is_address);
-        plan.check_routes(routes.map(|route| route.destination))?;
+        range::check(&plan, state, me, &host).await?;
         let device = MeshDevice::open(driver, config, key_epoch, &host).await?;
         let forwarding = Forwarding::new(&config.run_dir);
         forwarding.enable().await?;
@@ -287,7 +287,9 @@ impl MeshController {
                 self.check_underlay(&view, &applied, &mut underlay, events).await;
                 applied.next_underlay_check =
                     Some(Instant::now() + tick::until_next(underlay.check_interval()));
-                if underlay.has_lost_device() {
+                self.restore_forwarding().await;
+                // A sysctl for all links changes the mesh's device, too. The next resync finds any other change.
+                if underlay.has_lost_device() || host::has_lost_sysctls(MESH) {
                     (applied.mesh, applied.inputs) = (None, None);
                 }
             }
@@ -316,6 +318,15 @@ impl MeshController {
                     self.0.programs.lock().await.remove_ended_flows();
                 }
             }
+        }
+    }
+
+    /// Enables IP forwarding if another program has disabled it. The status reports it if that fails.
+    async fn restore_forwarding(&self) {
+        match self.0.forwarding.restore().await {
+            Ok(true) => warn!("IP forwarding was disabled; enabled it again"),
+            Ok(false) => {}
+            Err(error) => debug!(%error, "can't enable IP forwarding again"),
         }
     }
 

@@ -12,7 +12,7 @@ use std::{
 
 use nix::ifaddrs::getifaddrs;
 
-use super::{FirewallError, run};
+use super::{FirewallError, commit};
 use crate::host;
 
 /// Deletes the table. Creating it first avoids an error if it does not exist.
@@ -52,13 +52,23 @@ impl Forwarding {
     /// Enables forwarding. The table is in place before the first packet is forwarded.
     pub async fn enable(&self) -> Result<(), ForwardingError> {
         for (family, setting) in FAMILIES {
-            if fs::read_to_string(setting).is_ok_and(|value| value.trim() == "0") {
+            if is_off(setting) {
                 fs::create_dir_all(&self.run_dir)?;
                 fs::write(self.record(family), "")?;
             }
         }
         self.restrict().await?;
         Ok(host::enable_forwarding()?)
+    }
+
+    /// Enables forwarding again if another program has disabled it. Returns whether it did.
+    #[doc(hidden)]
+    pub async fn restore(&self) -> Result<bool, ForwardingError> {
+        if !FAMILIES.iter().any(|(_, setting)| is_off(setting)) {
+            return Ok(false);
+        }
+        self.enable().await?;
+        Ok(true)
     }
 
     /// Sets the table, if it is needed. Another program may have removed it.
@@ -95,6 +105,10 @@ impl Forwarding {
     }
 }
 
+fn is_off(setting: &str) -> bool {
+    fs::read_to_string(setting).is_ok_and(|value| value.trim() == "0")
+}
+
 /// Whether the bridge of a runtime has an address of a family, other than a link-local one.
 fn is_used_by_runtime(family: &str) -> bool {
     let interfaces = getifaddrs().into_iter().flatten();
@@ -123,5 +137,5 @@ async fn set_table(families: &[&str]) -> Result<(), FirewallError> {
         families.join(", ")
     );
     let table = if families.is_empty() { "" } else { &table };
-    run("nft", &["-f", "-"], &format!("{DELETE_TABLE}{table}")).await.map(drop)
+    commit(&format!("{DELETE_TABLE}{table}")).await
 }

@@ -11,7 +11,12 @@ mod presence;
 mod rules;
 mod table;
 
-use std::{process::Stdio, time::Duration};
+use std::{
+    fs, io,
+    process::Stdio,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
@@ -24,6 +29,9 @@ pub use table::Table;
 
 /// The longest wait for a program: `nft` may wait for another process that changes tables, and `firewall-cmd` for its daemon.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of transactions that this process has committed.
+static OWN_TRANSACTIONS: AtomicU32 = AtomicU32::new(0);
 
 /// Why a firewall program failed.
 #[derive(Debug, thiserror::Error)]
@@ -56,14 +64,14 @@ pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
 #[doc(hidden)]
 pub async fn load(table: &Table, current: Option<&Table>) -> Result<(), FirewallError> {
     if let Some(update) = current.and_then(|current| table.update_from(current)) {
-        match run("nft", &["-f", "-"], &update).await {
-            Ok(_) => return Ok(()),
+        match commit(&update).await {
+            Ok(()) => return Ok(()),
             Err(error) => {
                 tracing::debug!(%error, "can't update the firewall's table; replacing it")
             }
         }
     }
-    run("nft", &["-f", "-"], &table.replacement()).await.map(drop)
+    commit(&table.replacement()).await
 }
 
 /// Removes this node's table, if it exists.
@@ -71,7 +79,20 @@ pub async fn remove() -> Result<(), FirewallError> {
     if matches!(table_exists(), Ok(false)) {
         return Ok(());
     }
-    run("nft", &["-f", "-"], table::DELETION).await.map(drop)
+    commit(table::DELETION).await
+}
+
+/// Runs a script of nft(8) as one transaction.
+async fn commit(script: &str) -> Result<(), FirewallError> {
+    run("nft", &["-f", "-"], script).await?;
+    OWN_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);
+    Ok(())
+}
+
+/// A number that changes when another program changes a table of nftables.
+#[doc(hidden)]
+pub fn foreign_generation() -> io::Result<u32> {
+    Ok(generation()?.wrapping_sub(OWN_TRANSACTIONS.load(Ordering::Relaxed)))
 }
 
 /// All tables of nftables as JSON (libnftables-json(5)).
@@ -79,10 +100,15 @@ pub async fn ruleset() -> Result<String, FirewallError> {
     run("nft", &["--json", "list", "ruleset"], "").await
 }
 
-/// The rules of iptables-legacy, by family; none if the program is not installed.
+/// The rules of iptables-legacy, by family; none if the program is not installed or not in use.
 pub async fn legacy_rules() -> Result<Vec<(&'static str, String)>, FirewallError> {
     let mut families = vec![];
     for (program, family) in [("iptables-legacy", "ip"), ("ip6tables-legacy", "ip6")] {
+        // The program would create the table.
+        let tables = fs::read_to_string(format!("/proc/thread-self/net/{family}_tables_names"));
+        if !tables.is_ok_and(|tables| tables.lines().any(|table| table == "filter")) {
+            continue;
+        }
         match run(program, &["-S"], "").await {
             Ok(rules) => families.push((family, rules)),
             Err(FirewallError::Program { .. }) => {}

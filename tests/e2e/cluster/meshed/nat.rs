@@ -163,6 +163,9 @@ fn nodes_behind_address_dependent_nat_are_connected_by_a_relay() {
     nodes.wait_until("c reaches b through a", || {
         mesh_status(&nodes, "c", "c")["relayed"]["b"] == "a"
     });
+    nodes.wait_until("the doctor of b accepts the relayed path", || {
+        nodes.fizz("b", &["doctor"]).output().unwrap().status.success()
+    });
     // Commands are relayed as well.
     let containers = nodes.run_json("b", &["-p", "nat", "ps", "web"]);
     let container = containers
