@@ -10,6 +10,7 @@ use fizz_reconcile::{self as reconcile, SharedNamespaces};
 use super::{
     ContainerAgent,
     local_container::{LocalContainer, NetworkConnection},
+    missing_containers::is_meant_to_complete,
 };
 use crate::store::Store;
 
@@ -23,8 +24,9 @@ impl ContainerAgent {
         container: &ContainerRecord,
     ) -> SharedNamespaces {
         let service = &container.service;
-        // A container that has ended needs no namespaces until it is to run again. Replacing it would run it.
+        // A run that is over needs no namespaces until it is to be repeated. Replacing its container would repeat it.
         if !local_container.namespace_owners.is_empty()
+            && (container.has_completed() || is_meant_to_complete(store, container))
             && let Some(record) = store.state.services().get(service)
             && let Some(spec) = store.projects.spec_of(service)
             && !reconcile::runs_or_will_run(container, record, spec)

@@ -74,7 +74,7 @@ fn keeps_result(store: &Store, container: &ContainerRecord, now: Now) -> bool {
 }
 
 /// Whether a container is a run of a job, or of a service that another one waits for to complete.
-fn is_meant_to_complete(store: &Store, container: &ContainerRecord) -> bool {
+pub(super) fn is_meant_to_complete(store: &Store, container: &ContainerRecord) -> bool {
     store.projects.is_job_container(container)
         || (container.one_off.is_none()
             && store.projects.is_awaited_to_complete(&container.service))
