@@ -70,10 +70,10 @@ class Truth:
         if not self.reports_problem(unless):
             raise Violation(3, f"{cause}, and `fizz status` has no problem after {REPORT_SECONDS} s")
 
-    def expect_full_disk(self, cause: str) -> None:
-        is_reported = lambda: any(problem["kind"] == "disk_full" for problem in self.problems())
+    def expect_kind(self, kind: str, cause: str) -> None:
+        is_reported = lambda: any(problem["kind"] == kind for problem in self.problems())
         if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
-            raise Violation(3, f"{cause}, and `fizz status` names no full disk after {REPORT_SECONDS} s")
+            raise Violation(3, f"{cause}, and `fizz status` has no problem of the kind {kind} after {REPORT_SECONDS} s")
 
     def expect_status_like_doctor(self, node: str) -> None:
         """What `fizz doctor` calls an error is either repaired, or a problem in the status."""

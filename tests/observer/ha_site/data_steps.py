@@ -47,12 +47,13 @@ def delete_files(site: Site) -> None:
 
 @step(1.5, on="site", replicas=("1", "2"))
 def scale_members(site: Site, replicas: str) -> None:
-    """A single member can't commit, as the recipe waits for a standby. Rule 3 then holds the status to that."""
+    """A single member can't commit, as the recipe waits for a standby. The status must blame the database, not only the route."""
     site.plan_outage()
     with site.exposed():
         scale(site, "db", int(replicas))
     now = time.time()
-    site.judge.wait(lambda: site.customer.is_served(now), OUTAGE_SECONDS + STOP_SECONDS)
+    if not site.judge.wait(lambda: site.customer.is_served(now), stretched(OUTAGE_SECONDS)):
+        site.truth.expect_kind("no_primary", f"no commit succeeds with {replicas} of {MEMBERS} members")
     scale(site, "db", MEMBERS)
 
 

@@ -3,7 +3,7 @@
 import time
 
 from application import DATA_PATH
-from command_line import Refused
+from command_line import Refused, hinted_commands
 from installation import Installation
 from judge import Violation
 from shop import Shop
@@ -36,10 +36,20 @@ def rollback_with_data(shop: Installation, migration: str) -> None:
     shop.take_orders()
     shop.plan_outage()
     with shop.exposed(), shop.ledger.returning_to(before_update):
-        shop.fizz.must("rollback", "--with-data", "--yes")
+        undo_last_update(shop)
     shop.expect_version()
     if not shop.has_fault and any(run.version == number for run in shop.once.runs()):
         raise Violation(5, f"`fizz rollback --with-data` succeeded, but the data has the migration of version {number}")
+
+
+def undo_last_update(shop: Installation) -> None:
+    """If something was broken at that update, Fizz has the operator name the version."""
+    result = shop.fizz.attempt("rollback", "--with-data", "--yes")
+    if result.status == 0:
+        return
+    if "To return to it anyway" not in result.stderr:
+        raise Refused(str(result))
+    shop.fizz.must(*next(words for words in hinted_commands(result.stderr) if words[0] == "rollback"), "--yes")
 
 
 def try_update(shop: Installation, migration: str) -> int:

@@ -104,8 +104,8 @@ def full_disk(shop: Installation, node: str) -> None:
 def scale_on_full_disk(shop: Installation, node: str) -> None:
     name = shop.nodes[node]
     with filled_disk(shop, name):
-        shop.truth.expect_full_disk(f"the disk of {name} is full")
-        shop.fizz.attempt("scale", f"web={MANY_WEBS}", seconds=stretched(RECOVERY_SECONDS))
+        shop.truth.expect_kind("disk_full", f"the disk of {name} is full")
+        shop.fizz.must("scale", f"web={MANY_WEBS}", node=shop.fizz.living_node(but=name))
         is_scaled = lambda: len(shop.servers.of_kind("web")) == MANY_WEBS
         if not shop.has_fault and not shop.judge.wait(is_scaled, stretched(RECOVERY_SECONDS)):
             raise Violation(5, f"two nodes have room, but not {MANY_WEBS} replicas of web run; {shop.status()}")
@@ -130,7 +130,7 @@ def full_data_disk(shop: Installation, node: str) -> None:
     try:
         shop.fizz.must("-f", "uploads.yaml", "up", "--wait", node=name)
         shop.lab.act_on(name, "sh", "-c", f"! cat /dev/zero >{disk}/files/filler")
-        shop.truth.expect_full_disk(f"the disk of a service's bind mount on {name} is full")
+        shop.truth.expect_kind("disk_full", f"the disk of a service's bind mount on {name} is full")
     finally:
         shop.lab.act_on(name, "rm", "-f", f"{disk}/files/filler")
         shop.insist(lambda: shop.fizz.must("-f", "uploads.yaml", "down", "--volumes"))
