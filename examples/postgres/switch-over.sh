@@ -7,6 +7,8 @@ api=http://127.0.0.1:8008
 for _ in $(seq 15); do
     curl -fs -o /dev/null "$api/primary" || exit 0
     curl -fsS -u "patroni:$(cat /run/secrets/password)" -d "{\"leader\": \"$(hostname)\"}" "$api/switchover" && exit 0
+    # No switchover is possible without etcd, which stops too when the database is restored.
+    curl -fs -m 10 -o /dev/null "$api/cluster" || exit 0
     sleep 1
 done
 

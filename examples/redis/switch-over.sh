@@ -5,9 +5,10 @@ set -eu
 . /common.sh
 is_primary || exit 0
 
-# The hook has failed only if a replica could have taken over. There is none if all members stop.
+# The hook has failed only if a replica could have taken over. None can if all members stop, or the Sentinels do.
 give_up() {
     has_replica || exit 0
+    [ -n "$(agreed_primary)" ] || exit 0
     echo "$1" >&2
     exit 1
 }
