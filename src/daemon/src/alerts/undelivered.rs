@@ -119,6 +119,13 @@ mod tests {
         "kind":"service_down","severity":"critical","subject":"shop/web","title":"t","cause":"c","hint":"h","since_ms":2,
         "firing":true},"due_ms":3,"previous_ms":null,"is_own":false}]}]}"#;
 
+    #[test]
+    fn the_file_of_the_released_0_5_is_read() {
+        let data_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/0.5");
+        let ops = ("ops".parse().unwrap(), WallTime(1_798_861_183_869));
+        assert_eq!(UndeliveredAlerts::open(&data_dir).of(&ops).len(), 3);
+    }
+
     #[tokio::test]
     async fn the_alerts_of_a_channel_stay_until_they_are_replaced() {
         let scratch = Scratch::new();

@@ -109,6 +109,12 @@ mod tests {
     }
 
     #[test]
+    fn the_file_of_the_released_0_5_is_read() {
+        let data_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/0.5");
+        assert!(KnownDirectories::open(&data_dir).get("/tmp/l5/files").is_some());
+    }
+
+    #[test]
     fn a_file_that_is_damaged_or_newer_has_no_known_directory() {
         let data_dir = tempfile::tempdir().unwrap();
         for content in [&VERSION_1[..40], &VERSION_1.replace(r#""version":1"#, r#""version":2"#)] {

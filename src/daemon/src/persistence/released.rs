@@ -9,7 +9,9 @@ use fizz_cluster::{
         SyncRequest, SyncResponse, SyncStep,
     },
     secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
-    state::{ApplyOutcome, ClusterState, EncodingVersion, SecretPath, WriterId, decode_write},
+    state::{
+        ApplyOutcome, ClusterState, EncodingVersion, NoticeKind, SecretPath, WriterId, decode_write,
+    },
 };
 use fizz_history::{History, SIZE_MIN, Selection};
 use fizz_model::{ProjectName, SecretScope, WallTime};
@@ -168,8 +170,8 @@ fn a_data_directory_of_0_2_opens_with_the_records_of_encoding_versions_3_to_6() 
 }
 
 #[test]
-fn the_backups_of_0_2_and_0_3_are_read_without_loss() {
-    for file in ["0.2/backup.json", "0.3/backup.json"] {
+fn the_backups_of_earlier_releases_are_read_without_loss() {
+    for file in ["0.2/backup.json", "0.3/backup.json", "0.5/backup.json"] {
         let saved = released_file(file);
         let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
         assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap(), "{file}");
@@ -217,4 +219,55 @@ async fn the_history_of_0_3_keeps_its_events_and_its_audit_trail() {
     assert!(events.iter().any(|event| event.project.as_deref() == Some("shop")));
     assert!(!history.audit(all(), usize::MAX).await.unwrap().items.is_empty());
     assert_eq!(history.problem(), None);
+}
+
+#[test]
+fn a_data_directory_of_0_5_opens_with_the_records_of_encoding_versions_11_to_14() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.5");
+    assert_eq!(state.encoding_version(), EncodingVersion(14));
+    let counts = [
+        ("notices", state.notices().iter().count()),
+        ("standby", state.standby_records().iter().count()),
+        ("snapshots", state.snapshots().iter().count()),
+        ("reverts", state.reverts().iter().count()),
+        ("bindings", state.bindings().iter().count()),
+        ("turns", state.turns().iter().count()),
+        ("replicas", state.replica_requests().iter().count()),
+        ("floating addresses", state.floating_addresses().iter().count()),
+        ("claims", state.claims().iter().count()),
+        ("DNS providers", state.dns_providers().iter().count()),
+        ("DNS statuses", state.dns_statuses().iter().count()),
+        ("reboots", state.reboot().iter().count()),
+        ("node reboots", state.node_reboots().iter().count()),
+        ("sources", state.sources().iter().count()),
+        ("source statuses", state.source_statuses().iter().count()),
+        ("repositories", state.repositories().iter().count()),
+        ("polls", state.polls().iter().count()),
+        ("failed rollouts", state.failed_rollouts().iter().count()),
+        ("image checks", state.image_checks().iter().count()),
+    ];
+    assert!(counts.iter().all(|(_, count)| *count > 0), "{counts:?}");
+}
+
+#[test]
+fn the_records_of_0_5_keep_their_meaning() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.5");
+    let me = identity::load_or_create_identity(&scratch.0).unwrap().id();
+    let primaries = state.containers().filter(|container| container.is_primary());
+    assert_eq!(Vec::from_iter(primaries.map(|it| it.name.to_string())), ["shop-db-1"]);
+
+    let (_, notice) = state.notices().iter().next().unwrap();
+    assert_eq!(notice.data, "shop_data");
+    assert!(matches!(&notice.kind, NoticeKind::StartedEmpty { target, .. } if target == "/data"));
+
+    let data = state.data("shop_data", me).unwrap();
+    assert!(data.is_needed());
+    assert!(data.backup.last_success.is_some());
+
+    assert!(state.floating_addresses().get(&"10.99.2.50".parse().unwrap()).is_some());
+    let source = state.sources().get(&"blog".parse().unwrap()).unwrap();
+    let (url, _) = source.git.as_ref().unwrap();
+    assert!(state.repositories().get(url).is_some());
 }
