@@ -33,7 +33,7 @@ pub struct Condition {
 /// What a node knows about itself, beyond its view.
 #[derive(Clone, Debug, Default)]
 pub struct LocalFacts {
-    /// The file systems to which the daemon and the runtime write.
+    /// The file systems to which the daemon, the runtime and services write.
     pub disks: Vec<FileSystem>,
     /// What is wrong with the history, and what to do about it.
     pub history_problem: Option<(String, String)>,

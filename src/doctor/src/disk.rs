@@ -1,4 +1,4 @@
-//! Full disks: the free bytes and inodes of the file systems to which the daemon and the runtime write.
+//! Full disks: the free bytes and inodes of the file systems to which the daemon, the runtime and services write.
 
 use super::{Check, FactResult, Finding};
 
@@ -15,7 +15,10 @@ const WARNING_PERMILLE: u64 = 100;
 const FAILURE_INODES_PERMILLE: u64 = 10;
 const WARNING_INODES_PERMILLE: u64 = 50;
 
-/// A file system to which the daemon or the runtime writes.
+/// A file system that was full has recovered once it has this many times the limits of a failure.
+const RECOVERY_FACTOR: u64 = 2;
+
+/// A file system to which the daemon, the runtime or a service writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSystem {
     /// What is stored there, such as `the daemon's data`.
@@ -60,6 +63,28 @@ fn is_low((free, total): (u64, u64), free_min: u64, permille: u64) -> bool {
 }
 
 impl FileSystem {
+    /// The `contents` of a file system that only services write to.
+    #[doc(hidden)]
+    pub const SERVICE_DATA: &'static str = "a service's data";
+
+    /// Whether only services write to it, and neither the daemon nor the runtime.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_only_service_data(&self) -> bool {
+        self.contents == Self::SERVICE_DATA
+    }
+
+    /// Whether it is full or read-only. One that `was_full` needs a margin, so that the answer does not alternate while
+    /// its free space is near the limit.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_full(&self, was_full: bool) -> bool {
+        let factor = if was_full { RECOVERY_FACTOR } else { 1 };
+        self.is_read_only
+            || is_low(self.bytes, factor * FAILURE_BYTES, factor * FAILURE_PERMILLE)
+            || is_low(self.inodes, u64::MAX, factor * FAILURE_INODES_PERMILLE)
+    }
+
     /// Its problem, if it has one.
     #[must_use]
     pub fn problem(&self) -> Option<Finding> {
@@ -107,6 +132,9 @@ fn finding(file_system: &FileSystem) -> Option<Finding> {
     } else {
         return None;
     };
+    if file_system.has_only_service_data() {
+        return Some(finding.why("without free space, the service can't write its data"));
+    }
     Some(finding.why("without free space, the node can't save changes, pull images or start containers: it refuses changes or stops"))
 }
 
@@ -115,6 +143,9 @@ fn add_space_cures(finding: Finding, file_system: &FileSystem) -> Finding {
         "find what uses the space: `du -xh --max-depth=2 {} | sort -h | tail`",
         file_system.path
     ));
+    if file_system.has_only_service_data() {
+        return add_move_cure(finding, file_system);
+    }
     add_move_cure(
         finding.fix(
             "remove unused images and logs: `docker system prune` or `podman system prune`, `journalctl --vacuum-size=200M`",
@@ -186,6 +217,29 @@ mod tests {
                 severity,
                 "{free}"
             );
+        }
+    }
+
+    #[test]
+    fn a_disk_that_was_full_needs_a_margin_to_recover() {
+        let disk = |free_bytes, free_inodes| FileSystem {
+            contents: "images and containers",
+            path: "/var/lib/docker".to_owned(),
+            setting: None,
+            bytes: (free_bytes, 100 << 30),
+            inodes: (free_inodes, 1000),
+            is_read_only: false,
+        };
+        for (disk, becomes_full, stays_full) in [
+            (disk(FAILURE_BYTES - 1, 500), true, true),
+            (disk(FAILURE_BYTES, 500), false, true),
+            (disk(2 * FAILURE_BYTES, 500), false, false),
+            (disk(1 << 30, 9), true, true),
+            (disk(1 << 30, 10), false, true),
+            (disk(1 << 30, 20), false, false),
+        ] {
+            assert_eq!(disk.is_full(false), becomes_full, "{disk:?}");
+            assert_eq!(disk.is_full(true), stays_full, "{disk:?}");
         }
     }
 

@@ -13,6 +13,7 @@ const DEVICE: &str = "device/";
 const GENERIC: &str = "generic/";
 const TAKEN_NAME: &str = "taken/name/";
 const TAKEN_PORT: &str = "taken/port/";
+const FULL_DISK: &str = "disk/full";
 
 /// One of the strings that a node advertises, without the prefix that says its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub enum LocalResource<'a> {
     TakenName(&'a str),
     /// A host port that another program uses: `PROTOCOL/PORT/ADDRESS/OWNER`.
     TakenPort(&'a str),
+    /// A disk of the daemon or of the runtime is full or read-only.
+    FullDisk,
 }
 
 impl<'a> LocalResource<'a> {
@@ -43,6 +46,7 @@ impl<'a> LocalResource<'a> {
             .or_else(|| text.strip_prefix(GENERIC).map(Self::Generic))
             .or_else(|| text.strip_prefix(TAKEN_NAME).map(Self::TakenName))
             .or_else(|| text.strip_prefix(TAKEN_PORT).map(Self::TakenPort))
+            .or_else(|| (text == FULL_DISK).then_some(Self::FullDisk))
             .unwrap_or(Self::Volume(text))
     }
 
@@ -63,6 +67,7 @@ impl fmt::Display for LocalResource<'_> {
             Self::Generic(text) => write!(f, "{GENERIC}{text}"),
             Self::TakenName(text) => write!(f, "{TAKEN_NAME}{text}"),
             Self::TakenPort(text) => write!(f, "{TAKEN_PORT}{text}"),
+            Self::FullDisk => f.write_str(FULL_DISK),
         }
     }
 }
@@ -127,6 +132,7 @@ mod tests {
             ("generic/licence=3", LocalResource::Generic("licence=3")),
             ("taken/name/web", LocalResource::TakenName("web")),
             ("taken/port/udp/53/*/a", LocalResource::TakenPort("udp/53/*/a")),
+            ("disk/full", LocalResource::FullDisk),
         ] {
             assert_eq!(LocalResource::parse(text), resource);
             assert_eq!(resource.to_string(), text);

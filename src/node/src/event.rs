@@ -35,6 +35,8 @@ pub enum Event {
     NodeInventory(NodeInventory),
     /// What the daemon has found at the volumes and paths with this node's data.
     DataReported(Box<DataReport>),
+    /// Whether a disk of the daemon or of the runtime is full or read-only.
+    DiskFull(bool),
     /// The runtime does not answer, for this reason.
     RuntimeLost(Arc<str>),
     /// The current state of one container in the runtime.
@@ -44,6 +46,8 @@ pub enum Event {
     /// The operation on a container has ended, with its result. The observation is of the container afterwards, if the
     /// runtime answered.
     OperationFinished(ContainerId, Result<(), Failure>, Option<Observation>),
+    /// A `pre_stop` hook of a container that still runs has failed. The reason has no values of secrets.
+    PreStopFailed(ContainerId, Arc<str>),
     /// The removal of a project's networks, volumes and images has ended.
     TornDown(ProjectName, Result<(), Failure>),
     /// The result of a health check; `None` if the check could not be run.
@@ -89,6 +93,8 @@ impl Event {
             | Self::ContainersListed(..)
             | Self::NodeInventory(_)
             | Self::DataReported(_)
+            | Self::DiskFull(_)
+            | Self::PreStopFailed(..)
             | Self::RuntimeLost(_)
             | Self::ContainerObserved(..)
             | Self::OperationProgressed(..)

@@ -17,6 +17,7 @@ mod dispatch;
 pub mod dns;
 mod effect;
 mod event;
+mod failed_hooks;
 mod federation;
 #[doc(hidden)]
 pub mod floating;
@@ -76,7 +77,10 @@ pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, 
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
-pub use groups::status::{GroupStatus, GroupWait, SharedFate};
+pub use groups::{
+    status::{GroupStatus, GroupWait, SharedFate},
+    volume::GroupVolume,
+};
 pub use host::{
     advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
@@ -263,6 +267,8 @@ impl Node {
                 let runs_until = |container| agent.runs_until(container, now);
                 data::report::data_reported(store, *report, runs_until, now);
             }
+            Event::DiskFull(is_full) => store.host.has_full_disk = is_full,
+            Event::PreStopFailed(id, reason) => failed_hooks::report(store, id, &reason, now),
             Event::RuntimeLost(reason) => agent.runtime_lost(store, reason, now),
             Event::ContainerObserved(container, observation) => {
                 agent.container_observed(store, container, observation, now)
@@ -296,6 +302,7 @@ impl Node {
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
         groups::remove_obsolete_records(store, now);
+        failed_hooks::remove_obsolete_notices(store, now);
         groups::lost_members::replace_lost_members(store, now);
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);

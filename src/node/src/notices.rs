@@ -1,9 +1,10 @@
-//! Raises and acknowledges notices: things that happened to data, which stay in `fizz status` until `fizz alert ack`.
+//! Raises and acknowledges notices: things that happened to data or to a service, which stay in `fizz status` until
+//! `fizz alert ack`.
 
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    Change, ClusterState, EncodingVersion, Feature, NoticeKind, NoticeRecord,
+    BackupNotice, Change, ClusterState, EncodingVersion, Feature, NoticeKind, NoticeRecord,
 };
 use fizz_model::{Millis, WallTime};
 
@@ -11,6 +12,12 @@ use crate::{Now, RecordRequest, Refusal, store::Store};
 
 const NOTICES: Feature =
     Feature { name: "notices", encoding_version: EncodingVersion(11), first_release: "0.4" };
+
+const BACKUP_NOTICES: Feature = Feature {
+    name: "notices about backups",
+    encoding_version: EncodingVersion(15),
+    first_release: "0.6",
+};
 
 /// At this number, acknowledged notices are forgotten early. If there are none, no further notice is raised.
 const NOTICES_MAX: usize = 1024;
@@ -22,6 +29,14 @@ fn id_of(notice: &NoticeRecord) -> String {
     let topic = match &notice.kind {
         NoticeKind::WritesLost { copy, .. } => format!("writes after {}", copy.0),
         NoticeKind::StartedEmpty { service, .. } => format!("{service} empty at {}", notice.at.0),
+        NoticeKind::HookFailed { service, .. } => {
+            return format!("{}/{service} hook at {}", notice.project, notice.at.0);
+        }
+        NoticeKind::Backups(BackupNotice::RestoreFailed { .. }) => {
+            format!("restore on {}", notice.node)
+        }
+        NoticeKind::Backups(BackupNotice::Damaged { .. }) => "repository damaged".to_owned(),
+        NoticeKind::Backups(BackupNotice::Repaired { .. }) => "repository repaired".to_owned(),
     };
     format!("volume:{} {topic}", notice.data)
 }
@@ -62,6 +77,29 @@ impl RecordRequest {
         let change = Change::Notice(id, Some(Arc::new(acknowledged)));
         Self { change, feature: NOTICES, check: check_acknowledgement }
     }
+
+    /// Raises a notice about backups. It replaces the previous one of its kind about the same data.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn raise_backup_notice(notice: NoticeRecord) -> Self {
+        let change = Change::Notice(id_of(&notice), Some(Arc::new(notice)));
+        Self { change, feature: BACKUP_NOTICES, check: check_room }
+    }
+
+    /// Removes the notice with this id, as what it reports has been put right.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn end_notice(id: String) -> Self {
+        Self { change: Change::Notice(id, None), feature: NOTICES, check: |_, _, _| Ok(()) }
+    }
+}
+
+fn check_room(state: &ClusterState, _: &Change, _: WallTime) -> Result<(), Refusal> {
+    let open = state.notices().iter().filter(|(_, notice)| !notice.is_acknowledged);
+    if open.count() >= NOTICES_MAX {
+        return Err(Refusal::Conflict("too many notices are not acknowledged".to_owned()));
+    }
+    Ok(())
 }
 
 fn check_acknowledgement(

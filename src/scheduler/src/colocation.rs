@@ -8,7 +8,7 @@ use super::{
     bindings::BoundData,
     hash::{Score, service_seed, slot_seed},
     node_capacity::PlacementContext,
-    node_info::Schedulability,
+    node_info::{Disk, Schedulability},
     rejection::Rejection,
     request::{ExistingContainer, PlacementReason},
 };
@@ -48,21 +48,54 @@ impl<'s, 'a> Colocation<'s, 'a> {
 
     /// The position of the chosen node, and the reason.
     pub(super) fn node(&self) -> Option<(usize, PlacementReason)> {
-        let requested = self.target_node().map(|index| (index, PlacementReason::Requested));
-        let kept = || {
-            self.current_node(Schedulability::keeps_containers, true)
-                .map(|index| (index, PlacementReason::Kept))
+        if let Some(index) = self.target_node() {
+            return Some((index, PlacementReason::Requested));
+        }
+        if let Some(index) = self.kept_node() {
+            return Some((index, PlacementReason::Kept));
+        }
+        self.chosen_node(Disk::HasSpace)
+            .or_else(|| Some((self.stranded_node()?, PlacementReason::Stranded)))
+            .or_else(|| self.chosen_node(Disk::Full))
+    }
+
+    /// The node that has the services, if they may stay there.
+    fn kept_node(&self) -> Option<usize> {
+        let may_keep = |index| {
+            self.schedulability(index).keeps_containers() && !self.should_leave_full_disk(index)
         };
-        let chosen = || {
-            let best = if self.awaits_initial_data_node() { None } else { self.best_node() };
-            best.map(|index| (index, PlacementReason::Chosen))
+        self.current_node(may_keep, true)
+    }
+
+    /// The node that has the services, although they should leave it.
+    fn stranded_node(&self) -> Option<usize> {
+        let is_draining = |index| self.schedulability(index) == Schedulability::Draining;
+        let is_full = |index| {
+            self.schedulability(index).keeps_containers() && self.context.disk(index) == Disk::Full
         };
-        let kept_on_draining_node = || {
-            let is_draining =
-                |schedulability: Schedulability| schedulability == Schedulability::Draining;
-            self.current_node(is_draining, false).map(|index| (index, PlacementReason::Stranded))
-        };
-        requested.or_else(kept).or_else(chosen).or_else(kept_on_draining_node)
+        self.current_node(is_draining, false).or_else(|| self.current_node(is_full, true))
+    }
+
+    fn chosen_node(&self, disk: Disk) -> Option<(usize, PlacementReason)> {
+        if self.awaits_initial_data_node() {
+            return None;
+        }
+        Some((self.best_node(disk)?, PlacementReason::Chosen))
+    }
+
+    fn schedulability(&self, index: usize) -> Schedulability {
+        self.context.node_table.entries()[index].node_info.schedulability
+    }
+
+    /// Whether a node's disk is full, and neither a container nor a target node keeps any of the services there.
+    fn should_leave_full_disk(&self, index: usize) -> bool {
+        let id = self.context.node_table.entries()[index].node_info.id;
+        self.context.disk(index) == Disk::Full
+            && self.context.requests.iter().all(|request| {
+                let mut containers = request.containers.iter().filter(|it| it.node == id);
+                containers.all(|it| self.context.should_leave_full_disk(request, it, index))
+                    && !request.target_nodes.values().any(|node| *node == id)
+            })
     }
 
     /// Whether the volume of any service is to be created on a node that is unreachable now.
@@ -80,17 +113,13 @@ impl<'s, 'a> Colocation<'s, 'a> {
         let index = indices.find(|index| {
             self.is_eligible(*index) && self.fitting_slots(*index).unplaced.is_empty()
         })?;
-        (self.current_node(Schedulability::keeps_containers, true) != Some(index)).then_some(index)
+        (self.kept_node() != Some(index)).then_some(index)
     }
 
     /// The node that has most of the slots. Of several such nodes, it is the one with the newest container; if the
     /// services have local data, the one with the oldest. `checks_data`: whether a container that has not been started
     /// yet counts only on a node with the services' volumes and bind-mounted data.
-    fn current_node(
-        &self,
-        may_keep: impl Fn(Schedulability) -> bool,
-        checks_data: bool,
-    ) -> Option<usize> {
+    fn current_node(&self, may_keep: impl Fn(usize) -> bool, checks_data: bool) -> Option<usize> {
         /// The number of slots on a node, and the precedence of its best container.
         type NodeRank = (u32, (u64, Reverse<ContainerId>));
         let has_local_data =
@@ -102,14 +131,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
                 let kept = group.iter().find_map(|container| {
                     let index = *checked_nodes.entry(container.node).or_insert_with(|| {
                         let index = self.context.node_table.index(container.node)?;
-                        let schedulability =
-                            self.context.node_table.entries()[index].node_info.schedulability;
                         let is_suitable = self.meets_constraints(index)
                             && self.has_bound_data(index)
                             && !self.lacks_image(index)
                             && !self.lacks_devices(index)
                             && !self.has_external_conflict(index);
-                        (may_keep(schedulability) && is_suitable).then_some(index)
+                        (may_keep(index) && is_suitable).then_some(index)
                     });
                     let is_counted = !checks_data || container.is_created();
                     index
@@ -126,12 +153,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
     }
 
     /// The node with the highest rendezvous-hash score where all slots fit. If there is none, the node where most slots
-    /// fit. Nodes with fewer members of the services' groups come first.
-    fn best_node(&self) -> Option<usize> {
+    /// fit. Nodes with fewer members of the services' groups come first. Only nodes with such a disk are considered.
+    fn best_node(&self, disk: Disk) -> Option<usize> {
         let seed = slot_seed(service_seed(self.context.requests.first()?.service), Slot(0));
         let entries = self.context.node_table.entries();
         let mut nodes: Vec<(Score, usize)> = (0..entries.len())
-            .filter(|index| self.is_eligible(*index))
+            .filter(|index| self.is_candidate(*index, disk))
             .map(|index| (Score::new(seed, entries[index].seed, entries[index].weight), index))
             .collect();
         nodes.sort_unstable_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1)));
@@ -226,8 +253,13 @@ impl<'s, 'a> Colocation<'s, 'a> {
             })
     }
 
+    /// Whether a node is eligible, and has such a disk.
+    pub(super) fn is_candidate(&self, index: usize, disk: Disk) -> bool {
+        self.context.disk(index) == disk && self.is_eligible(index)
+    }
+
     /// Whether a node accepts new containers, meets the services' rules, and has their images and data.
-    pub(super) fn is_eligible(&self, index: usize) -> bool {
+    fn is_eligible(&self, index: usize) -> bool {
         let has_images_and_data = || {
             self.context
                 .requests

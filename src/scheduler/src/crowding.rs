@@ -3,7 +3,7 @@
 use fizz_model::NodeId;
 
 use super::{
-    node_info::{NodeTable, Schedulability},
+    node_info::{Disk, NodeTable, Schedulability},
     rules::PlacementRules,
 };
 
@@ -47,6 +47,7 @@ impl NodeTable {
     pub fn open_to<'a>(&'a self, rules: &'a PlacementRules) -> impl Iterator<Item = NodeId> + 'a {
         let open = self.entries().iter().filter(|node| {
             node.node_info.schedulability == Schedulability::Schedulable
+                && node.disk == Disk::HasSpace
                 && rules.allow(node, |_| false)
         });
         open.map(|node| node.node_info.id)

@@ -21,6 +21,7 @@ mod devices;
 mod local_resources;
 mod colocation;
 mod crowding;
+mod full_disks;
 mod request;
 mod turns;
 mod usage;

@@ -38,7 +38,8 @@ pub(super) fn describe(resource: &str) -> String {
         LocalResource::Device(_)
         | LocalResource::Generic(_)
         | LocalResource::TakenName(_)
-        | LocalResource::TakenPort(_) => resource.to_owned(),
+        | LocalResource::TakenPort(_)
+        | LocalResource::FullDisk => resource.to_owned(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::{
     fmt,
 };
 
-use fizz_model::NodeId;
+use fizz_model::{LocalResource, NodeId};
 
 use super::{
     devices::NodeDevices,
@@ -37,12 +37,20 @@ pub struct NodeInfo {
     pub schedulability: Schedulability,
     /// What the node advertises about its machine, as strings: its volumes, host paths with data, and locally built
     /// images; also the host ports and container names that programs other than Fizz use there
-    /// ([`TakenPortOrName`]), and its devices ([`NodeDevices`]).
+    /// ([`TakenPortOrName`]), its devices ([`NodeDevices`]), and whether its disk is full.
     pub local_resources: BTreeSet<String>,
 }
 
 impl NodeInfo {
-    /// Whether it equals another, apart from the local resources.
+    fn disk(&self) -> Disk {
+        if self.local_resources.contains(&LocalResource::FullDisk.to_string()) {
+            Disk::Full
+        } else {
+            Disk::HasSpace
+        }
+    }
+
+    /// Whether it equals another, apart from the local resources that only some services need.
     fn equals_except_resources(&self, other: &Self) -> bool {
         let Self { id, name, labels, architecture, cpus_milli, memory_bytes, .. } = self;
         *id == other.id
@@ -51,7 +59,15 @@ impl NodeInfo {
             && *architecture == other.architecture
             && (*cpus_milli, *memory_bytes) == (other.cpus_milli, other.memory_bytes)
             && (self.runtime, self.schedulability) == (other.runtime, other.schedulability)
+            && self.disk() == other.disk()
     }
+}
+
+/// The state of a node's disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disk {
+    HasSpace,
+    Full,
 }
 
 /// The status of a node's container runtime.
@@ -133,6 +149,7 @@ pub(super) struct NodeEntry {
     pub(super) architecture: String,
     taken_ports_and_names: Vec<TakenPortOrName>,
     pub(super) devices: NodeDevices,
+    pub(super) disk: Disk,
 }
 
 impl NodeTable {
@@ -223,6 +240,7 @@ impl NodeEntry {
                 .filter_map(|resource| TakenPortOrName::parse(resource))
                 .collect(),
             devices: NodeDevices::from_resources(&node_info.local_resources),
+            disk: node_info.disk(),
             node_info,
         }
     }

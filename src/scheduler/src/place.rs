@@ -10,7 +10,7 @@ use fizz_model::{NodeId, ServiceName, Slot};
 use super::{
     colocation::Colocation,
     node_capacity::PlacementContext,
-    node_info::{NodeTable, Schedulability},
+    node_info::{Disk, NodeTable, Schedulability},
     rejection::Rejection,
     replicated::ReplicatedPlacement,
     request::{
@@ -273,7 +273,7 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
             });
             let slots: Vec<(Slot, PlacementReason)> =
                 assignments.map(|assignment| (assignment.slot, assignment.reason)).collect();
-            let rejections = match &self.kind {
+            let mut rejections = match &self.kind {
                 GroupKind::Replicated(_, replicated) => replicated.rejections(index),
                 GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
                 GroupKind::Global(request, _) => {
@@ -286,6 +286,10 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
                 GroupKind::Colocated(..) if !slots.is_empty() => Vec::new(),
                 GroupKind::Colocated(colocation, _) => colocation.rejections(index, request_index),
             };
+            let has_choice = !matches!(self.kind, GroupKind::Global(..));
+            if has_choice && self.context.disk(index) == Disk::Full {
+                rejections.push(Rejection::FullDisk);
+            }
             NodeExplanation { node: node_info.id, name: node_info.name.clone(), slots, rejections }
         };
         (0..entries.len()).map(explanation).collect()

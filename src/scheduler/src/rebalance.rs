@@ -18,7 +18,7 @@ use fizz_model::{NodeId, ServiceKey, Slot, WallTime};
 use super::{
     colocation::Colocation,
     hash::{Gain, Score, service_seed, slot_seed},
-    node_info::{NodeTable, Schedulability},
+    node_info::{Disk, NodeTable, Schedulability},
     node_loads::NodeLoads,
     place::{contexts, place},
     replicated::ReplicatedPlacement,
@@ -167,7 +167,7 @@ impl<'a> Rebalancer<'a> {
                 group.movable.push(MovableGroup { seed, slots: vec![(0, slot)], node });
             }
         }
-        let loads = placement.node_loads();
+        let loads = placement.node_loads(Disk::HasSpace);
         let eligible: Vec<usize> = loads.nodes.iter().map(|node| node.index).collect();
         self.add_shares(&eligible, placed);
         group.loads = Some(loads);
@@ -185,7 +185,8 @@ impl<'a> Rebalancer<'a> {
             group.movable.push(MovableGroup { seed, slots, node });
         }
         let nodes = 0..self.loads.len();
-        let eligible: Vec<usize> = nodes.filter(|node| colocation.is_eligible(*node)).collect();
+        let eligible: Vec<usize> =
+            nodes.filter(|node| colocation.is_candidate(*node, Disk::HasSpace)).collect();
         self.add_shares(&eligible, placed);
     }
 
@@ -194,6 +195,7 @@ impl<'a> Rebalancer<'a> {
         reason == PlacementReason::Kept
             && self.node_table.entries()[node].node_info.schedulability
                 == Schedulability::Schedulable
+            && self.node_table.entries()[node].disk == Disk::HasSpace
     }
 
     /// Distributes a number of replicas over the shares of these nodes, by weight.

@@ -107,6 +107,8 @@ pub enum Rejection {
     AntiAffinity(ServiceName),
     /// Another service, which must be on the same node, cannot run there.
     Colocated(ServiceName, Box<Rejection>),
+    /// The node's disk is full, so it gets a replica only if no other node can take it.
+    FullDisk,
 }
 
 impl Rejection {
@@ -133,7 +135,8 @@ impl Rejection {
             | Self::ContainerName { .. }
             | Self::External(_)
             | Self::Affinity(_)
-            | Self::AntiAffinity(_) => false,
+            | Self::AntiAffinity(_)
+            | Self::FullDisk => false,
         }
     }
 
@@ -162,7 +165,8 @@ impl Rejection {
             | Self::External(_)
             | Self::Affinity(_)
             | Self::AntiAffinity(_)
-            | Self::Colocated(..) => self.to_string(),
+            | Self::Colocated(..)
+            | Self::FullDisk => self.to_string(),
         }
     }
 }
@@ -232,6 +236,7 @@ impl fmt::Display for Rejection {
             Self::Colocated(service, rejection) => {
                 write!(f, "{service} must be on the same node: {rejection}")
             }
+            Self::FullDisk => f.write_str("its disk is full or read-only"),
         }
     }
 }

@@ -13,7 +13,7 @@ use super::{
     bindings::BoundData,
     hash::{service_seed, slot_seed},
     node_capacity::{PlacementContext, Sharing},
-    node_info::Schedulability,
+    node_info::{Disk, Schedulability},
     node_loads::NodeLoads,
     rejection::Rejection,
     request::{ExistingContainer, PlacementReason, PlacementRequest},
@@ -56,7 +56,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         for group in
             slot_groups().filter(|group| !request.target_nodes.contains_key(&group[0].slot))
         {
-            placement.keep_placed_slot(group);
+            placement.keep_slot_that_can_run(group);
         }
         for (slot, node) in
             request.target_nodes.iter().filter(|requested| request.includes(*requested.0))
@@ -68,9 +68,13 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             placement.apply_target_node(*slot, *node, group);
         }
         if placement.assignments.contains(&None) {
-            placement.place_remaining();
+            placement.place_remaining(Disk::HasSpace);
             for group in slot_groups() {
                 placement.keep_on_draining_nodes(group);
+                placement.keep_on_full_disks(group);
+            }
+            if context.node_table.entries().iter().any(|node| node.disk == Disk::Full) {
+                placement.place_remaining(Disk::Full);
             }
         }
         placement
@@ -128,12 +132,39 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
 
     /// Keeps a slot on the node of the first container that may stay.
     fn keep_placed_slot(&mut self, containers: &[&ExistingContainer]) {
+        self.keep_first(containers, PlacementReason::Kept, Self::may_stay);
+    }
+
+    /// The same, unless the slot needs a new container there and the disk is full.
+    fn keep_slot_that_can_run(&mut self, containers: &[&ExistingContainer]) {
+        self.keep_first(containers, PlacementReason::Kept, |this, container, index| {
+            !this.context.should_leave_full_disk(this.request, container, index)
+                && this.may_stay(container, index)
+        });
+    }
+
+    /// Keeps a slot on its node with a full disk if no other node can take it.
+    fn keep_on_full_disks(&mut self, containers: &[&ExistingContainer]) {
+        if self.is_unplaced(containers[0].slot) {
+            self.keep_first(containers, PlacementReason::Stranded, |this, container, index| {
+                this.context.disk(index) == Disk::Full && this.may_stay(container, index)
+            });
+        }
+    }
+
+    /// Assigns a slot to the node of the first of its containers that `is_kept` there.
+    fn keep_first(
+        &mut self,
+        containers: &[&ExistingContainer],
+        reason: PlacementReason,
+        is_kept: impl Fn(&Self, &ExistingContainer, usize) -> bool,
+    ) {
         let kept = containers.iter().find_map(|container| {
             let index = self.context.node_table.index(container.node)?;
-            self.may_stay(container, index).then_some((container.slot, index))
+            is_kept(self, container, index).then_some((container.slot, index))
         });
         if let Some((slot, index)) = kept {
-            self.assign(slot, index, PlacementReason::Kept);
+            self.assign(slot, index, reason);
         }
     }
 
@@ -185,8 +216,8 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         }
     }
 
-    /// Places the slots that have no node yet.
-    fn place_remaining(&mut self) {
+    /// Places the slots that have no node yet on the nodes with such a disk.
+    fn place_remaining(&mut self, disk: Disk) {
         let assignments = self.slots.iter().zip(&self.assignments);
         let remaining: Vec<Slot> = assignments
             .filter(|assignment| assignment.1.is_none())
@@ -196,7 +227,7 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         if remaining.is_empty() {
             return;
         }
-        let mut loads = self.node_loads();
+        let mut loads = self.node_loads(disk);
         let quotas = self.quotas(&loads);
         let service_seed = service_seed(self.request.service);
         let mut remaining = remaining.into_iter().peekable();
@@ -296,11 +327,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
         loads.counts()
     }
 
-    /// The number of the service's containers on each node and for each label value.
-    pub(super) fn node_loads(&self) -> NodeLoads {
+    /// The number of the service's containers on each eligible node with such a disk, and for each label value.
+    pub(super) fn node_loads(&self, disk: Disk) -> NodeLoads {
         let counts = self.allocations.counts();
-        let eligible: Vec<usize> =
-            (0..counts.len()).filter(|node| self.is_eligible(*node)).collect();
+        let eligible: Vec<usize> = (0..counts.len())
+            .filter(|node| self.context.disk(*node) == disk && self.is_eligible(*node))
+            .collect();
         NodeLoads::new(self.context, self.request, &eligible, &counts)
     }
 }

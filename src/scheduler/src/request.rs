@@ -17,7 +17,8 @@ pub struct ExistingContainer {
     /// The node that runs it.
     pub node: NodeId,
     /// The container's state as a number, from not created to healthy. Of several containers in one slot, the one with
-    /// the highest priority stays. 0: it has not been started yet, so that moving it costs nothing.
+    /// the highest priority stays. 0: it has not been started yet, so that moving it costs nothing. 1: it exists,
+    /// but cannot be started on its node.
     pub keep_priority: u8,
     /// Whether it was created from the current version of its service.
     pub is_current: bool,
@@ -162,7 +163,7 @@ pub enum PlacementReason {
     Requested,
     /// The node has the highest rendezvous-hash score of all eligible ones.
     Chosen,
-    /// The node is draining, but no other node can take the slot.
+    /// The node is draining or its disk is full, but no other node can take the slot.
     Stranded,
 }
 

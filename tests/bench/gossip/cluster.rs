@@ -397,6 +397,8 @@ fn event_name(event: &Event) -> &'static str {
         | Event::DuplicateFound(..)
         | Event::IngressHealth(..)
         | Event::DataReported(..)
+        | Event::DiskFull(_)
+        | Event::PreStopFailed(..)
         | Event::MemberLocated(..)
         | Event::Ipv6SupportChanged(..) => "other",
     }

@@ -6,6 +6,7 @@ mod disk;
 mod library;
 mod lost_events;
 pub(crate) mod machine;
+mod problems;
 
 use std::{fs, process::Command, thread::sleep, time::Duration};
 

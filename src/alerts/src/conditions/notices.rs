@@ -1,7 +1,7 @@
 //! Notices that nobody has acknowledged yet. They are over already, so they fire at once.
 
-use fizz_cluster::state::{NoticeKind, NoticeRecord};
-use fizz_model::{Millis, WallTime};
+use fizz_cluster::state::{BackupNotice, NoticeKind, NoticeRecord};
+use fizz_model::{Millis, ServiceName, WallTime};
 use fizz_node::{NodeView, leftover_data_name};
 use fizz_wire::AlertKind;
 
@@ -33,11 +33,65 @@ pub fn notices(view: &NodeView) -> impl Iterator<Item = Condition> {
                 };
                 Condition::new(AlertKind::StartedEmpty, subject, "", title).because(cause, hint)
             }
+            NoticeKind::HookFailed { service, cause } => failed_hook(view, notice, service, cause),
+            NoticeKind::Backups(about) => backups(view, notice, about),
         };
-        let mut condition = condition.critical_if(true).in_project(project);
+        let is_about_data = condition.alert.kind != AlertKind::HookFailed;
+        let mut condition = condition.critical_if(is_about_data).in_project(project);
         condition.alert.id.clone_from(id);
         Condition { pending_time: Millis(0), ..condition }
     })
+}
+
+fn failed_hook(
+    view: &NodeView,
+    notice: &NoticeRecord,
+    service: &ServiceName,
+    cause: &str,
+) -> Condition {
+    let subject = format!("{}/{service}", notice.project);
+    let title = format!("a pre_stop hook of {subject} failed");
+    let node = view.name_of(notice.node);
+    let cause = format!("at {}, node {node} went on to stop {cause}", notice.at.utc());
+    let hint = format!(
+        "check what the hook has left undone, and correct it or raise `stop_grace_period`; then run \
+         `fizz alert ack {subject}`"
+    );
+    Condition::new(AlertKind::HookFailed, subject, "", title).because(cause, hint)
+}
+
+fn backups(view: &NodeView, notice: &NoticeRecord, about: &BackupNotice) -> Condition {
+    let data = &notice.data;
+    let subject = format!("volume:{data}");
+    let acknowledge = format!("`fizz alert ack {subject}`");
+    let (kind, title, cause, hint) = match about {
+        BackupNotice::RestoreFailed { reason } => (
+            AlertKind::RestoreFailed,
+            format!("the restore of {data} on {} failed", view.name_of(notice.node)),
+            reason,
+            format!(
+                "fix the cause and restore again, or choose another backup from `fizz volume backups {data}`; if \
+                 you no longer need the restore, run {acknowledge}"
+            ),
+        ),
+        BackupNotice::Damaged { reason, .. } => (
+            AlertKind::RepositoryDamaged,
+            format!("the backup repository of {data} is damaged"),
+            reason,
+            format!(
+                "run `fizz volume backup {data}`, which repairs the repository and verifies a new backup"
+            ),
+        ),
+        BackupNotice::Repaired { outcome } => (
+            AlertKind::RepositoryDamaged,
+            format!("the backup repository of {data} has lost files"),
+            outcome,
+            format!(
+                "find out what removes them, such as an expiry rule of the bucket; then run {acknowledge}"
+            ),
+        ),
+    };
+    Condition::new(kind, subject, "", title).because(cause.clone(), hint)
 }
 
 /// Which writes are missing and where they are, and what a person can do about it.

@@ -126,7 +126,8 @@ impl AlertManager {
             let problem =
                 activity.run(tasks::blocking(move || history.problem())).await.ok().flatten();
             // A full disk is the cause of a history that can't be written, and has its own alert.
-            let has_space = disks.iter().all(|disk| disk.problem().is_none());
+            let has_space =
+                disks.iter().all(|disk| disk.has_only_service_data() || disk.problem().is_none());
             self.memory().facts =
                 LocalFacts { history_problem: problem.filter(|_| has_space), disks };
         }

@@ -2,7 +2,7 @@
 //! missing, or on a network file system.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
@@ -72,9 +72,41 @@ pub(crate) async fn locate(
     paths: BTreeSet<String>,
     known_network_paths: &BTreeSet<String>,
 ) -> io::Result<(BTreeSet<String>, Vec<String>)> {
-    // The kernel answers this without asking a disk or a server.
+    Ok(partition_paths(paths, known_network_paths, &read_mountinfo().await?))
+}
+
+/// Groups paths by the mount point that they are below. Paths whose automount is idle are left out, as a look at them
+/// would mount it.
+pub(super) async fn by_mount_point(
+    paths: BTreeSet<String>,
+) -> io::Result<BTreeMap<PathBuf, Vec<String>>> {
+    let mountinfo = read_mountinfo().await?;
+    let mounts: Vec<(PathBuf, &str)> = mountinfo.lines().filter_map(parse_mount).collect();
+    let mut groups: BTreeMap<PathBuf, Vec<String>> = BTreeMap::new();
+    for path in paths {
+        match mount_of(&mounts, &path) {
+            Some((_, AUTOMOUNT)) => {}
+            Some((mount_point, _)) => groups.entry(mount_point.clone()).or_default().push(path),
+            None => groups.entry(PathBuf::from("/")).or_default().push(path),
+        }
+    }
+    Ok(groups)
+}
+
+/// The kernel answers this without asking a disk or a server.
+async fn read_mountinfo() -> io::Result<String> {
     let mounts = tasks::blocking(|| std::fs::read_to_string("/proc/self/mountinfo")).await;
-    Ok(partition_paths(paths, known_network_paths, &mounts.map_err(io::Error::other)??))
+    mounts.map_err(io::Error::other)?
+}
+
+/// The mount that a path is on.
+fn mount_of<'a, 't>(
+    mounts: &'a [(PathBuf, &'t str)],
+    path: &str,
+) -> Option<&'a (PathBuf, &'t str)> {
+    let above = mounts.iter().filter(|(mount_point, _)| Path::new(path).starts_with(mount_point));
+    // Of two mounts at the same mount point, the later one hides the other.
+    above.max_by_key(|(mount_point, _)| mount_point.as_os_str().len())
 }
 
 /// Returns the missing ones of the paths, or `None` if the disks do not answer in time.
@@ -110,12 +142,7 @@ fn partition_paths(
     mountinfo: &str,
 ) -> (BTreeSet<String>, Vec<String>) {
     let mounts: Vec<(PathBuf, &str)> = mountinfo.lines().filter_map(parse_mount).collect();
-    let fs_type_at = |path: &str| {
-        let mounts_above =
-            mounts.iter().filter(|(mount_point, _)| Path::new(path).starts_with(mount_point));
-        // Of two mounts at the same mount point, the later one hides the other.
-        mounts_above.max_by_key(|(mount_point, _)| mount_point.as_os_str().len()).map(|pair| pair.1)
-    };
+    let fs_type_at = |path: &str| mount_of(&mounts, path).map(|(_, fs_type)| *fs_type);
     let mount_points = mounts.iter().filter(|(_, fs_type)| is_network_file_system(fs_type));
     let mount_points = mount_points.filter_map(|(mount_point, _)| mount_point.to_str());
     // The root is left out, as local disks may be mounted below it.

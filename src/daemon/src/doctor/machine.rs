@@ -168,12 +168,17 @@ fn classify_error(error: &RuntimeError) -> RuntimeProbe {
     }
 }
 
-/// The file systems to which the daemon and the runtime write, each once. `runtime_root` is the runtime's data
-/// directory, if it is known.
-pub(crate) fn file_systems(
-    config: &Config,
-    runtime_root: &Option<PathBuf>,
-) -> Vec<FactResult<FileSystem>> {
+/// File systems that were measured, each once.
+#[derive(Default)]
+pub(crate) struct FileSystems {
+    pub(crate) measured: Vec<FactResult<FileSystem>>,
+    /// Their device numbers.
+    pub(crate) devices: Vec<u64>,
+}
+
+/// The file systems to which the daemon and the runtime write. `runtime_root` is the runtime's data directory, if it is
+/// known.
+pub(crate) fn own_file_systems(config: &Config, runtime_root: &Option<PathBuf>) -> FileSystems {
     let mut directories = vec![
         ("the daemon's data", config.data_dir.clone(), Some("data_dir")),
         ("sockets and secrets", config.run_dir.clone(), Some("run_dir")),
@@ -195,10 +200,10 @@ pub(crate) fn file_systems(
         devices.extend(device);
         file_systems.push(read_file_system(contents, path, setting));
     }
-    file_systems
+    FileSystems { measured: file_systems, devices }
 }
 
-fn read_file_system(
+pub(crate) fn read_file_system(
     contents: &'static str,
     path: &Path,
     setting: Option<&'static str>,

@@ -89,12 +89,9 @@ impl Sampler {
             // All nodes measure at the same times, so that each step of a chart has the same number of samples.
             let interval = SAMPLE_INTERVAL.0;
             if let Some(mut sample) = sample {
-                let disks = self
-                    .disks
-                    .borrow()
-                    .clone()
-                    .into_iter()
-                    .filter(|disk| disk.setting != Some("run_dir"));
+                let disks = self.disks.borrow().clone().into_iter().filter(|disk| {
+                    disk.setting != Some("run_dir") && !disk.has_only_service_data()
+                });
                 sample.node.disk_free_bytes = disks.map(|disk| disk.bytes.0).min().unwrap_or(0);
                 self.history.record_sample(WallTime(now.wall.0 / interval * interval), &sample);
             }

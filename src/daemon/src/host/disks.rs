@@ -1,16 +1,22 @@
-//! Measures the file systems of the daemon and of the runtime, every ten seconds.
+//! Measures the file systems of the daemon, of the runtime and of services every ten seconds, and tells the node whether
+//! its own are full.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use fizz_doctor::FileSystem;
 use fizz_io::tick;
+use fizz_model::LocalResource;
+use fizz_node::{Event, NodeView};
 use fizz_runtime::Runtime;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
-use crate::{activity::Activity, config::Config, doctor, tasks};
+use crate::{
+    activity::Activity, config::Config, data::data_watcher::DataWatcher, doctor,
+    node_handle::NodeHandle, services::Services, tasks,
+};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
@@ -18,27 +24,59 @@ const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last measurement. A disk that hangs delays only the next one.
 pub(crate) type Disks = watch::Receiver<Vec<FileSystem>>;
 
-/// Measures until the daemon stops.
-pub(crate) async fn watch(
-    config: Config,
+/// Measures the disks.
+pub(crate) struct DiskWatcher {
+    config: Arc<Config>,
     runtime: Arc<dyn Runtime>,
-    measured: watch::Sender<Vec<FileSystem>>,
-    activity: Activity,
-) {
-    let config = Arc::new(config);
-    let mut info = None;
-    loop {
-        if info.is_none() {
-            info = timeout(RUNTIME_TIMEOUT, runtime.info()).await.ok().and_then(Result::ok);
+    node: NodeHandle,
+    data: Arc<DataWatcher>,
+}
+
+impl DiskWatcher {
+    pub(crate) fn new(services: &Services) -> Self {
+        Self {
+            config: Arc::new(services.config.clone()),
+            runtime: Arc::clone(&services.runtime),
+            node: services.node.clone(),
+            data: Arc::clone(&services.data),
         }
-        let config = Arc::clone(&config);
-        let root =
-            info.as_ref().map(|info| PathBuf::from(&info.root)).filter(|root| root.is_absolute());
-        if let Ok(found) =
-            activity.run(tasks::blocking(move || doctor::file_systems(&config, &root))).await
-        {
-            measured.send_replace(found.into_iter().flatten().collect());
-        }
-        sleep(tick::until_next(INTERVAL)).await;
     }
+
+    /// Measures until the daemon stops.
+    pub(crate) async fn run(self, measured: watch::Sender<Vec<FileSystem>>, activity: Activity) {
+        let mut info = None;
+        let mut was_full = advertises_full_disk(&self.node.view());
+        loop {
+            if info.is_none() {
+                info =
+                    timeout(RUNTIME_TIMEOUT, self.runtime.info()).await.ok().and_then(Result::ok);
+            }
+            let root = info.as_ref().map(|info| PathBuf::from(&info.root));
+            if let Some(disks) =
+                activity.run(self.measure(root.filter(|it| it.is_absolute()))).await
+            {
+                let mut own_disks = disks.iter().filter(|disk| !disk.has_only_service_data());
+                let is_full = own_disks.any(|disk| disk.is_full(was_full));
+                if is_full != was_full {
+                    was_full = is_full;
+                    // When the daemon stops, events are no longer received.
+                    drop(self.node.events.send(Event::DiskFull(is_full)).await);
+                }
+                measured.send_replace(disks);
+            }
+            sleep(tick::until_next(INTERVAL)).await;
+        }
+    }
+
+    async fn measure(&self, runtime_root: Option<PathBuf>) -> Option<Vec<FileSystem>> {
+        let config = Arc::clone(&self.config);
+        let own = tasks::blocking(move || doctor::own_file_systems(&config, &runtime_root));
+        let disks = self.data.disks.add_to(own.await.ok()?, &self.node.view()).await;
+        Some(disks.into_iter().flatten().collect())
+    }
+}
+
+fn advertises_full_disk(view: &NodeView) -> bool {
+    let record = view.state.nodes().get(&view.me);
+    record.is_some_and(|node| node.local_resources.contains(&LocalResource::FullDisk.to_string()))
 }

@@ -50,7 +50,7 @@ impl HostStats {
             let permit = permit.acquire_owned().await.ok()?;
             let measure = move || {
                 let _permit = permit;
-                doctor::file_systems(&config, &None)
+                doctor::own_file_systems(&config, &None).measured
             };
             tasks::blocking(measure).await.ok()
         };

@@ -162,7 +162,8 @@ fn is_of_project(rejection: &Rejection, project: &ProjectName) -> bool {
         | Rejection::Cpus { .. }
         | Rejection::Memory { .. }
         | Rejection::Devices(_)
-        | Rejection::External(_) => false,
+        | Rejection::External(_)
+        | Rejection::FullDisk => false,
     }
 }
 
@@ -187,7 +188,8 @@ fn conflicting_key(rejection: &Rejection) -> Option<&'static str> {
         | Rejection::Devices(_)
         | Rejection::Affinity(_)
         | Rejection::AntiAffinity(_)
-        | Rejection::Colocated(..) => None,
+        | Rejection::Colocated(..)
+        | Rejection::FullDisk => None,
     }
 }
 

@@ -5,7 +5,7 @@ pub(super) mod container_runtime;
 pub(super) mod overlay;
 
 use fizz_cluster::state::{ClusterState, NodeRecord};
-use fizz_model::{NodeId, NodeState};
+use fizz_model::{LocalResource, NodeId, NodeState};
 
 use advertised_inventory::AdvertisedInventory;
 use container_runtime::ContainerRuntime;
@@ -19,6 +19,8 @@ pub(super) struct Host {
     pub(super) startup_record: NodeRecord,
     pub(super) runtime: ContainerRuntime,
     pub(super) advertised_inventory: AdvertisedInventory,
+    /// Whether a disk of the daemon or of the runtime is full. Until the daemon has measured, the record says it.
+    pub(super) has_full_disk: bool,
     /// Allocates the addresses of this node's containers, if the node is in the WireGuard mesh.
     pub(super) address_allocator: Option<AddressAllocator>,
 }
@@ -26,7 +28,10 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn new(me: NodeId, measured: NodeRecord, state: &ClusterState) -> Self {
         let resources = measured.local_resources.clone();
+        let full_disk = LocalResource::FullDisk.to_string();
+        let recorded = state.nodes().get(&me);
         Self {
+            has_full_disk: recorded.is_some_and(|node| node.local_resources.contains(&full_disk)),
             advertised_inventory: AdvertisedInventory::new(me, state, resources),
             runtime: ContainerRuntime::new(measured.runtime.clone()),
             startup_record: NodeRecord { state: NodeState::Alive, ..measured },

@@ -88,7 +88,9 @@ impl NodeCache {
     /// Whether a node accepts new containers, or may do so soon: an unreachable node is soon alive or dead.
     pub(crate) fn may_accept_containers(&self, id: NodeId) -> bool {
         self.nodes.get(id).is_some_and(|node| match node.schedulability {
-            Schedulability::Schedulable | Schedulability::Unreachable => true,
+            Schedulability::Schedulable | Schedulability::Unreachable => {
+                !self.nodes.has_full_disk(id)
+            }
             Schedulability::Cordoned | Schedulability::Draining | Schedulability::Dead => false,
         })
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{Change, EncodingVersion, Feature, NodeRecord};
-use fizz_model::MonotonicTime;
+use fizz_model::{LocalResource, MonotonicTime};
 use fizz_scheduler::NodeDevices;
 
 use super::Store;
@@ -14,6 +14,10 @@ use crate::{EventSubject, Now};
 /// devices, so that all nodes decide alike.
 const DEVICES: Feature =
     Feature { name: "devices", encoding_version: EncodingVersion(6), first_release: "0.2" };
+
+/// The same goes for a full disk.
+const FULL_DISKS: Feature =
+    Feature { name: "full disks", encoding_version: EncodingVersion(15), first_release: "0.6" };
 
 impl Store {
     /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch of the
@@ -46,6 +50,12 @@ impl Store {
         if self.state.supports(DEVICES).is_err() {
             record.local_resources.retain(|resource| !NodeDevices::is_resource(resource));
         }
+        let full_disk = LocalResource::FullDisk.to_string();
+        if self.advertises_full_disk() {
+            record.local_resources.insert(full_disk);
+        } else {
+            record.local_resources.remove(&full_disk);
+        }
         if let Some(current) = current {
             record.admission.clone_from(&current.admission);
             record.settings.clone_from(&current.settings);
@@ -61,6 +71,13 @@ impl Store {
                 self.pending_output.notify("node.state", EventSubject::Node, state, None);
             }
         }
+    }
+
+    /// Without a cluster, a full disk changes no placement, and so is not worth a write to that disk.
+    fn advertises_full_disk(&self) -> bool {
+        self.host.has_full_disk
+            && self.cluster.is_joined()
+            && self.state.supports(FULL_DISKS).is_ok()
     }
 
     /// Changes this node's record if `change` changes anything.

@@ -38,7 +38,9 @@ pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
         all.filter(|notice| notice.data == volume && own.owned_since < notice.at).filter_map(
             |notice| match notice.kind {
                 NoticeKind::WritesLost { copy, .. } => Some((notice, copy)),
-                NoticeKind::StartedEmpty { .. } => None,
+                NoticeKind::StartedEmpty { .. }
+                | NoticeKind::HookFailed { .. }
+                | NoticeKind::Backups(_) => None,
             },
         )
     };
@@ -113,7 +115,9 @@ pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -
                 && own.owned_since < notice.at
                 && kept.iter().any(|it| it == name)
         }
-        NoticeKind::StartedEmpty { .. } => false,
+        NoticeKind::StartedEmpty { .. }
+        | NoticeKind::HookFailed { .. }
+        | NoticeKind::Backups(_) => false,
     });
     announced.map(|notice| notice.at).min().unwrap_or(record.since)
 }

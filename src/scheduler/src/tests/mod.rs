@@ -7,6 +7,7 @@ mod properties;
 mod rules;
 mod local_resources;
 mod devices;
+mod full_disks;
 mod harness;
 
 use serde_json::json;

@@ -1,9 +1,9 @@
-//! The records of notices: things that happened to data, and that a person must learn of although they are over.
+//! The records of notices: things that happened to data or to a service, and that a person must learn of although they are over.
 
 use fizz_model::{NodeId, ProjectName, ServiceName, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::state::{codec_error::CodecError, lists::List};
+use crate::state::{codec_error::CodecError, encoding_version::EncodingVersion, lists::List};
 
 /// A notice. Its key is the id of its alert.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ use crate::state::{codec_error::CodecError, lists::List};
 pub struct NoticeRecord {
     /// The project that it concerns.
     pub project: ProjectName,
-    /// The volume or path that it concerns.
+    /// The volume or path that it concerns. Empty if it concerns none.
     pub data: String,
     /// The node that has, or had, the data that a person may want back.
     pub node: NodeId,
@@ -41,6 +41,48 @@ pub enum NoticeKind {
         /// The path in the container at which it had the data.
         target: String,
     },
+    /// A `pre_stop` hook of a container on the node has failed, and the container was stopped anyway.
+    HookFailed {
+        /// The container's service.
+        service: ServiceName,
+        /// The container's name, the hook and its output, without the values of secrets.
+        cause: String,
+    },
+    /// Something has gone wrong with the backups of the data.
+    Backups(BackupNotice),
+}
+
+/// What has gone wrong with the backups of some data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum BackupNotice {
+    /// A restore on the node has failed. One that succeeds ends the notice.
+    RestoreFailed {
+        /// Why.
+        reason: String,
+    },
+    /// A restore has found its repository damaged. A verified backup ends the notice.
+    Damaged {
+        /// The repository's id.
+        repository: String,
+        /// What was found.
+        reason: String,
+    },
+    /// A backup has found that its repository had lost files, and has repaired it.
+    Repaired {
+        /// What became of the earlier backups.
+        outcome: String,
+    },
+}
+
+impl NoticeKind {
+    /// The oldest encoding version that has it.
+    pub(in crate::state) fn encoding_version_min(&self) -> EncodingVersion {
+        match self {
+            Self::WritesLost { .. } | Self::StartedEmpty { .. } => EncodingVersion(11),
+            Self::HookFailed { .. } | Self::Backups(_) => EncodingVersion(15),
+        }
+    }
 }
 
 /// The encoding on disk and between nodes. The order and the types of its fields and variants never change.
@@ -58,6 +100,10 @@ pub(in crate::state) struct NoticeEncoding {
 enum KindEncoding {
     WritesLost(u64, List<String>),
     StartedEmpty(String, String),
+    HookFailed(String, String),
+    RestoreFailed(String),
+    RepositoryDamaged(String, String),
+    RepositoryRepaired(String),
 }
 
 impl From<&NoticeRecord> for NoticeEncoding {
@@ -73,6 +119,18 @@ impl From<&NoticeRecord> for NoticeEncoding {
                 }
                 NoticeKind::StartedEmpty { service, target } => {
                     KindEncoding::StartedEmpty(service.to_string(), target)
+                }
+                NoticeKind::HookFailed { service, cause } => {
+                    KindEncoding::HookFailed(service.to_string(), cause)
+                }
+                NoticeKind::Backups(BackupNotice::RestoreFailed { reason }) => {
+                    KindEncoding::RestoreFailed(reason)
+                }
+                NoticeKind::Backups(BackupNotice::Damaged { repository, reason }) => {
+                    KindEncoding::RepositoryDamaged(repository, reason)
+                }
+                NoticeKind::Backups(BackupNotice::Repaired { outcome }) => {
+                    KindEncoding::RepositoryRepaired(outcome)
                 }
             },
             is_acknowledged: notice.is_acknowledged,
@@ -93,6 +151,18 @@ impl NoticeEncoding {
                 }
                 KindEncoding::StartedEmpty(service, target) => {
                     NoticeKind::StartedEmpty { service: service.parse()?, target }
+                }
+                KindEncoding::HookFailed(service, cause) => {
+                    NoticeKind::HookFailed { service: service.parse()?, cause }
+                }
+                KindEncoding::RestoreFailed(reason) => {
+                    NoticeKind::Backups(BackupNotice::RestoreFailed { reason })
+                }
+                KindEncoding::RepositoryDamaged(repository, reason) => {
+                    NoticeKind::Backups(BackupNotice::Damaged { repository, reason })
+                }
+                KindEncoding::RepositoryRepaired(outcome) => {
+                    NoticeKind::Backups(BackupNotice::Repaired { outcome })
                 }
             },
             is_acknowledged: self.is_acknowledged,

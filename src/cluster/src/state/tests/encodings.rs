@@ -239,6 +239,9 @@ fn sample_writes() -> Vec<Write> {
     .chain(floating())
     .chain(super::dns_and_reboot_samples::changes())
     .chain(super::source_samples::changes())
+    .chain([super::group_samples::bootstrap()])
+    .chain(super::backup_samples::changes())
+    .chain([failed_hook()])
     .map(write)
     .collect()
 }
@@ -346,6 +349,19 @@ fn notices() -> [Change; 2] {
     })
 }
 
+fn failed_hook() -> Change {
+    use crate::state::{NoticeKind, NoticeRecord};
+    let notice = NoticeRecord {
+        project: "p".parse().unwrap(),
+        data: String::new(),
+        node: NodeId(1),
+        at: WallTime(2),
+        kind: NoticeKind::HookFailed { service: "s".parse().unwrap(), cause: "no".to_owned() },
+        is_acknowledged: false,
+    };
+    Change::Notice("n".to_owned(), Some(Arc::new(notice)))
+}
+
 fn standby_and_undo() -> [Change; 4] {
     use crate::state::{
         DataKey, RevertRecord, RevertStage, RevisionKey, SnapshotKey, SnapshotRecord,
@@ -373,7 +389,7 @@ fn standby_and_undo() -> [Change; 4] {
     };
     let revert = RevertRecord {
         node: NodeId(1),
-        suffix: ".".to_owned(),
+        suffix: Some(".".to_owned()),
         group: vec!["v".to_owned()],
         time: WallTime(2),
         services: vec![service.clone()],
@@ -515,6 +531,11 @@ fn a_write_has_the_same_bytes_in_every_release() {
         "0e0731056740683a72820203e8070101090400",
         "0e03320170820203e8070101090400",
         "0e053301700156820203e8070101090400",
+        "0f053401700167820203e807010109040101022f64",
+        "0f031d016e820203e807010109040101700176010203026e6f00",
+        "0f031d016e820203e8070101090401017001760102040131026e6f00",
+        "0f031d016e820203e807010109040101700176010205026f6b00",
+        "0f031d016e820203e80701010904010170000102020173026e6f00",
     ];
     let bytes: Vec<String> =
         sample_writes().iter().map(|write| hex(&encode_write(write).unwrap())).collect();

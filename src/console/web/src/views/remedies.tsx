@@ -15,6 +15,8 @@ import { dataPath, tabPath } from "../state/location";
 
 type Link = [title: string, path: string];
 
+const NOTICES = ["writes_lost", "started_empty", "hook_failed", "restore_failed", "repository_damaged"];
+
 export interface Remedies {
   links: Link[];
   action?: Action;
@@ -53,7 +55,7 @@ export function remediesOf(problem: Alert): Remedies {
 }
 
 export function RemedyButtons({ problem, links, action }: Remedies & { problem: Alert }): JSX.Element {
-  const isNotice = problem.kind === "writes_lost" || problem.kind === "started_empty";
+  const isNotice = NOTICES.includes(problem.kind);
   const quieten = isNotice ? acknowledge : problem.silenced_until_ms ? unsilence : silence;
   const mayQuieten = hasRole("deploy") && (hasAllProjects() || Boolean(problem.project));
   return (

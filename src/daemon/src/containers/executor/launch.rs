@@ -3,30 +3,24 @@
 //! A *launch* is the instruction of this node's state machine to create or start one container, with its spec, name,
 //! image and address in the mesh.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::DesiredState;
 use fizz_model::{
-    ContainerId, ContainerName, Millis, ObservedContainer, RuntimeId,
-    spec::{HookSpec, MountKind, NetworkMode},
+    ContainerName, ObservedContainer, RuntimeId,
+    spec::{MountKind, NetworkMode},
 };
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
-use fizz_runtime::{ExecRequest, RuntimeError, RuntimeState, labels};
-use tokio::{sync::SemaphorePermit, time::timeout};
-use tracing::{debug, warn};
+use fizz_runtime::{RuntimeError, RuntimeState, labels};
+use tokio::sync::SemaphorePermit;
+use tracing::debug;
 
 use super::{
     ExecutorState,
     failure::{permanent_failure, runtime_failure},
     request, secrets,
 };
-use crate::{containers::commands, host::port_holders, redaction::Redactors, tasks};
-
-/// The part of a failed hook's output that is reported, in characters.
-const HOOK_OUTPUT_CHARS_MAX: usize = 200;
-
-/// The time limit of all pre-stop hooks, if the container sets no grace period.
-const PRE_STOP_MAX: Duration = Duration::from_secs(10);
+use crate::{host::port_holders, tasks};
 
 impl ExecutorState {
     /// Creates and starts a container: networks, volumes, image, files, container, start, hooks. `id` is set once the
@@ -120,28 +114,6 @@ impl ExecutorState {
         self.ensure_networks(launch).await?;
         let request = request::container_request(self.me, launch, vec![])?;
         self.runtime.connect(id, &request).await.map_err(runtime_failure)
-    }
-
-    /// Runs the container's pre-stop hooks. The container is stopped even if one fails.
-    pub(super) async fn run_pre_stop_hooks(
-        &self,
-        container: ContainerId,
-        id: &RuntimeId,
-        hooks: &[HookSpec],
-        grace: Option<Millis>,
-    ) {
-        let time_limit = grace.map_or(PRE_STOP_MAX, |millis| Duration::from_millis(millis.0));
-        let run_hooks = async {
-            for hook in hooks {
-                if let Err(failure) = self.run_hook(container, id, "pre_stop", hook).await {
-                    warn!(container = %id, reason = %failure.reason, "a pre_stop hook failed; stopping the container \
-                         anyway");
-                }
-            }
-        };
-        if timeout(time_limit, run_hooks).await.is_err() {
-            warn!(container = %id, "the pre_stop hooks timed out; stopping the container anyway");
-        }
     }
 
     async fn start_if_requested(
@@ -257,48 +229,6 @@ impl ExecutorState {
     ) -> Result<Vec<fizz_runtime::MountedFile>, Failure> {
         let view = self.node.views.borrow().clone();
         self.files.write(launch, &view, &self.vault).await
-    }
-
-    async fn run_post_start_hooks(&self, launch: &Launch, id: &RuntimeId) -> Result<(), Failure> {
-        for hook in &launch.spec.post_start {
-            self.run_hook(launch.container, id, "post_start", hook).await?;
-        }
-        Ok(())
-    }
-
-    async fn run_hook(
-        &self,
-        container: ContainerId,
-        id: &RuntimeId,
-        kind: &str,
-        hook: &HookSpec,
-    ) -> Result<(), Failure> {
-        let environment = hook.environment.iter().map(|(name, value)| match value {
-            Some(value) => format!("{name}={value}"),
-            None => name.clone(),
-        });
-        let request = ExecRequest {
-            command: hook.command.clone(),
-            user: hook.user.clone(),
-            working_dir: hook.working_dir.clone(),
-            environment: environment.collect(),
-            privileged: hook.privileged,
-            ..ExecRequest::default()
-        };
-        let exec = self.runtime.exec(id, request).await.map_err(runtime_failure)?;
-        let redactors = Redactors::new(&self.node.views, &self.vault);
-        let result = commands::collect_output(exec.session, exec.exit_code, container, &redactors);
-        let result = result.await.map_err(runtime_failure)?;
-        if result.status == Some(0) {
-            return Ok(());
-        }
-        let output: String = result.output.trim().chars().take(HOOK_OUTPUT_CHARS_MAX).collect();
-        let status =
-            result.status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
-        let command = hook.command.join(" ");
-        Err(permanent_failure(format!(
-            "{kind} hook `{command}` exited with status {status}: {output}"
-        )))
     }
 
     /// Resolves when the service is removed, so that a launch that still waits for its image is cancelled.

@@ -11,6 +11,7 @@ mod devices;
 mod draining;
 mod failure;
 mod files;
+mod hooks;
 mod launch;
 mod login;
 mod network_volumes;

@@ -44,6 +44,8 @@ pub(super) struct Cluster {
     queue: Queue<(usize, u32, Event)>,
     partitions: Partitions,
     stops_hang: bool,
+    /// The machine whose runtime creates containers, but fails to start them.
+    failing_starts: Option<usize>,
     start_count: u32,
     /// The machines that have prefetched images.
     prefetches: Vec<usize>,
@@ -132,6 +134,7 @@ impl Cluster {
             queue,
             partitions: Partitions::default(),
             stops_hang: false,
+            failing_starts: None,
             start_count: 0,
             prefetches: vec![],
             kill_count: 0,
@@ -268,6 +271,22 @@ impl Cluster {
         );
     }
 
+    /// Reports that the only container of a machine has written to an anonymous volume.
+    pub(super) fn fill_anonymous_volume(&mut self, index: usize) {
+        let name = "a".repeat(64);
+        let Machine { id, containers, .. } = &self.machines[index];
+        let id = *id;
+        let container = containers.values().next().unwrap().container;
+        let anonymous_mounts = [(container, [("/d".to_owned(), name.clone())].into())].into();
+        let survey = Some(crate::DataSurvey { anonymous_mounts, ..crate::DataSurvey::default() });
+        let report = DataReport { findings: BTreeMap::new(), survey };
+        self.handle_event(index, Event::DataReported(Box::new(report)));
+        let since = self.view(index).state.data(&name, id).unwrap().since;
+        let finding = DataFinding::Filled(DataIdentity::Volume(String::new()));
+        let report = DataReport { findings: [(name, (since, finding))].into(), survey: None };
+        self.handle_event(index, Event::DataReported(Box::new(report)));
+    }
+
     /// Sets a label of a machine. It takes effect with the next start of its daemon.
     pub(super) fn label(&mut self, index: usize, name: &str, value: &str) {
         self.machines[index].labels.insert(name.to_owned(), value.to_owned());
@@ -308,6 +327,15 @@ impl Cluster {
     /// Starts an outage of a machine's runtime. Its containers keep running.
     pub(super) fn lose_runtime(&mut self, index: usize) {
         self.handle_event(index, Event::RuntimeLost("no such socket".into()));
+    }
+
+    /// Lets a machine's runtime fail to start containers.
+    pub(super) fn fail_starts(&mut self, index: usize) {
+        self.failing_starts = Some(index);
+    }
+
+    pub(super) fn report_full_disk(&mut self, index: usize, is_full: bool) {
+        self.handle_event(index, Event::DiskFull(is_full));
     }
 
     pub(super) fn restore_runtime(&mut self, index: usize) {
@@ -593,6 +621,11 @@ impl Cluster {
             | Effect::RotateKey
             | Effect::FetchLockKey(_)
             | Effect::SetSecretsKey(_) => unreachable!(),
+            Effect::Launch(launch) | Effect::Start(launch)
+                if self.failing_starts == Some(index) =>
+            {
+                self.fail_start(index, *launch);
+            }
             Effect::Launch(ref launch)
             | Effect::Start(ref launch)
             | Effect::ReconnectNetworks(ref launch) => {
@@ -617,6 +650,16 @@ impl Cluster {
                 self.schedule(CHECK_DURATION, index, Event::HealthChecked(container, Some(result)));
             }
         }
+    }
+
+    /// Creates a container, and reports that it could not be started.
+    fn fail_start(&mut self, index: usize, launch: crate::Launch) {
+        let now = self.wall();
+        let creation = Effect::Launch(Box::new(crate::Launch { no_start: true, ..launch }));
+        let result = runtime::apply(&mut self.machines[index].containers, creation, now);
+        let Some(Event::OperationFinished(id, _, observation)) = result else { unreachable!() };
+        let failure = crate::Failure { reason: "no space left".into(), is_transient: false };
+        self.schedule(1, index, Event::OperationFinished(id, Err(failure), observation));
     }
 
     /// The additional delay of a datagram. `None` if it is lost.
