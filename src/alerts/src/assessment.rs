@@ -131,8 +131,14 @@ impl Assessment {
     pub fn redact(&mut self, mut edit: impl FnMut(&str, &mut String)) {
         for Condition { alert, .. } in &mut self.conditions {
             // These quote no container. Their project may not be deployed, and then its secrets are unknown.
-            if ![AlertKind::WritesLost, AlertKind::StartedEmpty, AlertKind::SourceFailing]
-                .contains(&alert.kind)
+            if ![
+                AlertKind::WritesLost,
+                AlertKind::StartedEmpty,
+                AlertKind::SourceFailing,
+                AlertKind::RestoreFailed,
+                AlertKind::RepositoryDamaged,
+            ]
+            .contains(&alert.kind)
             {
                 alert.project.iter().for_each(|project| edit(project, &mut alert.cause));
             }

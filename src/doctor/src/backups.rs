@@ -11,6 +11,8 @@ const NAME: &str = "backups";
 pub struct BackupFacts {
     /// The configured backups, for each node that has their data.
     pub volumes: Vec<VolumeBackupFacts>,
+    /// The volumes and paths whose repository a restore has found damaged, each with what it has found.
+    pub damaged: Vec<(String, String)>,
     /// The capabilities that a restore may need, and that this node's daemon lacks.
     pub missing_capabilities: Vec<&'static str>,
 }
@@ -31,14 +33,21 @@ pub struct VolumeBackupFacts {
 }
 
 pub(super) fn check(facts: &FactResult<BackupFacts>) -> Check {
-    let BackupFacts { volumes, missing_capabilities } = match facts {
+    let BackupFacts { volumes, damaged, missing_capabilities } = match facts {
         Ok(facts) => facts,
         Err(reason) => return Check::unchecked(NAME, reason),
     };
-    if volumes.is_empty() {
+    if volumes.is_empty() && damaged.is_empty() {
         return Check::new(NAME, "no volume in use has `x-fizz.backup`", Vec::new());
     }
     let mut findings: Vec<Finding> = volumes.iter().filter_map(finding).collect();
+    for (volume, reason) in damaged {
+        let finding = Finding::failed(format!("the backup repository of {volume} is damaged"))
+            .seen(reason)
+            .why(format!("the backups that `fizz volume backups {volume}` marks can't be restored"))
+            .fix(format!("run `fizz volume backup {volume}`, which repairs the repository"));
+        findings.push(finding);
+    }
     if !missing_capabilities.is_empty() {
         let finding = Finding::warning("this node can't restore every kind of file")
             .seen(format!("the daemon lacks {}", join_names(missing_capabilities)))
@@ -94,7 +103,7 @@ mod tests {
             age: Some(Millis::from_secs(6 * 60 * 60)),
             ..VolumeBackupFacts::default()
         };
-        let mut facts = BackupFacts { volumes: vec![volume], missing_capabilities: Vec::new() };
+        let mut facts = BackupFacts { volumes: vec![volume], ..BackupFacts::default() };
         change(&mut facts);
         let Check { severity, summary, .. } = check(&Ok(facts));
         (severity, summary)
@@ -109,6 +118,10 @@ mod tests {
                 Severity::Failed,
                 "the last backup of shop_data on cellar failed 5 minutes ago".into()
             )
+        );
+        assert_eq!(
+            result(|facts| facts.damaged.push(("shop_data".into(), "a pack is lost".into()))),
+            (Severity::Failed, "the backup repository of shop_data is damaged".into())
         );
         assert_eq!(result(|facts| facts.volumes[0].is_overdue = true).0, Severity::Warning);
         assert_eq!(

@@ -63,6 +63,23 @@ pub struct VolumeProtection {
     pub untried_on: Vec<String>,
     /// The nodes on which the data is lost.
     pub lost: Vec<LostCopy>,
+    /// Set if it is the volume of a group's member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<GroupProtection>,
+}
+
+/// The volume of a group, which stands for those of all its members.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[doc(hidden)]
+pub struct GroupProtection {
+    /// Its name.
+    pub volume: String,
+    /// Whether the members had data, and none has it any more.
+    pub is_lost: bool,
+    /// The name of the volume from which it is derived.
+    pub derived_from: Option<String>,
+    /// The commands that let a member start again if its data is lost.
+    pub ways_out: String,
 }
 
 /// Data that was lost on a node.
@@ -116,6 +133,10 @@ text_enum! {
         Empty = "empty",
         /// The data was lost, and other files were in its place.
         Lost = "lost",
+        /// The repository has lost some of it, or it has failed its verification.
+        Damaged = "damaged",
+        /// The data was that of a group's member that was not healthy.
+        Outdated = "outdated",
     }
 }
 

@@ -24,7 +24,7 @@ use crate::{
     wait::poll_until,
 };
 
-fn service() -> String {
+pub(super) fn service() -> String {
     format!("{IDLE}    volumes: [data:/data]")
 }
 
@@ -33,7 +33,7 @@ fn extension(repository: &str, keys: &str) -> String {
 }
 
 /// Waits until the check `backups` of a node has this state, and contains this text.
-fn wait_for_doctor(nodes: &Nodes, node: &str, state: &str, expected: &str) {
+pub(super) fn wait_for_doctor(nodes: &Nodes, node: &str, state: &str, expected: &str) {
     nodes.wait_until(&format!("doctor on {node} says {state}: {expected}"), || {
         let output = nodes.fizz(node, &["doctor", "-o", "json"]).output().unwrap();
         let reports: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -91,7 +91,9 @@ fn a_verification_finds_damage_that_a_backup_does_not() {
     fs::write(&pack, bytes).unwrap();
     let error = nodes.expect_error("a", &["volume", "backup", "shop_data", "--verify"]);
     assert!(error.contains("was created, but can't be restored"), "{error}");
-    assert_eq!(shop.snapshots("a", "shop_data").len(), 2, "no backup has expired");
+    let snapshots = shop.snapshots("a", "shop_data");
+    assert_eq!(snapshots.len(), 2, "no backup has expired");
+    assert!(snapshots.iter().all(|it| it["mark"] == "damaged"), "{snapshots:?}");
     assert!(!nodes.data_dir("a").join("backup-verification").exists());
     wait_for_doctor(nodes, "a", "failed", "can't be restored");
 }

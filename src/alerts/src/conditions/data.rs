@@ -2,10 +2,7 @@
 
 use fizz_cluster::state::{DataKind, DataLoss, DataRecord};
 use fizz_model::{Millis, NodeId, WallTime};
-use fizz_node::{
-    ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy,
-    ways_out_of_loss,
-};
+use fizz_node::{ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy};
 use fizz_wire::AlertKind;
 
 use crate::Condition;
@@ -39,7 +36,7 @@ fn losses(view: &NodeView) -> Vec<Condition> {
         let (title, cause, hint) = match state.data_loss(key) {
             Some(loss) => {
                 let cause = describe_loss(state, key, record, loss);
-                let mut hint = ways_out_of_loss(&key.name, &record.kind);
+                let mut hint = view.ways_out_of_loss(key, record);
                 if loss == DataLoss::NodeRemoved && is_of_member(view, record) {
                     hint = format!("{MEMBER_STARTS_EMPTY}; otherwise {hint}");
                 }
@@ -102,9 +99,10 @@ fn failed_backups(view: &NodeView, now: WallTime) -> Vec<Condition> {
                 title,
             );
             all.push(
-                problem
-                    .in_project(&backup.project.name)
-                    .because(cause, format!("fizz volume backup {source}")),
+                problem.in_project(&backup.project.name).because(
+                    cause,
+                    format!("fix the cause, and run `fizz volume backup {source}`"),
+                ),
             );
         }
     }

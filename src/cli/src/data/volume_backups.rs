@@ -12,8 +12,8 @@ use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::spec::S3Options;
 use fizz_wire::{
-    SecretValue, VolumeBackedUp, VolumeBackupRemoved, VolumeBackupRequest, VolumeRestored,
-    VolumeSnapshot,
+    SecretValue, SnapshotMark, VolumeBackedUp, VolumeBackupRemoved, VolumeBackupRequest,
+    VolumeRestored, VolumeSnapshot,
 };
 
 use super::{
@@ -241,6 +241,7 @@ pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(
 
 fn kind_text(snapshot: &VolumeSnapshot) -> String {
     match (&snapshot.mark, snapshot.is_scheduled) {
+        (Some(SnapshotMark::Damaged), _) => "damaged".to_owned(),
         (Some(mark), _) => format!("{mark} data"),
         (None, Some(true)) => "scheduled".to_owned(),
         (None, Some(false)) => "manual".to_owned(),

@@ -122,10 +122,15 @@ record_kinds!(derive_enums);
 impl Change {
     /// The oldest encoding version that has its key and its value. Nodes that read only older ones could not decode it.
     pub(super) fn encoding_version_min(&self) -> EncodingVersion {
-        match matches!(self, Self::Container(_, Some(record)) if record.passes_primary_check) {
-            true => PRIMARY_CHECKS.encoding_version,
-            false => self.encoding_version_of_key(),
+        if let Self::Container(_, Some(record)) = self
+            && record.passes_primary_check
+        {
+            return PRIMARY_CHECKS.encoding_version;
         }
+        if let Self::Notice(_, Some(notice)) = self {
+            return notice.kind.encoding_version_min();
+        }
+        self.encoding_version_of_key()
     }
 
     /// The project of a change that may be part of a deployment.

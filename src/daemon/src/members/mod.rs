@@ -8,6 +8,7 @@ mod join;
 mod endpoint_withdrawal;
 mod cluster_admin;
 mod confirmation;
+mod creation_lock;
 mod datagrams;
 mod peers;
 mod lock_key;
@@ -298,7 +299,11 @@ async fn serve(
         Purpose::Volume if admin.is_admitted(peer.id) => {
             volume_transfer::serve(&peers, secure_stream, peer.id).await
         }
+        Purpose::CreationLock if admin.is_admitted(peer.id) => {
+            creation_lock::serve(&peers, secure_stream).await
+        }
         Purpose::Sync
+        | Purpose::CreationLock
         | Purpose::Volume
         | Purpose::Api
         | Purpose::WithdrawEndpoint

@@ -6,7 +6,7 @@ use fizz_model::{NodeId, NodeState, ServiceKey};
 use fizz_registry::NodeImages;
 use fizz_storage::VolumeStore;
 use minisign_verify::PublicKey;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::cluster_admin::ClusterAdmin;
 use crate::{
@@ -24,6 +24,8 @@ pub(crate) struct Peers {
     pub(crate) federation: FederationController,
     pub(crate) volumes: Arc<VolumeStore>,
     pub(crate) images: NodeImages,
+    /// This node's part of the lock for the creation of backup repositories.
+    pub(crate) creation_mutex: Arc<Mutex<()>>,
     /// The executor answers these.
     pub(crate) start_checks: mpsc::Sender<StartCheck>,
 }

@@ -48,6 +48,8 @@ pub enum Purpose {
     Images,
     /// To find out whether another machine runs as the same node.
     Presence,
+    /// To hold the node's part of the lock for the creation of backup repositories.
+    CreationLock,
 }
 
 /// The secret that the initiator of a stream knows.
@@ -199,6 +201,7 @@ impl Purpose {
             Self::Volume => 7,
             Self::Images => 8,
             Self::Presence => 10,
+            Self::CreationLock => 11,
         }
     }
 
@@ -214,6 +217,7 @@ impl Purpose {
             7 => Some(Self::Volume),
             8 => Some(Self::Images),
             10 => Some(Self::Presence),
+            11 => Some(Self::CreationLock),
             _ => None,
         }
     }
@@ -232,6 +236,7 @@ impl fmt::Display for Purpose {
             Self::Volume => "volume",
             Self::Images => "images",
             Self::Presence => "presence",
+            Self::CreationLock => "creation lock",
         })
     }
 }

@@ -6,12 +6,17 @@
 //! A snapshot has one absolute path, the node's name as its host, the tag `fizz.volume=NAME`, and the tags of its
 //! [`Description`]. The snapshot of a first pass has the tag `fizz.incomplete=NAME` instead, so that it is never listed
 //! or restored. If a bad snapshot can't be removed, a *marker* hides it: a snapshot with the tags `fizz.rejected=NAME`
-//! and `fizz.rejects=ID`. Nothing else is stored, so restic alone can restore all data.
+//! and `fizz.rejects=ID`. Similar snapshots report which ones are damaged. Nothing else is stored, so restic alone can
+//! restore all data.
 
 mod activity;
+mod damage;
+mod error;
 mod inspection;
+mod messages;
 mod process;
 mod removal;
+mod reports;
 pub mod restored_files;
 mod retention;
 mod snapshot;
@@ -25,8 +30,12 @@ use std::{collections::BTreeMap, path::Path, sync::atomic::AtomicU64, time::Dura
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-pub use process::{Credentials, ResticError};
-use process::{Launcher, Output};
+pub use damage::{Loss, Survey};
+pub use error::ResticError;
+use messages::Output;
+pub use process::Credentials;
+use process::Launcher;
+pub use reports::Verdict;
 use restored_files::SELINUX_ATTRIBUTE;
 pub use snapshot::{Description, Mark, Snapshot, Trigger};
 use snapshot::{INCOMPLETE_TAG, MARKED_TAG, REJECTED_TAG, REJECTS_TAG, VOLUME_TAG, tag_option};
@@ -46,6 +55,9 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 /// How long a command waits for the locks of others, and the time between its attempts.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// The most keys that restic tries.
+const KEYS_MAX: usize = 20;
 
 /// A repository and its credentials.
 pub struct Restic(Launcher);
@@ -96,7 +108,7 @@ impl Restic {
         Launcher::new(repository, credentials, cache_dir, run_dir).map(Self)
     }
 
-    /// Creates the repository. restic refuses if there is one.
+    /// Creates the repository. restic refuses if there is one, but two calls at once both succeed, and ruin it.
     pub async fn init(&self) -> Result<(), ResticError> {
         self.0.run(&["init"], QUERY_TIMEOUT).await.map(drop)
     }
@@ -112,6 +124,22 @@ impl Restic {
         parse(&output.stdout[start..]).map(|config: Config| config.id)
     }
 
+    /// Fails if one of the keys that open with the password is not of this repository. restic uses the first key that
+    /// opens, so such a repository works only as long as its files are listed in a lucky order.
+    #[doc(hidden)]
+    pub async fn check_keys(&self) -> Result<(), ResticError> {
+        let output = self.0.run(&["list", "keys", "--quiet", "--no-lock"], QUERY_TIMEOUT).await?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let is_id = |line: &&str| !line.is_empty() && line.bytes().all(|it| it.is_ascii_hexdigit());
+        let ids: Vec<&str> = text.lines().filter(is_id).take(KEYS_MAX).collect();
+        if ids.len() > 1 {
+            for id in ids {
+                self.0.run(&["cat", "config", "--no-lock", "--key-hint", id], OPEN_TIMEOUT).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the repository accepts writes, by locking it for a moment. The lock of another process proves it, too.
     pub async fn check_writable(&self) -> Result<(), ResticError> {
         match self.0.run(&["cat", "config"], OPEN_TIMEOUT).await {
@@ -122,13 +150,18 @@ impl Restic {
 
     /// The backups of a volume, including marked ones, the oldest first.
     pub async fn snapshots(&self, volume: &str) -> Result<Vec<Snapshot>, ResticError> {
-        let filters = [VOLUME_TAG, MARKED_TAG, REJECTED_TAG].map(|name| tag_option(name, volume));
-        let all = self.list(&filters).await?;
-        let (markers, mut snapshots): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|snapshot| snapshot.label(REJECTED_TAG).is_some());
-        let rejected: Vec<&str> = markers.iter().filter_map(|m| m.label(REJECTS_TAG)).collect();
-        snapshots.retain(|snapshot| !rejected.iter().any(|id| snapshot.id.starts_with(id)));
-        Ok(snapshots)
+        self.snapshots_of(&[volume.to_owned()]).await
+    }
+
+    /// The backups of any of these volumes, including marked ones, the oldest first.
+    #[doc(hidden)]
+    pub async fn snapshots_of(&self, volumes: &[String]) -> Result<Vec<Snapshot>, ResticError> {
+        let filters_of =
+            |volume| [VOLUME_TAG, MARKED_TAG, REJECTED_TAG].map(|name| tag_option(name, volume));
+        let filters: Vec<String> =
+            volumes.iter().map(String::as_str).flat_map(filters_of).collect();
+        let filters = [&filters[..], &reports::filters()].concat();
+        Ok(reports::apply(self.list(&filters).await?))
     }
 
     /// The snapshots that match the filters. Of several filters by tag, one must match.

@@ -10,7 +10,7 @@ use std::{
         fs::{DirBuilderExt, PermissionsExt},
     },
     path::{Path, PathBuf},
-    process::{ExitStatus, Stdio},
+    process::Stdio,
     sync::atomic::AtomicU64,
     time::Duration,
 };
@@ -23,14 +23,18 @@ use nix::sys::{prctl::set_pdeathsig, signal::Signal};
 use rand_core::{OsRng, RngCore};
 use rustix::fs::{Mode, OFlags};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt},
-    process::Command,
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
+    process::{Child, Command},
     sync::OnceCell,
     time::timeout,
 };
 use zeroize::Zeroizing;
 
-use super::{Version, activity};
+use super::{
+    Version, activity,
+    error::ResticError,
+    messages::{Output, as_text, classify},
+};
 
 /// The values of the secrets that open a repository.
 pub type Credentials = BTreeMap<BackupCredential, Zeroizing<Vec<u8>>>;
@@ -51,65 +55,14 @@ const INHERITED_VARIABLES: [&str; 11] = [
 ];
 
 /// How much of restic's standard output and standard error is kept.
-const STDOUT_BYTES_MAX: u64 = 64 << 20;
+pub(super) const STDOUT_BYTES_MAX: u64 = 64 << 20;
 const STDERR_BYTES_MAX: u64 = 1 << 20;
-
-/// The number of trailing lines of restic's standard error that an error message includes.
-const MESSAGE_LINES_MAX: usize = 5;
-
-/// The exit status of `restic backup` if it made a snapshot but could not read all files, and since 0.19 of
-/// `restic forget` if it could not remove all snapshots.
-const EXIT_INCOMPLETE: i32 = 3;
 
 /// The time limit of `restic version`.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// restic's `oom_score_adj` (proc(5)). If memory runs out, the kernel kills it before containers, which have 0.
 const OOM_SCORE_ADJUSTMENT: &[u8] = b"1000";
-
-/// Why restic failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ResticError {
-    /// The program was not found.
-    #[error("restic is not installed; install the `restic` package on that node")]
-    NotInstalled,
-    /// The installed version is not supported.
-    #[error("restic {0} is too old; install {oldest} or later", oldest = Version::OLDEST)]
-    TooOld(Version),
-    /// The repository needs a credential that is not there.
-    #[error("the repository needs {0}")]
-    MissingCredential(&'static str),
-    /// No repository was found at the location.
-    #[error("restic: {0}")]
-    NoRepository(String),
-    /// Another process has a conflicting lock on the repository.
-    #[error("restic: {0}")]
-    Locked(String),
-    /// restic was killed after its time limit.
-    #[error("restic did not finish within {} s", .0.as_secs())]
-    TimedOut(Duration),
-    /// restic was killed after its time limit, while it retried a request that fails with this message.
-    #[error("restic did not succeed within {} s: {}", .0.as_secs(), .1)]
-    GaveUp(Duration, String),
-    /// Snapshots that were to be removed are still there.
-    #[error("the repository refused to remove snapshots; it may be append-only")]
-    NotRemoved,
-    /// restic failed with this message.
-    #[error("restic: {0}")]
-    Failed(String),
-    /// restic could not be started, or its output not be read.
-    #[error("can't run restic: {0}")]
-    Io(#[from] io::Error),
-}
-
-/// The result of a run of restic that has not failed.
-pub(super) struct Output {
-    /// Whether a backup lacks files that could not be read.
-    pub(super) is_incomplete: bool,
-    pub(super) stdout: Vec<u8>,
-    /// The last lines of its standard error.
-    pub(super) message: String,
-}
 
 /// Starts restic for one repository.
 pub(super) struct Launcher {
@@ -248,6 +201,48 @@ impl Launcher {
         self.execute(arguments, Stdio::null(), time_limit, None).await.map(drop)
     }
 
+    /// Runs a command that takes no lock until it prints `last_line`, or ends. Returns its standard error.
+    pub(super) async fn run_until(
+        &self,
+        arguments: &[&str],
+        last_line: &str,
+        time_limit: Duration,
+    ) -> Result<String, ResticError> {
+        self.version().await?;
+        let mut child = self.spawn(arguments, Stdio::piped())?;
+        let mut stderr = Vec::new();
+        let read_stderr = read_bounded(child.stderr.take(), &mut stderr, STDERR_BYTES_MAX);
+        let stop = async {
+            if find_line(child.stdout.take(), last_line).await? {
+                return child.kill().await.map(|()| None);
+            }
+            child.wait().await.map(Some)
+        };
+        let ended = timeout(time_limit, async { tokio::try_join!(read_stderr, stop) }).await;
+        let ((), status) = ended.map_err(|_| ResticError::TimedOut(time_limit))??;
+        let stderr = self.readable(&stderr);
+        if let Some(status) = status {
+            classify(arguments.first().copied().unwrap_or_default(), status, Vec::new(), &stderr)?;
+        }
+        Ok(stderr)
+    }
+
+    fn spawn(&self, arguments: &[&str], stdout: Stdio) -> Result<Child, ResticError> {
+        self.command(arguments).stdout(stdout).spawn().map_err(|error| {
+            let is_missing = error.kind() == io::ErrorKind::NotFound;
+            if is_missing { ResticError::NotInstalled } else { error.into() }
+        })
+    }
+
+    /// restic's standard error as text, without the password in the repository's URL.
+    fn readable(&self, stderr: &[u8]) -> String {
+        let text = as_text(&String::from_utf8_lossy(stderr));
+        match &self.url_password {
+            Some(password) => text.replace(password.as_str(), ":***@"),
+            None => text,
+        }
+    }
+
     async fn execute(
         &self,
         arguments: &[&str],
@@ -255,10 +250,7 @@ impl Launcher {
         time_limit: Duration,
         progress: Option<&AtomicU64>,
     ) -> Result<Output, ResticError> {
-        let mut child = self.command(arguments).stdout(stdout).spawn().map_err(|error| {
-            let is_missing = error.kind() == io::ErrorKind::NotFound;
-            if is_missing { ResticError::NotInstalled } else { error.into() }
-        })?;
+        let mut child = self.spawn(arguments, stdout)?;
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let read_stdout = read_bounded(child.stdout.take(), &mut stdout, STDOUT_BYTES_MAX);
         let read_stderr = read_bounded(child.stderr.take(), &mut stderr, STDERR_BYTES_MAX);
@@ -276,10 +268,7 @@ impl Launcher {
             ended = timeout(time_limit, ended) => ended,
             never = report => match never {},
         };
-        let mut stderr = as_text(&String::from_utf8_lossy(&stderr));
-        if let Some(password) = &self.url_password {
-            stderr = stderr.replace(password.as_str(), ":***@");
-        }
+        let stderr = self.readable(&stderr);
         let Ok(ended) = ended else {
             child.kill().await?;
             return Err(match stderr.lines().rfind(|line| line.contains("retrying after")) {
@@ -322,63 +311,24 @@ fn give_up_oom_protection() -> io::Result<()> {
     Ok(())
 }
 
-/// Interprets how a command has ended. restic has exit statuses for most errors only since 0.17.
-fn classify(
-    command: &str,
-    status: ExitStatus,
-    stdout: Vec<u8>,
-    stderr: &str,
-) -> Result<Output, ResticError> {
-    let message = message(stderr);
-    // restic 0.14 asks this after any failure to open a repository, also if the server does not answer.
-    let is_missing = stderr.contains("Is there a repository at")
-        && ["does not exist", "no such file or directory"].iter().any(|why| message.contains(why));
-    let is_refused = ["unable to remove", "Remove(<snapshot/"].iter().any(|t| stderr.contains(t));
-    match (status.code(), command) {
-        (Some(0), _) => Ok(Output { is_incomplete: false, stdout, message }),
-        (Some(EXIT_INCOMPLETE), "backup") => Ok(Output { is_incomplete: true, stdout, message }),
-        (Some(_), "forget") if is_refused => Err(ResticError::NotRemoved),
-        _ if is_missing => Err(ResticError::NoRepository(message)),
-        _ if stderr.contains("repository is already locked") => Err(ResticError::Locked(message)),
-        (Some(_), _) if !message.is_empty() => Err(ResticError::Failed(message)),
-        _ => Err(ResticError::Failed(status.to_string())),
-    }
-}
-
-/// restic's standard error, with the messages of JSON documents in their place. Newer versions write those with `--json`.
-fn as_text(stderr: &str) -> String {
-    let text_of = |line: &str| {
-        let document: serde_json::Value = serde_json::from_str(line).ok()?;
-        let message = document["message"].as_str().or(document["error"]["message"].as_str())?;
-        Some(match document["item"].as_str().filter(|item| !message.contains(item)) {
-            Some(item) => format!("{item}: {message}"),
-            None => message.to_owned(),
-        })
-    };
-    let lines = stderr.lines().map(|line| text_of(line).unwrap_or_else(|| line.to_owned()));
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// The last lines of restic's standard error, without stack traces. These have two lines for each function, of which
-/// the second is indented by a tab.
-fn message(stderr: &str) -> String {
-    let mut lines = Vec::new();
-    for line in stderr.lines().take_while(|line| !line.starts_with("Is there a repository at")) {
-        if line.starts_with('\t') && (line.contains(".go:") || line.contains(".s:")) {
-            lines.pop();
-        } else if !line.trim().is_empty() {
-            lines.push(line.trim());
-        }
-    }
-    lines[lines.len().saturating_sub(MESSAGE_LINES_MAX)..].join("; ")
-}
-
 impl Drop for Launcher {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.directory) {
             tracing::warn!(%error, "can't remove restic's working directory");
         }
     }
+}
+
+/// Reads a pipe up to a line. Returns false if it ends without that.
+async fn find_line(pipe: Option<impl AsyncRead + Unpin>, wanted: &str) -> io::Result<bool> {
+    let Some(pipe) = pipe else { return Ok(false) };
+    let mut lines = BufReader::new(pipe).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        if line.trim_ascii() == wanted.as_bytes() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Reads a pipe to its end, and keeps its first bytes. They are also kept if the future is dropped.
@@ -397,43 +347,7 @@ async fn read_bounded(
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::process::ExitStatusExt;
-
     use super::*;
-
-    fn error(command: &str, code: i32, stderr: &str) -> ResticError {
-        classify(command, ExitStatus::from_raw(code << 8), Vec::new(), stderr).err().unwrap()
-    }
-
-    #[test]
-    fn a_server_that_does_not_answer_is_not_a_missing_repository() {
-        let open = |why: &str| {
-            let question = "Is there a repository at the following location?\nrest:http://nas/";
-            error("cat", 1, &format!("Fatal: unable to open config file: {why}\n{question}\n"))
-        };
-        assert!(matches!(open("<config/> does not exist"), ResticError::NoRepository(_)));
-        let refused = open("connection refused");
-        assert!(
-            matches!(&refused, ResticError::Failed(why) if why.ends_with("connection refused"))
-        );
-    }
-
-    #[test]
-    fn errors_in_json_become_text() {
-        let stderr = r#"{"message_type":"error","error":{"message":"permission denied"},"during":"scan","item":"/a"}
-{"message_type":"exit_error","code":12,"message":"Fatal: wrong password or no key found"}"#;
-        let expected = "restic: /a: permission denied; Fatal: wrong password or no key found";
-        assert_eq!(error("snapshots", 12, &as_text(stderr)).to_string(), expected);
-    }
-
-    #[test]
-    fn only_a_backup_may_be_incomplete() {
-        let refused = error("forget", 3, "unable to remove snapshot/e01266be from the repository");
-        assert!(matches!(refused, ResticError::NotRemoved));
-        let trace =
-            "failed\nmain.init\n\tcmd/restic/main.go:68\nruntime.goexit\n\truntime/asm.s:1\n";
-        assert_eq!(error("restore", 3, trace).to_string(), "restic: failed");
-    }
 
     #[tokio::test]
     async fn restic_is_killed_before_containers_if_memory_runs_out() {

@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 use fizz_model::WallTime;
 
 use super::{
-    INCOMPLETE_TAG, REJECTED_TAG, REJECTS_TAG, Restic, ResticError, Snapshot, retention, tag_option,
+    INCOMPLETE_TAG, REJECTED_TAG, REJECTS_TAG, Restic, ResticError, Snapshot, reports, retention,
+    tag_option,
 };
 
 /// The file in the snapshot that marks another one as rejected.
@@ -41,10 +42,16 @@ impl Restic {
     }
 
     /// Removes a host's snapshots of a volume that are not backups: those of first passes, also of backups that were
-    /// interrupted, and rejected ones.
+    /// interrupted, and rejected ones. Also removes the reports about snapshots that are gone.
     pub async fn forget_first_passes(&self, volume: &str, host: &str) -> Result<(), ResticError> {
         let filters = [INCOMPLETE_TAG, REJECTED_TAG].map(|name| tag_option(name, volume));
-        let mut own = self.list(&filters).await?;
+        let all = self.list(&[&filters[..], &reports::filters()].concat()).await?;
+        let (reports, mut own): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|it| reports::subjects(it).next().is_some());
+        let subjects: Vec<&str> = reports.iter().flat_map(reports::subjects).collect();
+        let existing = self.remaining(&subjects).await?;
+        let is_obsolete = |it: &&Snapshot| reports::subjects(it).all(|id| !existing.contains(&id));
+        own.extend(reports.iter().filter(is_obsolete).cloned());
         own.retain(|snapshot| snapshot.hostname == host);
         // A marker must outlive the snapshot that it rejects.
         let rejected: Vec<&str> = own.iter().filter_map(|own| own.label(REJECTS_TAG)).collect();

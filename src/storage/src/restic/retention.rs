@@ -26,18 +26,23 @@ pub(super) fn expired<'a>(
 ) -> Vec<&'a Snapshot> {
     let age_ms = |snapshot: &Snapshot| now.0.saturating_sub(snapshot.time.0);
     let counted = snapshots.iter().filter(|snapshot| {
-        snapshot.has_data()
+        snapshot.is_backup()
+            && snapshot.description.bytes.is_some()
             && snapshot.description.name.is_none()
             && snapshot.time <= now
             && (is_scheduled(snapshot) || AGE_MIN_MS <= age_ms(snapshot))
     });
     let counted: Vec<&Snapshot> = counted.collect();
-    let scheduled: Vec<&Snapshot> = counted.iter().copied().filter(|it| is_scheduled(it)).collect();
+    // A damaged snapshot keeps its place, as some of its files may be needed. It never takes that of an intact one.
+    let intact: Vec<&Snapshot> = counted.iter().copied().filter(|it| it.has_data()).collect();
     let mut kept = BTreeSet::new();
-    for (rule, count) in keep {
-        kept.extend(kept_by(rule, *count, &counted));
-        // A manual snapshot never takes the place of a scheduled one.
-        kept.extend(kept_by(rule, *count, &scheduled));
+    for all in [counted, intact] {
+        let scheduled: Vec<&Snapshot> = all.iter().copied().filter(|it| is_scheduled(it)).collect();
+        for (rule, count) in keep {
+            kept.extend(kept_by(rule, *count, &all));
+            // A manual snapshot never takes the place of a scheduled one.
+            kept.extend(kept_by(rule, *count, &scheduled));
+        }
     }
     let has_rules = keep.values().any(|count| *count != 0);
     let is_expired = |snapshot: &&Snapshot| {
@@ -151,6 +156,13 @@ mod tests {
             let expired = expire(&[manual(1000), other], &[("last", 1)]);
             assert_eq!(expired, Vec::from_iter(expires.then_some(1)));
         }
+    }
+
+    #[test]
+    fn a_damaged_snapshot_keeps_its_place_and_takes_no_other() {
+        let damaged = |hours| changed(scheduled(hours), |it| it.mark = Some(Mark::Damaged));
+        let snapshots = [damaged(400), scheduled(300), scheduled(200), damaged(100)];
+        assert_eq!(expire(&snapshots, &[("last", 1)]), [0, 1]);
     }
 
     #[test]

@@ -36,6 +36,8 @@ pub struct Snapshot {
     pub description: Description,
     /// `time` in the time zone of its node.
     pub(super) local_time: DateTime,
+    /// Whether the newest report about it says that it is damaged.
+    pub(super) is_reported: bool,
     tags: Vec<String>,
 }
 
@@ -71,6 +73,10 @@ pub enum Mark {
     Empty,
     /// The data was lost, and other files were in its place.
     Lost,
+    /// The repository has lost some of it, or it has failed its verification.
+    Damaged,
+    /// The data was that of a group's member that was not healthy.
+    Outdated,
 }
 
 #[derive(Deserialize)]
@@ -91,6 +97,25 @@ impl Snapshot {
         tag_value(&self.tags, name)
     }
 
+    /// The values of all tags with this name.
+    pub(super) fn labels(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// Whether it is known that it can't be restored.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_damaged(&self) -> bool {
+        self.is_reported
+    }
+
+    /// Whether it was made as a backup of the data, even if it is damaged now.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_backup(&self) -> bool {
+        matches!(self.description.mark, None | Some(Mark::Damaged))
+    }
+
     /// Whether it is known to have data that was neither empty nor lost.
     #[must_use]
     pub fn has_data(&self) -> bool {
@@ -107,7 +132,7 @@ impl TryFrom<Listed> for Snapshot {
         let millis = time.parse::<jiff::Timestamp>()?.as_millisecond();
         let time = WallTime(u64::try_from(millis).unwrap_or(0));
         let description = Description::from_tags(&tags);
-        Ok(Self { id, time, hostname, paths, description, local_time, tags })
+        Ok(Self { id, time, hostname, paths, description, local_time, is_reported: false, tags })
     }
 }
 
@@ -115,11 +140,13 @@ impl Description {
     fn from_tags(tags: &[String]) -> Self {
         let value = |name| tag_value(tags, name);
         let triggers = [Trigger::Schedule, Trigger::Manual];
-        let is_empty = value(MARK_TAG) == Some(Mark::Empty.as_str());
+        let mark = [Mark::Empty, Mark::Outdated]
+            .into_iter()
+            .find(|it| value(MARK_TAG) == Some(it.as_str()));
         Self {
             trigger: triggers.into_iter().find(|it| value(TRIGGER_TAG) == Some(it.as_str())),
             name: value(NAME_TAG).map(str::to_owned),
-            mark: value(MARKED_TAG).map(|_| if is_empty { Mark::Empty } else { Mark::Lost }),
+            mark: value(MARKED_TAG).map(|_| mark.unwrap_or(Mark::Lost)),
             bytes: value(BYTES_TAG).and_then(|text| text.parse().ok()),
         }
     }
@@ -156,6 +183,8 @@ impl Mark {
         match self {
             Self::Empty => "empty",
             Self::Lost => "lost",
+            Self::Damaged => "damaged",
+            Self::Outdated => "outdated",
         }
     }
 }

@@ -201,3 +201,66 @@ async fn reading_a_snapshot_finds_a_damaged_byte() {
     let error = restic.read(&id).await.unwrap_err();
     assert!(error.to_string().contains("verification failed"), "{error}");
 }
+
+impl Testbed {
+    /// Adds a file of random bytes, and makes a backup. Returns its id, and the pack that has the file.
+    async fn add_file(&self, restic: &Restic, name: &str, bytes: usize) -> (String, PathBuf) {
+        let mut contents = vec![0; bytes];
+        rand_core::RngCore::fill_bytes(&mut rand_core::OsRng, &mut contents);
+        fs::write(self.0.join("data").join(name), contents).unwrap();
+        let id = self.back_up(restic).await;
+        let directories = fs::read_dir(self.0.join("repository/data")).unwrap();
+        let packs = directories.flat_map(|it| fs::read_dir(it.unwrap().path()).unwrap());
+        let pack = packs.map(Result::unwrap).max_by_key(|it| it.metadata().unwrap().len());
+        (id, pack.unwrap().path())
+    }
+
+    async fn back_up(&self, restic: &Restic) -> String {
+        let path = self.0.join("data");
+        let pass = Pass {
+            volume: "v",
+            path: path.to_str().unwrap(),
+            host: "a",
+            labels: &BTreeMap::new(),
+            parent: None,
+            is_last: true,
+            pause_timeout: None,
+        };
+        restic.backup(pass).await.unwrap().snapshot_id
+    }
+}
+
+async fn damage_marks(restic: &Restic) -> Vec<bool> {
+    restic.snapshots("v").await.unwrap().iter().map(Snapshot::is_damaged).collect()
+}
+
+#[tokio::test]
+async fn a_lost_pack_is_found_and_the_snapshots_that_need_it_are_marked_until_they_are_healed() {
+    let (testbed, restic) = Testbed::new("loss").await;
+    testbed.add_file(&restic, "small", 10_000).await;
+    let (_, pack) = testbed.add_file(&restic, "large", 100_000).await;
+    assert_eq!(restic.find_loss(true).await.unwrap(), None);
+    fs::remove_file(&pack).unwrap();
+    testbed.back_up(&restic).await;
+    let packs = vec![pack.file_name().unwrap().to_str().unwrap().to_owned()];
+    assert_eq!(restic.find_loss(true).await.unwrap(), Some(Loss::Packs(packs.clone())));
+    let survey = restic.survey("a", &packs, TRANSFER_TIMEOUT).await.unwrap();
+    assert_eq!(damage_marks(&restic).await, [false, true, true]);
+
+    restic.repair_index().await.unwrap();
+    assert_eq!(restic.find_loss(false).await.unwrap(), None);
+    assert!(!restic.are_complete(&[&survey.damaged[0]]).await.unwrap());
+    testbed.back_up(&restic).await;
+    restic.unmark_healed("a", TRANSFER_TIMEOUT).await.unwrap();
+    assert_eq!(damage_marks(&restic).await, [false; 4]);
+}
+
+#[tokio::test]
+async fn a_key_from_a_second_creation_is_found_in_any_order() {
+    let ((testbed, restic), (other, _)) = tokio::join!(Testbed::new("key"), Testbed::new("keys"));
+    restic.check_keys().await.unwrap();
+    let key = fs::read_dir(other.0.join("repository/keys")).unwrap().next().unwrap().unwrap();
+    fs::copy(key.path(), testbed.0.join("repository/keys").join(key.file_name())).unwrap();
+    let error = restic.check_keys().await.unwrap_err();
+    assert!(matches!(&error, ResticError::ForeignKey(id) if key.file_name() == **id), "{error}");
+}

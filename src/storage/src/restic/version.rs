@@ -22,6 +22,11 @@ impl Version {
         Self(0, 15) <= self
     }
 
+    /// The command that repairs the index.
+    pub(super) fn repair_index_command(self) -> &'static [&'static str] {
+        if self >= Self(0, 16) { &["repair", "index"] } else { &["rebuild-index"] }
+    }
+
     /// Whether `restic restore` has the option `--exclude-xattr`.
     pub(super) fn filters_attributes(self) -> bool {
         Self(0, 18) <= self

@@ -7,6 +7,7 @@
 
 mod address;
 mod binding;
+mod bootstrap;
 mod certificate;
 mod console;
 mod container;
@@ -33,6 +34,7 @@ mod volume;
 
 pub use address::IpAllocation;
 pub use binding::{BindingKey, BindingRecord};
+pub use bootstrap::{BootstrapRecord, GroupKey};
 pub use certificate::{
     CertificateId, CertificateInfo, CertificateRecord, OrderAttempt, OrderError, OrderFailure,
     OrderProblem,
@@ -60,7 +62,7 @@ pub use image_check::{IMAGE_UPDATES, ImageCheckRecord, KnownImage};
 pub use node::{
     Admission, Availability, FIREWALL_BY_SETTING, MeshRecord, NodeRecord, NodeSettings,
 };
-pub use notice::{NoticeKind, NoticeRecord};
+pub use notice::{BackupNotice, NoticeKind, NoticeRecord};
 pub use notification::{
     AlertNews, ChannelFailure, ChannelRecord, DeliveryKey, DeliveryRecord, SilenceRecord,
 };
@@ -81,6 +83,7 @@ pub use volume::{CopyProgress, MovePhase, Term, VolumeMove, VolumeRecord};
 pub(super) use {
     address::AllocatedEncoding,
     binding::BindingEncoding,
+    bootstrap::BootstrapEncoding,
     certificate::CertificateEncoding,
     console::{ConsoleEncoding, LoginEncoding},
     container::ContainerEncoding,
@@ -113,7 +116,7 @@ use super::encoding_version::EncodingVersion;
 
 impl EncodingVersion {
     /// The newest encoding version that this release reads.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
 }
 
 /// The table of the kinds of records. It passes its rows to the macro `$derive`, which generates code from them.
@@ -365,6 +368,12 @@ macro_rules! record_kinds {
                 collection: pub image_checks as LwwMap, encoding: ImageCheckEncoding,
                 tag: 38, since: EncodingVersion(14), in_backups: false,
                 changed: None,
+            }
+            /// Records that a group is new, or that it no longer is.
+            Bootstrap(key: GroupKey) => BootstrapRecord {
+                collection: pub bootstraps as LwwMap, encoding: BootstrapEncoding,
+                tag: 39, since: EncodingVersion(15), in_backups: false,
+                changed: Some(ChangedRecord::Project(&key.project)),
             }
         }
     };

@@ -1,7 +1,7 @@
 // The backups and the earlier copies of one volume or path.
 
 import type { JSX } from "preact";
-import { restore, revert } from "../actions/data";
+import { restore, restoredName, revert } from "../actions/data";
 import { ActionButton } from "../actions/dialog";
 import { type Reply, request, url } from "../api/http";
 import type { Data, EarlierCopy, VolumeSnapshot } from "../api/types";
@@ -28,13 +28,13 @@ function Made({ ms }: { ms: number }): JSX.Element {
 
 function Backups({ data }: { data: Data }): JSX.Element {
   const load = (signal: AbortSignal): Promise<Reply<VolumeSnapshot[]>> =>
-    request("/v1/volume-backups/list", { method: "POST", body: { volume: data.name }, signal });
+    request("/v1/volume-backups/list", { method: "POST", body: { volume: restoredName(data) }, signal });
   const backups = useResource(data.name, { on: kinds("volume.backup"), everyMs: Infinity }, load);
   const name = (it: VolumeSnapshot): JSX.Element => (
     <>
       <code>{it.id.slice(0, 8)}</code> {it.name && <span class="tag">{it.name}</span>}
       {it.is_scheduled && <span class="tag">scheduled</span>}
-      {it.mark && <span class="tag">{it.mark} data</span>}
+      {it.mark && <span class="tag">{it.mark === "damaged" ? it.mark : `${it.mark} data`}</span>}
     </>
   );
   const table = (rows: VolumeSnapshot[]): JSX.Element => (

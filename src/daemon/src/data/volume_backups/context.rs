@@ -17,8 +17,12 @@ use fizz_wire as wire;
 
 use super::{error::BackupError, repositories::KnownRepositories};
 use crate::{
-    clock::Clock, containers::pauses::Pauses, data::data_watcher::DataWatcher,
-    node_handle::NodeHandle, shared_vault::SharedVault,
+    clock::Clock,
+    containers::pauses::Pauses,
+    data::data_watcher::DataWatcher,
+    members::{ClusterAdmin, Peers},
+    node_handle::NodeHandle,
+    shared_vault::SharedVault,
 };
 
 pub(super) struct Context {
@@ -26,6 +30,8 @@ pub(super) struct Context {
     pub(super) node_name: String,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) node: NodeHandle,
+    pub(super) peers: Peers,
+    pub(super) admin: Arc<ClusterAdmin>,
     pub(super) volumes: Arc<VolumeStore>,
     pub(super) data: Arc<DataWatcher>,
     pub(super) vault: Arc<SharedVault>,
@@ -100,7 +106,8 @@ pub(super) fn find_configured<'a>(
     view: &'a NodeView,
     source: &BackupSource,
 ) -> Option<ConfiguredBackup<'a>> {
-    ConfiguredBackup::all(view).find(|backup| backup.source == *source)
+    let own = ConfiguredBackup::all(view).find(|backup| backup.source == *source);
+    own.or_else(|| ConfiguredBackup::of_group(view, source.as_str()))
 }
 
 pub(super) fn render(snapshot: &Snapshot) -> wire::VolumeSnapshot {

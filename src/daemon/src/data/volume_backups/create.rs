@@ -12,7 +12,9 @@ use fizz_model::{
 };
 use fizz_node::BackupSource;
 use fizz_runtime::{ExecRequest, labels};
-use fizz_storage::restic::{Description, Mark, Pass, Restic, ResticError, Summary, written_files};
+use fizz_storage::restic::{
+    Description, Mark, Pass, Restic, ResticError, Snapshot, Summary, written_files,
+};
 use fizz_wire::VolumeBackedUp;
 use tokio::time::timeout;
 
@@ -41,6 +43,8 @@ pub(super) struct Order {
     pub(super) description: Description,
     /// Whether the backup fails if the data is empty or lost. Otherwise its snapshot is marked.
     pub(super) requires_data: bool,
+    /// Whether unchanged files are read, too, because the previous backup may be damaged.
+    pub(super) reads_all_files: bool,
 }
 
 /// A backup in progress.
@@ -61,21 +65,22 @@ pub(super) async fn create(
     source: &BackupSource,
     data: &Data,
     target: &Target,
+    snapshots: &[Snapshot],
     order: Order,
 ) -> Result<VolumeBackedUp, BackupError> {
     let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
     let path = data.path.to_str().ok_or_else(not_text)?;
     let restic = &target.restic;
-    let snapshots = restic.snapshots(source.as_str()).await?;
     let (volume, host) = (source.as_str(), context.node_name.as_str());
     if let Some(name) = &order.description.name
-        && let Some(other) = selection::named(&snapshots, name).next()
+        && let Some(other) =
+            selection::named(&selection::list_related(context, restic, source).await?, name).next()
     {
         return Err(BackupError::NameTaken { name: name.clone(), id: other.id.clone() });
     }
     let mut unmarked = snapshots.iter().filter(|snapshot| snapshot.description.mark.is_none());
     let parent = unmarked.rfind(|s| s.hostname == host && s.paths == [path]);
-    let parent = parent.map(|snapshot| snapshot.id.as_str());
+    let parent = if order.reads_all_files { None } else { parent.map(|it| it.id.as_str()) };
     let view = context.node.view();
     let configured = find_configured(&view, source);
     let spec = configured.as_ref().map(|backup| backup.spec);
@@ -151,6 +156,9 @@ impl Backup<'_> {
             Some((Mark::Empty, BackupError::Empty))
         } else if self.source.lost_on(&view).contains(&view.me) {
             Some((Mark::Lost, BackupError::Lost))
+        } else if self.source.may_be_outdated(&view) {
+            let why = "its member is not healthy, so the data may lack writes of its group; see `fizz ps`";
+            Some((Mark::Outdated, BackupError::Other(why.to_owned())))
         } else {
             self.context.verify_data(self.source).await.err().map(|error| (Mark::Lost, error))
         };

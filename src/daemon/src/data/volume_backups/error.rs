@@ -41,12 +41,36 @@ pub(super) enum BackupError {
          rm-backup`"
     )]
     NameTaken { name: String, id: String },
+    #[error("can't download snapshot {id:.8}, so the data is unchanged: {error}")]
+    Download { id: String, error: ResticError },
+    /// An operation has failed for this reason, and was not refused.
+    #[error("{0}")]
+    Failed(String),
     /// Any other reason, in words for people.
     #[error("{0}")]
     Other(String),
 }
 
 impl BackupError {
+    /// Whether a restore has failed, and was not refused. A repository that only the request names may be mistyped.
+    pub(super) fn is_failure(&self, is_configured_repository: bool) -> bool {
+        match self {
+            Self::Download { .. }
+            | Self::Failed(_)
+            | Self::Runtime(_)
+            | Self::Disk(_)
+            | Self::Task(_) => true,
+            Self::Restic(_) => is_configured_repository,
+            Self::Pause(_)
+            | Self::Overrun(..)
+            | Self::NotPaused(_)
+            | Self::Empty
+            | Self::Lost
+            | Self::NameTaken { .. }
+            | Self::Other(_) => false,
+        }
+    }
+
     /// Converts the reason for abandoning a final pass.
     pub(super) fn overrun(overrun: Overrun) -> Self {
         let advice = match overrun {
@@ -59,6 +83,6 @@ impl BackupError {
     /// Converts the error of an operation on a file.
     pub(super) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.display().to_string();
-        move |error| Self::Other(format!("can't {operation} {path}: {error}"))
+        move |error| Self::Failed(format!("can't {operation} {path}: {error}"))
     }
 }

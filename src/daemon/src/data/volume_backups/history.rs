@@ -18,6 +18,9 @@ use crate::{persistence::disk, tasks};
 /// How long a verification lasts until a scheduled backup is verified again.
 const VERIFICATION_INTERVAL_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 
+/// How long a schedule waits after a failed repair. Each attempt adds a copy of the index to an append-only repository.
+const REPAIR_INTERVAL_MS: u64 = 24 * 60 * 60 * 1000;
+
 /// The longest reason for a failure that is stored.
 const REASON_CHARS_MAX: usize = 500;
 
@@ -48,6 +51,8 @@ pub(super) struct Entry {
     pub(super) had_files: bool,
     /// Whether the schedule found no data at its last tick. A backup is then due as soon as there is some.
     awaits_data: bool,
+    /// When the repair of the repository's index has last failed, if the index is still damaged.
+    pub(super) failed_repair_ms: Option<u64>,
     /// Whether the replicated record has got the latest results.
     is_replicated: bool,
 }
@@ -100,11 +105,16 @@ impl Entry {
             || (is_scheduled && !self.last_verified_ms.is_some_and(is_recent))
     }
 
+    /// Whether a scheduled backup may try to repair the repository's index.
+    pub(super) fn is_repair_due(&self, now: WallTime) -> bool {
+        self.failed_repair_ms.is_none_or(|time| now.0.abs_diff(time) >= REPAIR_INTERVAL_MS)
+    }
+
     /// Records the end of a step, with the reason if it has failed.
     pub(super) fn record(&mut self, step: Step, reason: Option<&str>, now: WallTime) {
         let pending = self.failure.as_ref().map(|failure| failure.step);
         if let Some(reason) = reason {
-            let reason = reason.chars().take(REASON_CHARS_MAX).collect();
+            let reason = shorten(reason);
             let step = pending.map_or(step, |pending| pending.max(step));
             self.failure = Some(Failure { at_ms: now.0, step, reason });
         } else {
@@ -125,7 +135,7 @@ impl Entry {
         self.is_replicated = false;
     }
 
-    /// Records the time of the newest backup that is left after a removal.
+    /// Records the time of the newest backup that is left after a removal, or after damage.
     pub(super) fn set_last_backup(&mut self, time: Option<WallTime>) {
         self.last_success_ms = time.map(|time| time.0);
         self.is_replicated = false;
@@ -206,6 +216,7 @@ impl History {
                 && backup.source.record(view, view.me).is_some_and(|record| record.is_needed());
             if (has_first_data || backup.is_due(WallTime(entry.handled_until_ms), now))
                 && !backup.source.is_moving(view)
+                && !backup.source.may_be_outdated(view)
             {
                 due.push((entry.handled_until_ms, backup.source.clone()));
             }
@@ -250,6 +261,11 @@ impl History {
     }
 }
 
+/// As much of the reason for a failure as is stored.
+pub(super) fn shorten(reason: &str) -> String {
+    reason.chars().take(REASON_CHARS_MAX).collect()
+}
+
 fn parse(json: &[u8]) -> BTreeMap<String, Entry> {
     let mut entries: BTreeMap<String, Entry> = serde_json::from_slice(json).unwrap_or_default();
     // Release 0.2 stored no reason.
@@ -266,6 +282,21 @@ mod tests {
 
     fn day(number: u64) -> WallTime {
         WallTime(number * 24 * 60 * 60 * 1000)
+    }
+
+    #[test]
+    fn the_file_of_the_released_0_5_is_read() {
+        let released = "../../tests/released/0.5/volume-backups.json";
+        let history = History::load(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(released));
+        let entry = &history.entries["shop_data"];
+        assert!(entry.last_success_ms.is_some() && entry.repository.is_some() && entry.had_files);
+    }
+
+    #[test]
+    fn a_schedule_repeats_a_failed_repair_once_a_day() {
+        let entry = Entry { failed_repair_ms: Some(day(3).0), ..Entry::default() };
+        assert!(!entry.is_repair_due(WallTime(day(4).0 - 1)));
+        assert!(entry.is_repair_due(day(4)) && Entry::default().is_repair_due(day(3)));
     }
 
     #[test]

@@ -6,10 +6,15 @@
 mod attempt;
 mod context;
 mod create;
+mod creation;
+mod damage;
 mod data;
 mod error;
 mod events;
+mod group_restore;
 mod history;
+mod member_restore;
+mod notices;
 mod plans;
 mod removal;
 mod repositories;
@@ -37,7 +42,9 @@ use crate::{containers::pauses::Pauses, duty::Duty, services::Services, tasks::T
 use attempt::Attempt;
 use context::{Context, find_configured, render};
 use error::BackupError;
+use group_restore::GroupRestore;
 use history::{Entry, History};
+use notices::EndedRestore;
 use repositories::KnownRepositories;
 use restore::Order;
 
@@ -75,6 +82,8 @@ impl VolumeBackups {
             node_name: config.node.name.to_string(),
             runtime: Arc::clone(runtime),
             node: services.node.clone(),
+            peers: services.peers.clone(),
+            admin: Arc::clone(&services.admin),
             volumes: Arc::clone(&services.volumes),
             data: Arc::clone(&services.data),
             vault: Arc::clone(&services.vault),
@@ -166,11 +175,12 @@ impl Duty for VolumeBackups {
 impl VolumeBackups {
     /// Carries out a request. A reply can't be sent if the client has left, which is no error.
     async fn run_job(&self, BackupJob { source, repository, options, name, action }: BackupJob) {
+        let is_configured = repository.is_none();
         match action {
             BackupAction::List(reply) => {
                 let list = async {
                     let (restic, _) = self.context.open(&source, repository)?;
-                    let mut snapshots = restic.snapshots(source.as_str()).await?;
+                    let mut snapshots = selection::list(&self.context, &restic, &source).await?;
                     restic.inspect(&mut snapshots, INSPECTION_TIMEOUT).await;
                     Ok(snapshots.iter().map(render).collect())
                 };
@@ -190,19 +200,25 @@ impl VolumeBackups {
                 }
             }
             BackupAction::Check(reply) => drop(reply.send(self.check(&source, repository).await)),
+            BackupAction::Restore { from, snapshot, reply } if self.is_group(&source) => {
+                let order = Order::new(&source, &from, snapshot.as_deref(), options);
+                let restore = async {
+                    let restore = GroupRestore::prepare(&self.context, repository, order).await?;
+                    restore.run(&self.history).await
+                };
+                drop(reply.send(self.conclude_restore(order, is_configured, restore.await).await));
+            }
             BackupAction::Restore { from, snapshot, reply } => {
                 let _history = self.history.lock().await;
                 if reply.is_closed() {
                     return;
                 }
+                let order = Order::new(&source, &from, snapshot.as_deref(), options);
                 let restore = async {
                     let (restic, _) = self.context.open(&from, repository)?;
-                    let order = Order::new(&source, &from, snapshot.as_deref(), options);
                     restore::restore(&self.context, &restic, order).await
                 };
-                let result = self.describe("restore", &source, restore.await);
-                events::restored(&self.context, &source, &result);
-                drop(reply.send(result));
+                drop(reply.send(self.conclude_restore(order, is_configured, restore.await).await));
             }
             BackupAction::PlanCreate(reply) => {
                 let plan = plans::backup(&self.context, &source, repository).await;
@@ -253,6 +269,20 @@ impl VolumeBackups {
         result
     }
 
+    /// Publishes the result of a restore as an event, and as a notice if it has failed.
+    async fn conclude_restore(
+        &self,
+        Order { target, from, .. }: Order<'_>,
+        is_configured: bool,
+        result: Result<wire::VolumeRestored, BackupError>,
+    ) -> Result<wire::VolumeRestored, String> {
+        let error = result.as_ref().err();
+        notices::restored(&self.context, EndedRestore { target, from, is_configured, error }).await;
+        let result = self.describe("restore", target, result);
+        events::restored(&self.context, target, &result);
+        result
+    }
+
     async fn remove(
         &self,
         history: &mut History,
@@ -291,6 +321,10 @@ impl VolumeBackups {
         self.replicate(&mut history).await;
         history.publish(&self.metrics).await;
         self.describe("back up", source, result)
+    }
+
+    fn is_group(&self, source: &BackupSource) -> bool {
+        self.context.node.view().group_volume(source.as_str()).is_some()
     }
 
     /// The history of a source's backups. Only those to its configured repository have one.

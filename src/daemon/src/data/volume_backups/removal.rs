@@ -45,7 +45,7 @@ pub(super) async fn remove(
     requested: &str,
     entry: Option<&mut Entry>,
 ) -> Result<VolumeBackupRemoved, BackupError> {
-    let mut snapshots = restic.snapshots(source.as_str()).await?;
+    let mut snapshots = selection::list(context, restic, source).await?;
     // A short name whose snapshot is already gone must not match the id of another one.
     let snapshot = selection::find(&snapshots, source, requested, SHORT_ID_DIGITS)?.clone();
     let mut is_gone = false;

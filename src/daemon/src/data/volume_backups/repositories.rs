@@ -13,8 +13,11 @@ use fizz_node::BackupSource;
 use fizz_storage::restic::{Restic, ResticError};
 use serde::{Deserialize, Serialize};
 
-use super::error::BackupError;
-use crate::{persistence::disk, tasks};
+use super::{
+    creation::{Found, find_or_create},
+    error::BackupError,
+};
+use crate::{members::Peers, persistence::disk, tasks};
 
 /// The version of the file's format.
 const FORMAT_VERSION: u32 = 1;
@@ -60,6 +63,7 @@ impl KnownRepositories {
     /// Checks the identity of a repository, or creates it. `data` is the path of the data to back up, if that exists.
     pub(super) async fn open(
         &self,
+        peers: &Peers,
         (restic, repository): (Restic, BackupRepository),
         source: &BackupSource,
         data: Option<&Path>,
@@ -80,26 +84,23 @@ impl KnownRepositories {
             (Expectation::Known | Expectation::Existing, Some(id)) => Expectation::Id(id.clone()),
             (expectation, _) => expectation,
         };
-        let found = match restic.repository_id().await {
-            Err(ResticError::NoRepository(_)) => None,
-            id => Some(id?),
+        let explain = |error| explain_ruin(error, location, source);
+        let found = if expectation.fault(None).is_none() {
+            find_or_create(peers, &restic, directory).await.map_err(explain)?
+        } else {
+            Found::Existing(expectation.find(&restic, location, source).await.map_err(explain)?)
         };
-        if let Some(fault) = expectation.fault(found.as_deref()) {
-            return Err(BackupError::Other(format!(
-                "the repository {location} {fault}. Check that its disk is mounted on this node. To continue without \
-                 the earlier backups, run `fizz volume backup {source} --new-repository`"
-            )));
-        }
-        let is_new = found.is_none();
+        let (id, is_new) = match found {
+            Found::Existing(id) => (id, false),
+            Found::Created(id) => (id, true),
+        };
         let warning = directory.filter(|_| is_new).and_then(|path| disk_warning(path, data));
-        let id = match found {
-            Some(id) => id,
-            None => create(&restic).await?,
-        };
         if is_new {
             tracing::info!(repository = location, "created a backup repository");
         }
         if ids.get(&key) != Some(&id) {
+            // The lock does not cover other clusters, or the other side of a partition.
+            restic.check_keys().await.map_err(|error| explain(error.into()))?;
             if REPOSITORIES_MAX <= ids.len() {
                 ids.pop_first();
             }
@@ -129,6 +130,26 @@ impl KnownRepositories {
 }
 
 impl Expectation {
+    /// The id of the repository at a location. Fails unless it is the expected one.
+    async fn find(
+        &self,
+        restic: &Restic,
+        location: &str,
+        source: &BackupSource,
+    ) -> Result<String, BackupError> {
+        let found = match restic.repository_id().await {
+            Err(ResticError::NoRepository(_)) => None,
+            id => Some(id?),
+        };
+        match self.fault(found.as_deref()) {
+            Some(fault) => Err(BackupError::Other(format!(
+                "the repository {location} {fault}. Check that its disk is mounted on this node. To continue without \
+                 the earlier backups, run `fizz volume backup {source} --new-repository`"
+            ))),
+            None => Ok(found.unwrap_or_default()),
+        }
+    }
+
     /// What is wrong if the location has the repository with this id, or none.
     fn fault(&self, found: Option<&str>) -> Option<String> {
         match (self, found) {
@@ -143,11 +164,15 @@ impl Expectation {
     }
 }
 
-/// Creates a repository, and returns its id.
-async fn create(restic: &Restic) -> Result<String, ResticError> {
-    let created = restic.init().await;
-    // Another node may have been faster.
-    restic.repository_id().await.map_err(|error| created.err().unwrap_or(error))
+/// Adds the way out to the error of a repository that can be neither opened nor created.
+fn explain_ruin(error: BackupError, location: &str, source: &BackupSource) -> BackupError {
+    let BackupError::Restic(ResticError::ForeignKey(_) | ResticError::Damaged(_)) = error else {
+        return error;
+    };
+    BackupError::Other(format!(
+        "{error}. Move {location} aside, or choose another location. Then run `fizz volume backup {source} \
+         --new-repository`"
+    ))
 }
 
 /// Warns of a new repository that is not on a disk of its own: its path may be misspelled, or the disk not mounted.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use fizz_api::{BackupOptions, RESTORE_STAGING_SUFFIX};
-use fizz_model::{ObservedContainer, ServiceKey, spec::VolumeSpec};
+use fizz_model::{ObservedContainer, ServiceKey, earlier_copy_of, spec::VolumeSpec};
 use fizz_node::{BackupSource, Request, VolumeRequest, leftover_data_name};
 use fizz_runtime::{is_mount_point, labels};
 use fizz_storage::restic::{Restic, Snapshot, restored_files, written_files};
@@ -20,8 +20,10 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
     context::{Context, render},
+    damage,
     data::{Data, no_directory, volume_path},
     error::BackupError,
+    member_restore::check_single_member,
     selection,
     swap::Swap,
 };
@@ -35,7 +37,7 @@ pub(super) struct Order<'a> {
     pub(super) from: &'a BackupSource,
     /// Its name or id. `None`: the newest with data.
     pub(super) snapshot: Option<&'a str>,
-    may_stop_services: bool,
+    pub(super) may_stop_services: bool,
 }
 
 impl<'a> Order<'a> {
@@ -110,7 +112,8 @@ pub(super) async fn restore(
     order: Order<'_>,
 ) -> Result<VolumeRestored, BackupError> {
     let Order { target, from, .. } = order;
-    let (snapshot, unexpected) = selection::choose(restic, from, order.snapshot).await?;
+    let member_warning = check_single_member(&context.node.view(), target)?;
+    let (snapshot, unexpected) = selection::choose(context, restic, from, order.snapshot).await?;
     // The lock keeps the data from being sent to another node meanwhile, for a move or a periodic copy.
     let lock = context.volumes.lock(target.as_str()).await;
     let suffix = leftover_data_name("", context.clock.now().wall);
@@ -139,7 +142,12 @@ pub(super) async fn restore(
         snapshot: render(&snapshot),
         node_name: context.node_name.clone(),
         previous,
-        warnings: unexpected.into_iter().chain(warning).chain(incomplete).collect(),
+        warnings: unexpected
+            .into_iter()
+            .chain(member_warning)
+            .chain(warning)
+            .chain(incomplete)
+            .collect(),
     })
 }
 
@@ -280,6 +288,11 @@ impl Restore<'_> {
         let labels = owner.into_iter().flat_map(|(project, key)| {
             [(labels::NODE, node.as_str()), (labels::PROJECT, project), (labels::RESOURCE, key)]
         });
+        // The download for a group's member belongs to its project, as other earlier copies do.
+        let member = earlier_copy_of(name).and_then(|(member, _)| view.group_volume_of(member));
+        let project = member.map(|volume| volume.service_key().project);
+        let labels =
+            labels.chain(project.iter().map(|project| (labels::PROJECT, project.as_str())));
         (spec, labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
@@ -312,7 +325,7 @@ impl Restore<'_> {
             .create(staging)
             .await
             .map_err(BackupError::io("create", staging))?;
-        self.restic.restore(&self.snapshot.id, staging).await?;
+        damage::download(self.context, self.restic, self.snapshot, staging).await?;
         let root = fs::canonicalize(staging).map_err(BackupError::io("find", staging))?;
         let staged = root.join(relative);
         // A symbolic link in the snapshot must not lead to other files of the node.

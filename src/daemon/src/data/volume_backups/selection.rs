@@ -3,29 +3,56 @@
 use std::{slice, time::Duration};
 
 use fizz_node::BackupSource;
-use fizz_storage::restic::{Restic, Snapshot};
+use fizz_storage::restic::{Mark, Restic, Snapshot};
 
-use super::error::BackupError;
+use super::{context::Context, error::BackupError};
 
 /// The number of digits of an id that restic prints.
 pub(super) const SHORT_ID_DIGITS: usize = 8;
 
+/// The snapshots of a volume or path. Those of a group's volume are the snapshots of all its members.
+pub(super) async fn list(
+    context: &Context,
+    restic: &Restic,
+    source: &BackupSource,
+) -> Result<Vec<Snapshot>, BackupError> {
+    let members = context.node.view().group_volume(source.as_str()).map(|volume| volume.members());
+    let volumes = members.unwrap_or_else(|| vec![source.to_string()]);
+    Ok(restic.snapshots_of(&volumes).await?)
+}
+
+/// The snapshots among which a name must be unique: for the volume of a member, those of its whole group.
+pub(super) async fn list_related(
+    context: &Context,
+    restic: &Restic,
+    source: &BackupSource,
+) -> Result<Vec<Snapshot>, BackupError> {
+    let group = context.node.view().group_volume_of(source.as_str()).map(|volume| volume.name());
+    list(context, restic, &group.map_or_else(|| source.clone(), BackupSource::Volume)).await
+}
+
 /// Chooses the snapshot to restore: the requested one, or else the newest with data. Also returns a warning if that is
 /// not what a person may expect.
 pub(super) async fn choose(
+    context: &Context,
     restic: &Restic,
     source: &BackupSource,
     requested: Option<&str>,
 ) -> Result<(Snapshot, Option<String>), BackupError> {
-    let mut snapshots = restic.snapshots(source.as_str()).await?;
+    let mut snapshots = list(context, restic, source).await?;
     let Some(requested) = requested else {
         restic.inspect(&mut snapshots, Duration::ZERO).await;
         return newest_with_data(&snapshots, source);
     };
     let mut snapshot = find(&snapshots, source, requested, 1)?.clone();
     restic.inspect(slice::from_mut(&mut snapshot), Duration::ZERO).await;
-    let mark = snapshot.description.mark.map(|mark| mark.as_str());
-    let warning = mark.map(|mark| format!("snapshot {:.8} was made of {mark} data", snapshot.id));
+    let warning = snapshot.description.mark.map(|mark| {
+        if mark == Mark::Damaged {
+            format!("snapshot {:.8} was marked as damaged", snapshot.id)
+        } else {
+            format!("snapshot {:.8} was made of {} data", snapshot.id, mark.as_str())
+        }
+    });
     Ok((snapshot, warning))
 }
 
@@ -62,7 +89,15 @@ fn newest_with_data(
     let Some(newest) = snapshots.last() else {
         return Err(BackupError::Other(format!("the repository has no backup of `{source}`")));
     };
-    let why = match snapshots.iter().rfind(|snapshot| snapshot.description.mark.is_none()) {
+    let why = match snapshots.iter().rfind(|snapshot| snapshot.is_backup()) {
+        // An older backup lacks writes that a person expects, so that is for the person to choose.
+        Some(snapshot) if snapshot.description.mark == Some(Mark::Damaged) => {
+            let intact = match snapshots.iter().rfind(|snapshot| snapshot.has_data()) {
+                Some(it) => format!("the newest other one is {:.8} of {}", it.id, it.time.utc()),
+                None => "no other one is intact".to_owned(),
+            };
+            format!("the newest backup, {:.8}, is damaged, and {intact}", snapshot.id)
+        }
         Some(snapshot) if snapshot.has_data() => {
             let warning = newest.description.mark.map(|mark| {
                 let mark = mark.as_str();
@@ -105,6 +140,17 @@ mod tests {
         for snapshots in [&[][..], &[lost], &[good, snapshot("unread", &[])]] {
             assert!(newest_with_data(snapshots, &source).is_err(), "{snapshots:?}");
         }
+    }
+
+    #[test]
+    fn a_damaged_backup_is_not_passed_over() {
+        let source = BackupSource::Volume("v".to_owned());
+        let good = snapshot("good", &["fizz.bytes=1"]);
+        let mut bad = snapshot("bad", &["fizz.bytes=1"]);
+        bad.description.mark = Some(Mark::Damaged);
+        let error = newest_with_data(&[good.clone(), bad.clone()], &source).unwrap_err();
+        assert!(error.to_string().contains("is damaged, and the newest other one is good"));
+        assert_eq!(newest_with_data(&[bad, good], &source).unwrap().0.id, "good");
     }
 
     #[test]
