@@ -185,8 +185,10 @@ fn mesh_finding(peer: &Peer) -> Option<Finding> {
     if path.measured_mtu.is_some() {
         return None;
     }
-    // A member that is down has a finding already.
-    peer.report.as_ref().ok()?;
+    // A member that is down has a finding already. One that only this node can't reach stays alive through the others.
+    if peer.report.is_err() && peer.state != NodeState::Alive {
+        return None;
+    }
     let name = &peer.name;
     let port = path.port;
     let seen = match path.handshake_age {
@@ -282,6 +284,16 @@ mod tests {
         assert!(down.findings[0].cure[1].contains("`fizz join NEW_ADDRESS`"));
         let no_address = run_check(|peer| peer.address = None);
         assert_eq!(no_address.severity, Severity::Unchecked);
+    }
+
+    #[test]
+    fn a_live_member_that_this_node_does_not_reach_at_all_is_a_failure() {
+        let cut_off = run_check(|peer| {
+            peer.report = Err("timed out".to_owned());
+            peer.answers_udp = false;
+            peer.path.as_mut().unwrap().measured_mtu = None;
+        });
+        assert_eq!(cut_off.severity, Severity::Failed);
     }
 
     #[test]

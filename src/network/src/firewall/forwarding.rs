@@ -67,7 +67,9 @@ impl Forwarding {
         if !FAMILIES.iter().any(|(_, setting)| is_off(setting)) {
             return Ok(false);
         }
-        self.enable().await?;
+        // If the host forwarded before Fizz started, it may be a router, and so gets no table now.
+        self.restrict().await?;
+        host::enable_forwarding()?;
         Ok(true)
     }
 
