@@ -256,6 +256,7 @@ impl Simulation {
                 | VolumeAction::Snapshot { .. }
                 | VolumeAction::RemoveSnapshot { .. }
                 | VolumeAction::Revert { .. }
+                | VolumeAction::Empty { .. }
                 | VolumeAction::Install { .. }
                 | VolumeAction::SetAside { .. }
                 | VolumeAction::DiscardCopies { .. } => 0,
@@ -287,7 +288,8 @@ impl Simulation {
                 VolumeAction::Precopy { .. } | VolumeAction::CheckFailover { .. } => {}
                 VolumeAction::Snapshot { .. }
                 | VolumeAction::RemoveSnapshot { .. }
-                | VolumeAction::Revert { .. } => {
+                | VolumeAction::Revert { .. }
+                | VolumeAction::Empty { .. } => {
                     unreachable!("this scenario undoes nothing")
                 }
                 VolumeAction::LastPass { to, .. } | VolumeAction::Refresh { to, .. } => {

@@ -244,6 +244,7 @@ impl Simulation {
                 VolumeAction::Revert { ref suffix, time } => {
                     self.revert(index, volume, suffix, time)?
                 }
+                VolumeAction::Empty { .. } => unreachable!("this scenario has no group"),
                 VolumeAction::SetAside { since } => {
                     if !self.machines[index].containers.is_empty() {
                         return Err("a container uses it".to_owned());

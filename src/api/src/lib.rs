@@ -67,7 +67,7 @@ pub use deploy::deployer::Deployer;
 pub use events::EventLog;
 pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
-pub use member::{get_from_member, post_bytes_to_member, request_member};
+pub use member::{get_from_member, post_bytes_to_member, post_to_member, request_member};
 pub use metrics::Metrics;
 pub use plans::{is_deleted_with_project, plan_interruption};
 pub use refusing_server::serve_refusal;
@@ -75,7 +75,7 @@ pub use render::certificates;
 pub use routes::{history::COPIES_PATH, sources::present_folder};
 pub use server::{Listeners, serve, serve_with_delivery};
 pub use volume_backups::{
-    BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_STAGING_SUFFIX,
+    BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH, RESTORE_STAGING_SUFFIX,
 };
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.

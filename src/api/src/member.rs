@@ -26,12 +26,13 @@ use hyper::{
     body::{Body as HttpBody, Frame, SizeHint},
     header,
 };
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::{
     app::{App, StreamPermit},
     backend::MemberStream,
+    extract::JSON,
 };
 
 /// The `Host` header of requests between members.
@@ -165,6 +166,14 @@ pub(super) fn empty_request(method: &str, path: &str) -> Result<Request<Body>, S
     request.map_err(|error| error.to_string())
 }
 
+/// Builds a request that posts a JSON document.
+pub(super) fn json_request(path: &str, document: &impl Serialize) -> Result<Request<Body>, String> {
+    let body = serde_json::to_vec(document).map_err(|error| error.to_string())?;
+    let mut request = empty_request("POST", path)?.map(|_| Body::from(body));
+    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
+    Ok(request)
+}
+
 /// The body of a successful response. The error is the reason in a response that reports a problem.
 pub(super) async fn successful_body(
     response: Response<StreamingBody>,
@@ -201,6 +210,16 @@ pub async fn post_bytes_to_member<T: DeserializeOwned>(
 ) -> Result<T, String> {
     let request = empty_request("POST", path)?.map(|_| Body::from(bytes));
     read_json(send(stream, request).await?, RESPONSE_BYTES_MAX).await
+}
+
+/// Sends a JSON document to another member, and reads that of its response.
+#[doc(hidden)]
+pub async fn post_to_member<T: DeserializeOwned>(
+    stream: MemberStream,
+    path: &str,
+    document: &(impl Serialize + Sync),
+) -> Result<T, String> {
+    read_json(send(stream, json_request(path, document)?).await?, RESPONSE_BYTES_MAX).await
 }
 
 pub(super) async fn read_json<T: DeserializeOwned>(

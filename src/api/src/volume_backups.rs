@@ -10,6 +10,10 @@ use tokio::sync::oneshot;
 #[doc(hidden)]
 pub const RESTORE_STAGING_SUFFIX: &str = ".fizz-restoring";
 
+/// The route that restores a backup.
+#[doc(hidden)]
+pub const RESTORE_PATH: &str = "/v1/volume-backups/restore";
+
 /// Receives the result, or the reason for the failure in words for people.
 pub type BackupReply<T> = oneshot::Sender<Result<T, String>>;
 

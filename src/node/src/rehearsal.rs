@@ -34,7 +34,12 @@ fn can_rehearse(request: &Request) -> bool {
         return !matches!(verb, ServiceVerb::Kill(_) | ServiceVerb::Force);
     }
     if let Request::Volume(request) = request {
-        return matches!(**request, VolumeRequest::Move { .. } | VolumeRequest::Revert { .. });
+        return matches!(
+            **request,
+            VolumeRequest::Move { .. }
+                | VolumeRequest::Revert { .. }
+                | VolumeRequest::RevertGroup { .. }
+        );
     }
     if let Request::Source(_, request) = request {
         return !matches!(**request, SourceRequest::FailRollout(..));

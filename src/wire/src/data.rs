@@ -33,6 +33,9 @@ pub struct Data {
     pub loss: Option<String>,
     /// If it is lost: the commands that let its services start again.
     pub ways_out: Option<String>,
+    /// If it is the volume of a group's member: the name that stands for the volumes of all members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_volume: Option<String>,
     /// When its last successful backup was made.
     pub last_backup_ms: Option<u64>,
     /// When a backup of it was last restored and read as a test.
@@ -80,6 +83,9 @@ pub struct ResetVolume {
     /// The id of the node that lost it. By default, all nodes that lost it.
     #[serde(default)]
     pub node: Option<String>,
+    /// Instead, let the empty members of the volume's group start although no member with the data is healthy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// A request to use one node's data instead of the data with the same name on other nodes.

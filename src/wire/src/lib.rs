@@ -148,8 +148,8 @@ pub use upgrade::{
     UpgradeVerb,
 };
 pub use volume_backups::{
-    LostCopy, SnapshotMark, VolumeBackedUp, VolumeBackupChecked, VolumeBackupRemoved,
-    VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot,
+    GroupProtection, LostCopy, SnapshotMark, VolumeBackedUp, VolumeBackupChecked,
+    VolumeBackupRemoved, VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot,
 };
 pub use volume_moves::{MoveState, MoveVolume, MovedService, Standby, VolumeLocation, VolumeMove};
 pub use volume_reverts::{EarlierCopy, RevertState, RevertVolume, VolumeRevert};

@@ -17,6 +17,9 @@ pub struct EarlierCopy {
     pub node_name: String,
     /// The time in its name.
     pub time_ms: u64,
+    /// For the copy of a group's volume: the members' volumes that have data but no such copy. A revert empties them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_for: Vec<String>,
 }
 
 /// A request to replace data with an earlier copy. Its services are stopped meanwhile.
@@ -63,4 +66,7 @@ pub struct VolumeRevert {
     pub services: Vec<String>,
     /// The names and paths under which the replaced data is kept.
     pub kept_as: Vec<String>,
+    /// Why the revert may not have the effect that its user expects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

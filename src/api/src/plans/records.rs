@@ -133,10 +133,13 @@ fn revert(view: &NodeView, name: &str, revert: &RevertRecord, plan: &mut ActionP
             .push(format!("the revert of {name} is abandoned, and its current data stays"));
         return;
     }
+    let node = view.name_of(revert.node);
+    let Some(suffix) = &revert.suffix else {
+        plan.steps.push(format!("node {node} sets {name} aside, so that it starts empty"));
+        return;
+    };
     plan.steps.push(format!(
-        "node {} puts `{name}{}` in the place of {name}, and keeps the current data as another copy",
-        view.name_of(revert.node),
-        revert.suffix
+        "node {node} puts `{name}{suffix}` in the place of {name}, and keeps the current data as another copy"
     ));
     plan.data.push(DataChange {
         effect: DataEffect::Reverted,

@@ -2,7 +2,7 @@
 
 use fizz_cluster::state::{BindingKey, DataCondition, DataKey, DataKind, DataRecord};
 use fizz_model::{ServiceKey, Slot};
-use fizz_node::{DataChange, DataEffect, NodeView, describe_data, describe_loss, ways_out_of_loss};
+use fizz_node::{DataChange, DataEffect, NodeView, describe_data, describe_loss};
 use fizz_wire as wire;
 
 /// The data of all nodes, sorted by name and node.
@@ -56,7 +56,8 @@ pub(super) fn data(view: &NodeView, key: &DataKey, record: &DataRecord) -> Optio
         state,
         used: record.is_used,
         loss: loss.map(|loss| describe_loss(&view.state, key, record, loss)),
-        ways_out: loss.map(|_| ways_out_of_loss(&key.name, &record.kind)),
+        group_volume: view.group_volume_of(&key.name).map(|volume| volume.name()),
+        ways_out: loss.map(|_| view.ways_out_of_loss(key, record)),
         last_backup_ms: backup.last_success.map(|time| time.0),
         last_verified_backup_ms: backup.last_verified.map(|time| time.0),
         backup_failed_ms: backup.failure.as_ref().map(|(time, _)| time.0),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fizz_cluster::state::DataKind;
 use fizz_model::{NodeId, ProjectName};
 use fizz_node::{BackupSource, ConfiguredBackup, NodeView};
-use fizz_wire::{LostCopy, VolumeProtection};
+use fizz_wire::{GroupProtection, LostCopy, VolumeProtection};
 
 /// All of them.
 pub(crate) fn protections(view: &NodeView) -> Vec<VolumeProtection> {
@@ -59,6 +59,12 @@ fn protection(view: &NodeView, source: &BackupSource, project: &ProjectName) -> 
         nodes: living_holders(view, source).into_iter().map(|node| view.name_of(node)).collect(),
         untried_on: Vec::new(),
         lost: source.lost_on(view).into_iter().map(lost_copy).collect(),
+        group: view.group_volume_of(source.as_str()).map(|volume| GroupProtection {
+            volume: volume.name(),
+            is_lost: volume.is_lost(),
+            derived_from: volume.origin().map(|origin| origin.name()),
+            ways_out: volume.ways_out_of_loss(),
+        }),
     }
 }
 

@@ -77,8 +77,12 @@ async fn reset(
 ) -> ApiResult<StatusCode> {
     let view = app.backend.view();
     let node = payload.node.as_deref().map(|text| lookup::node(&view, text)).transpose()?;
-    let request =
-        VolumeRequest::Reset { volume: normalize(&payload.volume), node: node.map(|(id, _)| id) };
+    let volume = normalize(&payload.volume);
+    let request = if payload.force {
+        VolumeRequest::Bootstrap(volume)
+    } else {
+        VolumeRequest::Reset { volume, node: node.map(|(id, _)| id) }
+    };
     app.send_change(Request::Volume(Box::new(request))).await?;
     Ok(StatusCode::NO_CONTENT)
 }

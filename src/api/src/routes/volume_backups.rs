@@ -23,20 +23,21 @@ use tokio::sync::oneshot;
 
 use crate::{
     app::App,
-    extract::{JSON, Json},
+    extract::Json,
     guard::Authenticated,
     lookup, member,
     problem::{ApiError, ApiResult},
     render::protection::protections,
     rights::{ADMIN, RouteScope::Cluster, deploy},
     table::Route,
-    volume_backups::{BackupAction, BackupJob, BackupOptions, BackupReply},
+    volume_backups::{
+        BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH as RESTORE,
+    },
 };
 
 const CREATE: &str = "/v1/volume-backups";
 const CHECK: &str = "/v1/volume-backups/check";
 const LIST: &str = "/v1/volume-backups/list";
-const RESTORE: &str = "/v1/volume-backups/restore";
 const REMOVE: &str = "/v1/volume-backups/remove";
 
 /// The word for a restore's default snapshot, as in restic.
@@ -83,6 +84,7 @@ async fn check(
     Json(request): Json<VolumeBackupRequest>,
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
+    let request = for_one_member(&app.backend.view(), request)?;
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
     run(&app, node, CHECK, request, BackupAction::Check).await
 }
@@ -93,6 +95,7 @@ async fn create(
 ) -> ApiResult<Response> {
     refuse_restore_fields(&request)?;
     request.name.as_deref().map_or(Ok(()), check_name)?;
+    let request = for_one_member(&app.backend.view(), request)?;
     let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(false)?;
     if app.is_plan() {
         return run(&app, node, CREATE, request, BackupAction::PlanCreate).await;
@@ -119,7 +122,10 @@ async fn restore(
     require_configured(&app, caller.as_deref(), &request)?;
     let from = parse_source(request.from.as_ref().unwrap_or(&request.volume))?;
     let snapshot = request.snapshot.clone().filter(|id| id != LATEST);
-    let node = DataNodes::find(&app.backend.view(), &request)?.choose_node(true)?;
+    let view = app.backend.view();
+    let nodes = DataNodes::find(&view, &request)?;
+    let is_group = view.group_volume(&request.volume).is_some();
+    let node = if is_group { nodes.any_node() } else { nodes.choose_node(true)? };
     if app.is_plan() {
         let plan = |reply| BackupAction::PlanRestore { from, snapshot, reply };
         return run(&app, node, RESTORE, request, plan).await;
@@ -136,6 +142,20 @@ async fn remove(
     };
     let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
     run(&app, node, REMOVE, request, |reply| BackupAction::Remove { snapshot, reply }).await
+}
+
+/// Turns a request to back up a group's volume into one for the member that stands for the group.
+fn for_one_member(view: &NodeView, request: VolumeBackupRequest) -> ApiResult<VolumeBackupRequest> {
+    let Some(volume) = view.group_volume(&request.volume) else { return Ok(request) };
+    let node = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
+    let Some(member) = volume.member_to_back_up(view, node.map(|(id, _)| id)) else {
+        let place = request.node.as_deref().unwrap_or("a live node");
+        return Err(ApiError::Conflict(format!(
+            "no member has the data of `{}` on {place}; see `fizz volume ls`",
+            request.volume
+        )));
+    };
+    Ok(VolumeBackupRequest { volume: member.name, node: Some(member.node.to_string()), ..request })
 }
 
 /// Fails unless the caller is an administrator, or asks only about the configured backups of data, where it is.
@@ -164,7 +184,7 @@ fn require_configured(
         .transpose()?
         .map(|(id, _)| view.name_of(id));
     let is_configured = protections(&view).iter().any(|it| {
-        it.volume == *volume
+        (it.volume == *volume || it.group.as_ref().is_some_and(|group| group.volume == *volume))
             && it.repository.is_some()
             && node.iter().all(|node| it.nodes.contains(node))
     });
@@ -210,7 +230,11 @@ impl<'a> DataNodes<'a> {
     fn find(view: &'a NodeView, request: &VolumeBackupRequest) -> ApiResult<Self> {
         let source = parse_source(&request.volume)?;
         let requested = request.node.as_deref().map(|text| lookup::node(view, text)).transpose()?;
-        let (dead, living) = source.holders(view).into_iter().partition(|id| view.is_dead(*id));
+        let holders = match view.group_volume(&request.volume) {
+            Some(volume) => volume.intact_data().iter().map(|key| key.node).collect(),
+            None => source.holders(view),
+        };
+        let (dead, living) = holders.into_iter().partition(|id| view.is_dead(*id));
         Ok(Self { view, source, requested: requested.map(|(id, _)| id), living, dead })
     }
 
@@ -291,10 +315,8 @@ async fn forward(
     request: VolumeBackupRequest,
 ) -> ApiResult<Response> {
     let unreachable = |why| ApiError::Unreachable { node: app.backend.view().name_of(node), why };
-    let body = serde_json::to_vec(&VolumeBackupRequest { node: Some(node.to_string()), ..request });
-    let mut request = member::empty_request("POST", path).map_err(ApiError::Internal)?;
-    *request.body_mut() = body.map_err(|error| ApiError::Internal(error.to_string()))?.into();
-    request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
+    let request = VolumeBackupRequest { node: Some(node.to_string()), ..request };
+    let request = member::json_request(path, &request).map_err(ApiError::Internal)?;
     let permit = app.stream_permit()?;
     let stream = member::dial(app, node).await.map_err(unreachable)?;
     let exchange = member::exchange(stream, request, member::member_lost(app, node), Some(permit));

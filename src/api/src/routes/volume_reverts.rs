@@ -1,18 +1,19 @@
 //! `/v1/earlier-copies` and `/v1/volume-reverts`: the copies named `NAME.before-TIME`, and putting one back in place.
 
-use std::{collections::BTreeSet, fs, io, path::Path};
+use std::collections::BTreeSet;
 
 use axum::{Json, extract::State, http::HeaderMap};
 use fizz_cluster::state::RevertStage;
-use fizz_model::{earlier_copy_of, is_path};
 use fizz_node::{KeptSnapshot, NodeView, Refusal, Request, VolumeRequest, leftover_data_name};
 use fizz_wire as wire;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use tokio::{task::spawn_blocking, time::timeout};
 use utoipa::IntoParams;
 
-use super::{data::DISK_TIMEOUT, volume_moves::normalize};
+use super::{
+    earlier_copies::{COPIES_PATH, list_copies, own_copies},
+    group_reverts,
+    volume_moves::normalize,
+};
 use crate::{
     app::App,
     extract::{self, PathParams, QueryParams},
@@ -21,10 +22,7 @@ use crate::{
     problem::{ApiError, ApiResult},
     rights::{RouteScope::Cluster, deploy, read},
     table::Route,
-    volume_backups::RESTORE_STAGING_SUFFIX,
 };
-
-const COPIES_PATH: &str = "/v1/earlier-copies";
 
 /// The rows of these routes in the table.
 pub(super) fn routes() -> Vec<Route> {
@@ -59,75 +57,12 @@ async fn copies(
     scope: Scope,
     QueryParams(query): QueryParams<DataQuery>,
 ) -> ApiResult<(HeaderMap, Json<Vec<wire::EarlierCopy>>)> {
-    let (copies, warnings) = list_copies(&app, scope, &normalize(&query.volume)).await?;
+    let view = app.backend.view();
+    let (copies, warnings) = match view.group_volume(&query.volume) {
+        Some(volume) => group_reverts::copies(&app, &view, &volume).await?,
+        None => list_copies(&app, scope, &normalize(&query.volume)).await?,
+    };
     Ok((fan_out::warning_headers(&warnings), Json(copies)))
-}
-
-/// The copies on all nodes that answer, and a warning for each other node that may have one.
-async fn list_copies(
-    app: &App,
-    scope: Scope,
-    volume: &str,
-) -> ApiResult<(Vec<wire::EarlierCopy>, Vec<String>)> {
-    let view = app.backend.view();
-    let path = format!("{COPIES_PATH}?volume={}", utf8_percent_encode(volume, NON_ALPHANUMERIC));
-    let (own, (others, mut warnings)) = tokio::join!(
-        own_copies(app, volume),
-        fan_out::fetch_lists::<wire::EarlierCopy>(app, scope.members_to_ask(&view), &path),
-    );
-    let mut copies = own?;
-    copies.extend(others.into_iter().flat_map(|(_, copies)| copies));
-    copies.sort_by(|a, b| (a.time_ms, &a.name, &a.node).cmp(&(b.time_ms, &b.name, &b.node)));
-    if let Some(record) = view.state.volume(volume).filter(|_| scope == Scope::Cluster) {
-        let former = [record.owner].into_iter().chain(record.previous_owner);
-        let dead = former.filter(|node| view.is_dead(*node) && !view.state.has_left(*node));
-        warnings.extend(dead.map(|node| format!("{} is dead", view.name_of(node))));
-    }
-    Ok((copies, warnings))
-}
-
-/// The copies on this node.
-async fn own_copies(app: &App, volume: &str) -> ApiResult<Vec<wire::EarlierCopy>> {
-    let path = volume.to_owned();
-    let listing = match is_path(volume) {
-        true => spawn_blocking(move || paths_beside(&path)),
-        false => {
-            let mut volumes = app.backend.runtime.volumes(None).await?;
-            volumes.retain(|it| earlier_copy_of(&it.name).is_some_and(|(data, _)| data == volume));
-            spawn_blocking(move || {
-                volumes.retain(|it| !is_unfinished_restore(&it.mountpoint));
-                Ok(volumes.into_iter().map(|it| it.name).collect())
-            })
-        }
-    };
-    let listed = timeout(DISK_TIMEOUT, listing).await.ok().and_then(Result::ok);
-    let listed = listed.unwrap_or_else(|| Err(io::Error::other("its disk is not responding")));
-    let names =
-        listed.map_err(|why| ApiError::Conflict(format!("can't look beside {volume}: {why}")))?;
-    let view = app.backend.view();
-    let copy = |name: String| {
-        let (_, time) = earlier_copy_of(&name).filter(|(data, _)| *data == volume)?;
-        let node_name = view.name_of(view.me);
-        Some(wire::EarlierCopy { name, node: view.me.to_string(), node_name, time_ms: time.0 })
-    };
-    Ok(names.into_iter().filter_map(copy).collect())
-}
-
-/// Whether the directory of a volume was meant for the previous data of a restore that was interrupted. A revert to it
-/// would start services on empty data.
-fn is_unfinished_restore(directory: &str) -> bool {
-    Path::new(&format!("{directory}{RESTORE_STAGING_SUFFIX}")).exists()
-        && fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
-}
-
-/// The entries of the directory that has a path.
-fn paths_beside(path: &str) -> io::Result<Vec<String>> {
-    let entries = match Path::new(path).parent().map(fs::read_dir) {
-        Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => return Ok(vec![]),
-        None => return Ok(vec![]),
-        Some(entries) => entries?,
-    };
-    entries.map(|entry| Ok(entry?.path().to_string_lossy().into_owned())).collect()
 }
 
 /// Refuses a rollback whose snapshots were removed with other tools, before it stops any service.
@@ -157,6 +92,10 @@ async fn start(
     lookup::node(&view, &id)?;
     let volume = normalize(&payload.volume);
     let copy = normalize(&payload.copy);
+    if let Some(group_volume) = view.group_volume(&volume) {
+        group_reverts::start(&app, &view, &group_volume, &copy).await?;
+        return last_revert(&app.backend.view(), volume);
+    }
     let exists = own_copies(&app, &volume).await?.iter().any(|it| it.name == copy);
     let Some(suffix) = copy.strip_prefix(&volume).filter(|_| exists).map(str::to_owned) else {
         return Err(ApiError::NotFound { kind: "earlier copy", name: copy });
@@ -185,9 +124,22 @@ async fn last(
 }
 
 fn last_revert(view: &NodeView, volume: String) -> ApiResult<Json<wire::VolumeRevert>> {
-    let Some(revert) = view.state.reverts().get(&volume) else {
-        return Err(ApiError::NotFound { kind: "revert", name: volume });
+    let revert = match view.group_volume(&volume) {
+        Some(group_volume) => {
+            let volumes = [group_volume].into_iter().chain(group_volume.derived());
+            let members = volumes.flat_map(|volume| volume.members());
+            group_reverts::combine(members.filter_map(|name| render_revert(view, &name)).collect())
+        }
+        None => render_revert(view, &volume).map(|revert| wire::VolumeRevert {
+            warnings: Vec::from_iter(group_reverts::single_member_warning(view, &volume)),
+            ..revert
+        }),
     };
+    revert.map(Json).ok_or(ApiError::NotFound { kind: "revert", name: volume })
+}
+
+fn render_revert(view: &NodeView, volume: &String) -> Option<wire::VolumeRevert> {
+    let revert = view.state.reverts().get(volume)?;
     let node_name = view.name_of(revert.node);
     let (state, reason) = match &revert.stage {
         RevertStage::Pending if view.is_dead(revert.node) => {
@@ -198,7 +150,7 @@ fn last_revert(view: &NodeView, volume: String) -> ApiResult<Json<wire::VolumeRe
         RevertStage::Done => (wire::RevertState::Done, None),
         RevertStage::Abandoned => (wire::RevertState::Abandoned, None),
     };
-    Ok(Json(wire::VolumeRevert {
+    Some(wire::VolumeRevert {
         state,
         reason,
         requested_ms: revert.time.0,
@@ -206,24 +158,6 @@ fn last_revert(view: &NodeView, volume: String) -> ApiResult<Json<wire::VolumeRe
         volumes: revert.group.clone(),
         services: revert.services.iter().map(ToString::to_string).collect(),
         kept_as: revert.group.iter().map(|name| leftover_data_name(name, revert.time)).collect(),
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_empty_volume_beside_a_download_is_no_copy() {
-        let volume = std::env::temp_dir().join(format!("fizz-aside-{}", std::process::id()));
-        let data = volume.join("_data");
-        let is_unfinished = || is_unfinished_restore(data.to_str().unwrap());
-        fs::create_dir_all(&data).unwrap();
-        assert!(!is_unfinished());
-        fs::create_dir(volume.join(format!("_data{RESTORE_STAGING_SUFFIX}"))).unwrap();
-        assert!(is_unfinished());
-        fs::write(data.join("rows"), "1").unwrap();
-        assert!(!is_unfinished());
-        fs::remove_dir_all(volume).unwrap();
-    }
+        warnings: vec![],
+    })
 }

@@ -1,8 +1,13 @@
 //! `fizz volume restore --all`: restores all lost data from its configured repositories, as after
 //! `fizz init --restore`. Data that a node still has is never replaced.
 
+use std::collections::BTreeSet;
+
 use fizz_client::Route;
-use fizz_wire::{LostCopy, VolumeBackupRequest, VolumeProtection, VolumeRestored, VolumeSnapshot};
+use fizz_wire::{
+    GroupProtection, LostCopy, SnapshotMark, VolumeBackupRequest, VolumeProtection, VolumeRestored,
+    VolumeSnapshot,
+};
 
 use super::backup_text::note_restored;
 use crate::{
@@ -10,6 +15,14 @@ use crate::{
     invocation::Invocation,
     output::{ListFormat, Listing},
 };
+
+/// What one restore brings back.
+enum Lost<'a> {
+    /// The data that one node had.
+    Copy(&'a VolumeProtection, &'a LostCopy),
+    /// The data of a group, with the volume of one of its members.
+    Group(&'a VolumeProtection, &'a GroupProtection),
+}
 
 /// Restores everything that it can, and then fails if any data is still lost. Without `node`, data goes to the member
 /// with the name of its former node, or else to the node that is asked.
@@ -21,17 +34,23 @@ pub(crate) async fn restore_all(
     let Invocation { client, output, .. } = invocation;
     let all: Vec<VolumeProtection> = client.get(&Route::new(&["volume-backups"])).await?;
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for data in &all {
-        for copy in &data.lost {
-            match restore_one(invocation, data, copy, node).await {
-                Ok(restored) => {
-                    note_restored(output, &data.volume, &restored);
-                    done.push(restored);
-                }
-                Err(error) => {
-                    output.error(&error);
-                    failed.push(data.volume.as_str());
-                }
+    for lost in lost_data(&all) {
+        let (name, result) = match lost {
+            Lost::Copy(data, copy) => {
+                (&data.volume, restore_one(invocation, data, copy, node).await)
+            }
+            Lost::Group(data, group) => {
+                (&group.volume, restore_group(invocation, data, group, node).await)
+            }
+        };
+        match result {
+            Ok(restored) => {
+                note_restored(output, name, &restored);
+                done.push(restored);
+            }
+            Err(error) => {
+                output.error(&error);
+                failed.push(name.as_str());
             }
         }
     }
@@ -47,6 +66,54 @@ pub(crate) async fn restore_all(
     Ok(())
 }
 
+/// Lists the restores. A derived volume needs none if its origin gets one.
+fn lost_data(all: &[VolumeProtection]) -> Vec<Lost<'_>> {
+    let groups = all.iter().filter_map(|data| data.group.as_ref());
+    let lost_groups: BTreeSet<&String> =
+        groups.filter(|it| it.is_lost).map(|it| &it.volume).collect();
+    let mut listed = BTreeSet::new();
+    let mut lost = Vec::new();
+    for data in all {
+        match &data.group {
+            Some(group)
+                if group.derived_from.as_ref().is_some_and(|it| lost_groups.contains(it)) => {}
+            Some(group) if group.is_lost => {
+                if listed.insert(&group.volume) {
+                    lost.push(Lost::Group(data, group));
+                }
+            }
+            Some(_) | None => lost.extend(data.lost.iter().map(|copy| Lost::Copy(data, copy))),
+        }
+    }
+    lost
+}
+
+async fn restore_group(
+    invocation: &Invocation,
+    member: &VolumeProtection,
+    group: &GroupProtection,
+    node: Option<&str>,
+) -> Result<VolumeRestored, CliError> {
+    let volume = group.volume.clone();
+    if node.is_some() {
+        invocation.output.warn(&format!(
+            "`--node` does not apply to {volume}, as each member of its group has its own node"
+        ));
+    }
+    if member.repository.is_none() {
+        return Err(no_backup(&volume));
+    }
+    let request = VolumeBackupRequest { volume, ..VolumeBackupRequest::default() };
+    invocation.client.post(&Route::new(&["volume-backups", "restore"]), &request).await
+}
+
+fn no_backup(volume: &str) -> CliError {
+    CliError::Failed(format!(
+        "`{volume}` has no `x-fizz.backup`\n  hint: restore it with `fizz volume restore {volume} --repo REPOSITORY`, \
+         use a copy on a disk with `fizz volume adopt`, or start empty with `fizz volume reset {volume}`"
+    ))
+}
+
 async fn restore_one(
     invocation: &Invocation,
     data: &VolumeProtection,
@@ -55,11 +122,14 @@ async fn restore_one(
 ) -> Result<VolumeRestored, CliError> {
     let volume = &data.volume;
     let former = &copy.node_name;
-    if data.repository.is_none() {
+    if let Some(group) = &data.group {
         return Err(CliError::Failed(format!(
-            "`{volume}` has no `x-fizz.backup`\n  hint: restore it with `fizz volume restore {volume} --repo REPOSITORY`, \
-             use a copy on a disk with `fizz volume adopt`, or start empty with `fizz volume reset {volume}`"
+            "`{volume}` was not restored, because not all members of its group have lost their data\n  hint: {}",
+            group.ways_out
         )));
+    }
+    if data.repository.is_none() {
+        return Err(no_backup(volume));
     }
     let node = node.or(copy.is_member.then_some(former.as_str()));
     let volume = volume.clone();
@@ -76,9 +146,18 @@ async fn restore_one(
         }
         let route = Route::new(&["volume-backups", "list"]);
         let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
-        let mut with_data = snapshots.into_iter().filter(|snapshot| snapshot.mark.is_none());
-        let newest = with_data.rfind(|snapshot| snapshot.node_name == *former);
-        request.snapshot = Some(newest.ok_or_else(|| failed("has no backup with data"))?.id);
+        let mut backups = snapshots.into_iter().filter(|snapshot| {
+            snapshot.mark.as_ref().is_none_or(|mark| *mark == SnapshotMark::Damaged)
+        });
+        let newest = backups.rfind(|snapshot| snapshot.node_name == *former);
+        let newest = newest.ok_or_else(|| failed("has no backup with data"))?;
+        if newest.mark.is_some() {
+            return Err(failed(&format!(
+                "has a damaged newest backup; choose another from `fizz volume backups {}`",
+                data.volume
+            )));
+        }
+        request.snapshot = Some(newest.id);
     }
     invocation.client.post(&Route::new(&["volume-backups", "restore"]), &request).await
 }

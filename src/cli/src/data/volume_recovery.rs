@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use fizz_client::Route;
 use fizz_model::{copied_data_name, earlier_copy_of};
-use fizz_wire::{AdoptVolume, Data, DataEffect, DataState, ResetVolume};
+use fizz_wire::{AdoptVolume, Data, DataChange, DataEffect, DataState, ResetVolume};
 use serde_json::Value;
 
 use crate::{deployment::data_plan, error::CliError, invocation::Invocation};
@@ -31,6 +31,9 @@ pub(crate) struct ResetArgs {
     /// Only reset data on this node, if several nodes lost data with this name
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    /// Start the empty members of a group although no member with the data is healthy
+    #[arg(long, conflicts_with = "node")]
+    force: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -81,10 +84,13 @@ fn is_on(data: &Data, node: &str) -> bool {
 
 /// `fizz volume reset`.
 pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<(), CliError> {
-    let ResetArgs { volume, node, yes } = args;
+    let ResetArgs { volume, node, force, yes } = args;
+    if force {
+        return start_empty_members(invocation, volume, yes).await;
+    }
     let all = data_plan::list_data(invocation, None).await?;
     let lost = all.iter().filter(|data| {
-        Path::new(&data.name) == Path::new(&volume)
+        (Path::new(&data.name) == Path::new(&volume) || data.group_volume.as_ref() == Some(&volume))
             && data.state == DataState::Lost
             && node.as_ref().is_none_or(|node| is_on(data, node))
     });
@@ -97,8 +103,28 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
         data_plan::change(data, DataEffect::StartsEmpty, message)
     });
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
-    let request = ResetVolume { volume: volume.clone(), node };
+    let request = ResetVolume { volume: volume.clone(), node, force: false };
     invocation.client.post::<Value>(&Route::new(&["volume-resets"]), &request).await?;
     invocation.output.note(&format!("Services no longer wait for the lost data of {volume}."));
+    Ok(())
+}
+
+/// `fizz volume reset --force`.
+async fn start_empty_members(
+    invocation: &Invocation,
+    volume: String,
+    yes: bool,
+) -> Result<(), CliError> {
+    let change = DataChange {
+        effect: DataEffect::StartsEmpty,
+        subject: volume.clone(),
+        message: "the empty members of its group start, and may create a new database that replaces the data of the others"
+            .to_owned(),
+        last_backup_ms: None,
+    };
+    data_plan::show_and_confirm(invocation, &[change], yes)?;
+    let request = ResetVolume { volume, node: None, force: true };
+    invocation.client.post::<Value>(&Route::new(&["volume-resets"]), &request).await?;
+    invocation.output.note("The empty members no longer wait for a member with the data.");
     Ok(())
 }

@@ -54,10 +54,18 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
         ),
         last_backup_ms: None,
     };
-    data_plan::show_and_confirm(invocation, &[change], args.yes)?;
+    let emptied = copy.missing_for.iter().map(|volume| DataChange {
+        effect: DataEffect::Reverted,
+        subject: volume.clone(),
+        message: "has no such copy, so it starts empty; the current data is set aside".to_owned(),
+        last_backup_ms: None,
+    });
+    let changes: Vec<DataChange> = [change].into_iter().chain(emptied).collect();
+    data_plan::show_and_confirm(invocation, &changes, args.yes)?;
     let route = Route::new(&["nodes", &copy.node, "volume-reverts"]);
     let request = RevertVolume { volume: args.volume.clone(), copy: copy.name.clone() };
     let started: VolumeRevert = client.post(&route, &request).await?;
+    started.warnings.iter().for_each(|warning| output.warn(warning));
     if !started.services.is_empty() {
         output.note(&format!("Stopping {} to swap the data", started.services.join(", ")));
     }
@@ -112,6 +120,11 @@ fn choose<'a>(
     let matching: Vec<_> =
         copies.iter().filter(|copy| Some(copy.name.as_str()) == wanted).collect();
     let problem = match (&matching[..], name, doubt) {
+        ([copy], None, None) if !copy.missing_for.is_empty() => format!(
+            "the newest copy, {}, does not include {}, which would start empty",
+            copy.name,
+            copy.missing_for.join(", ")
+        ),
         ([copy], Some(_), _) | ([copy], None, None) => return Ok(copy),
         (_, None, Some(doubt)) => {
             format!("can't tell which copy of `{volume}` is the newest: {doubt}")
@@ -189,6 +202,7 @@ mod tests {
             node: node.to_owned(),
             node_name: node.to_owned(),
             time_ms: 0,
+            missing_for: vec![],
         };
         let copies = [copy("old", "a"), copy("new", "b")];
         let doubt = || Some("c is dead".to_owned());
@@ -197,6 +211,9 @@ mod tests {
         assert!(choose("db", None, &copies, doubt()).unwrap_err().contains("c is dead"));
         assert!(choose("db", Some("x"), &copies, None).unwrap_err().contains("old on a, new on b"));
         assert!(choose("db", None, &[], None).unwrap_err().contains("nothing was changed"));
+        let partial = [EarlierCopy { missing_for: vec!["db-2".to_owned()], ..copy("new", "a") }];
+        assert!(choose("db", None, &partial, None).unwrap_err().contains("does not include db-2"));
+        assert_eq!(choose("db", Some("new"), &partial, None), Ok(&partial[0]));
         let twins = [copy("new", "a"), copy("new", "b")];
         assert!(choose("db", None, &twins, None).unwrap_err().contains("`--node`"));
     }

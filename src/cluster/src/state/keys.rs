@@ -77,6 +77,7 @@ pub(super) enum RecordKeyEncoding {
     RepositorySecret(String),
     PastedFile(String),
     Variable(String, String),
+    Bootstrap(String, String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -159,6 +160,9 @@ impl From<&RecordKey> for RecordKeyEncoding {
             RecordKey::Poll(url) => Self::Poll(url.to_string()),
             RecordKey::FailedRollout(project) => Self::FailedRollout(project.to_string()),
             RecordKey::ImageCheck(series) => Self::ImageCheck(series.clone()),
+            RecordKey::Bootstrap(GroupKey { project, group }) => {
+                Self::Bootstrap(project.to_string(), group.to_string())
+            }
         }
     }
 }
@@ -284,6 +288,9 @@ impl RecordKeyEncoding {
             Self::PastedFile(project) => source_secret(SourceSecret::File(project.parse()?)),
             Self::Variable(project, name) => {
                 source_secret(SourceSecret::Variable(project.parse()?, name))
+            }
+            Self::Bootstrap(project, group) => {
+                RecordKey::Bootstrap(GroupKey { project: project.parse()?, group: group.parse()? })
             }
         })
     }

@@ -78,6 +78,14 @@ impl<'a> DeclaredNames<'a> {
         }
     }
 
+    /// Adds an error if a volume is derived from one that is not declared. A stored deployment can have the volume of an
+    /// earlier version without its origin.
+    pub(crate) fn check_origin_volume(&self, name: &str, cursor: &Cursor<'_>) {
+        if self.mode != DecodeMode::Stored {
+            self.check_declared("volumes", name, cursor);
+        }
+    }
+
     /// Whether a service has this name, in any case, as DNS ignores that. A stored deployment may still have a service
     /// that its files no longer have.
     pub(crate) fn is_name_of_service(&self, name: &str) -> bool {

@@ -302,6 +302,7 @@ pub(super) const HONOURED: &[(&str, Confinement)] = &[
     ("volumes.*.name", RESOURCE_NAME),
     ("volumes.*.x-fizz", CONFINED),
     ("volumes.*.x-fizz.backup", BACKUP),
+    ("volumes.*.x-fizz.derived_from", CONFINED),
     ("volumes.*.x-fizz.disposable", CONFINED),
     ("volumes.*.x-fizz.sharing", CONFINED),
     ("volumes.*.x-fizz.standby", CONFINED),

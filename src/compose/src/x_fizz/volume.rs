@@ -11,7 +11,7 @@ use super::{backup, keys::mapping_with_keys};
 use crate::decode::{cursor::Cursor, declared_names::DeclaredNames, text};
 
 /// The keys of a volume's `x-fizz`.
-const KEYS: [&str; 4] = ["backup", "disposable", "sharing", "standby"];
+const KEYS: [&str; 5] = ["backup", "derived_from", "disposable", "sharing", "standby"];
 
 /// The maximum number of standby copies. Making each of them pauses the services.
 const COPIES_MAX: i64 = 4;
@@ -28,7 +28,21 @@ pub(crate) fn decode(volume: &Cursor<'_>, names: &DeclaredNames<'_>) -> VolumeFi
         standby: standby(&cursor.key("standby")),
         disposable: disposable(&cursor),
         sharing: sharing(volume, &cursor),
+        derived_from: derived_from(&cursor, names),
     }
+}
+
+fn derived_from(settings: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<String> {
+    let cursor = settings.key("derived_from");
+    let origin = cursor.string()?;
+    names.check_origin_volume(&origin, &cursor);
+    if let Some(key) = ["backup", "disposable"].into_iter().find(|key| settings.key(key).is_set()) {
+        cursor.error(format!(
+            "cannot be combined with `{key}`, because a derived volume keeps its data until `{origin}` is restored, \
+             and then starts empty; remove one of them"
+        ));
+    }
+    Some(origin)
 }
 
 fn sharing(volume: &Cursor<'_>, settings: &Cursor<'_>) -> Option<VolumeSharing> {

@@ -2,14 +2,14 @@
 
 use fizz_cluster::state::DATA_RECORDS;
 use fizz_doctor::{DataFacts, LostData};
-use fizz_node::{NodeView, describe_loss, ways_out_of_loss};
+use fizz_node::{NodeView, describe_loss};
 
 pub(super) fn facts(view: &NodeView) -> DataFacts {
     let state = &view.state;
     let lost = state.all_data().filter_map(|(key, record)| {
         Some(LostData {
             loss: describe_loss(state, key, record, state.data_loss(key)?),
-            ways_out: ways_out_of_loss(&key.name, &record.kind),
+            ways_out: view.ways_out_of_loss(key, record),
             is_deployed: view.projects.contains_key(&record.project),
         })
     });

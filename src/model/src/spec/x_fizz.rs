@@ -96,6 +96,8 @@ pub struct VolumeFizzSettings {
     pub disposable: bool,
     /// How the replicas of a service share it. `None`: each stays with the data that it first used.
     pub sharing: Option<VolumeSharing>,
+    /// `derived_from`: the key of the volume whose data this one only describes. It starts empty when that is replaced.
+    pub derived_from: Option<String>,
 }
 
 /// `x-fizz.sharing` of a volume.

@@ -9,10 +9,11 @@ use fizz_reconcile::{Plan, Step, TemplateVersion};
 use super::ContainerAgent;
 use crate::{
     Now,
+    data::replica_volumes::volumes_of_replica,
     store::Store,
     volumes::{
         revert::{
-            can_abandon, is_of_other_version, is_rolled_back_with_data, revert_obstacle,
+            can_abandon, is_of_other_version, is_rolled_back_with_data, is_stuck, revert_obstacle,
             reverts_in_progress,
         },
         snapshots::snapshot_node,
@@ -21,7 +22,8 @@ use crate::{
 
 impl ContainerAgent {
     /// Stops those `services` whose data is being reverted. A rollback also removes the containers of the versions that
-    /// it abandons, and those of unfinished jobs, which run again with the earlier data.
+    /// it abandons, and those of unfinished jobs, which run again with the earlier data. A volume that is emptied
+    /// loses its containers, so that it is created anew.
     pub(super) fn hold_back_for_reverts(
         &self,
         store: &Store,
@@ -49,16 +51,22 @@ impl ContainerAgent {
                 let is_unfinished_job = container.one_off.is_none()
                     && store.projects.is_job_container(container)
                     && !store.projects.is_job_finished(container, &store.state);
-                revert.rollback.is_some()
-                    && (is_unfinished_job || is_of_other_version(store, container))
+                let is_abandoned = revert.rollback.is_some()
+                    && (is_unfinished_job || is_of_other_version(store, container));
+                let is_emptied = revert.suffix.is_none()
+                    && volumes_of_replica(store, &container.service, container.slot)
+                        .iter()
+                        .any(|name| revert.group.contains(name));
+                is_abandoned || is_emptied
             };
             self.stop_services(store, (project, &held, None), is_obsolete, &mut plan.steps, now);
             let stuck = revert_obstacle(store, revert).map(|why| {
-                let hint = match can_abandon(store, revert) {
-                    true => {
-                        format!("To continue with the current data, run `fizz -p {project} start`")
-                    }
-                    false => "The revert continues when that node is back".to_owned(),
+                let hint = if can_abandon(store, revert) {
+                    format!("To continue with the current data, run `fizz -p {project} start`")
+                } else if is_stuck(store, revert) {
+                    "Other members already have the earlier data, so fix the cause, or restore the group again".to_owned()
+                } else {
+                    "The revert continues when that node is back".to_owned()
                 };
                 format!("{} can't be reverted: {why}. {hint}", revert.group.join(", "))
             });

@@ -164,7 +164,11 @@ impl<'a> DataNeeds<'a> {
         let loss = state.data_loss(key)?;
         let cause = describe_loss(state, key, state.data(&key.name, key.node)?, loss);
         self.wait_for_failover(&key.name, &cause).or_else(|| {
-            Some(DataWait { reason: explain_loss(state, key)?.into(), is_temporary: false })
+            let reason = match self.store.group_volume_of(&key.name) {
+                Some(volume) => format!("{cause}; {}", volume.ways_out_of_loss()),
+                None => explain_loss(state, key)?,
+            };
+            Some(DataWait { reason: reason.into(), is_temporary: false })
         })
     }
 

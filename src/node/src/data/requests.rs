@@ -14,7 +14,7 @@ use super::{
     records::{can_record_data, data_key, release, take_over_data, write_own_data},
     users::{DataUsers, containers_using, has_data_on_each_node, sharing_of},
 };
-use crate::{Now, Refusal, Response, store::Store};
+use crate::{Now, Refusal, Response, groups::bootstrap::end_bootstrap, store::Store};
 
 /// Gives up the lost data of a name, on one node or on all, so that its services start empty. It deletes nothing.
 pub(crate) fn reset_data(
@@ -49,6 +49,18 @@ pub(crate) fn reset_data(
     }
     store.write_batch(changes, now);
     Ok(Response::Done)
+}
+
+/// Gives up the data of a node that has set it aside, and that of the nodes that have left the cluster.
+pub(crate) fn give_up_data(store: &mut Store, name: &str, node: NodeId, now: Now) {
+    let records = store.state.data_named(name);
+    let gone = records.filter(|(key, _)| key.node == node || store.state.has_left(key.node));
+    let mut changes: Vec<Change> =
+        gone.map(|(key, record)| release(store, key, record, now)).collect();
+    if store.state.volume(name).is_some_and(|volume| store.state.has_left(volume.owner)) {
+        changes.push(Change::Volume(name.to_owned(), None));
+    }
+    store.write_batch(changes, now);
 }
 
 /// Refuses to adopt data on this node while a container of another node that is alive runs with data of the name.
@@ -105,6 +117,7 @@ pub(crate) fn adopt_data(
         unbind(store, name, now);
     }
     take_over_data(store, name, DataCondition::Present, is_replaced, now);
+    end_bootstrap(store, name, now);
     Ok(())
 }
 
@@ -123,6 +136,24 @@ pub(crate) fn take_over_restored_data(store: &mut Store, name: &str, now: Now) {
             || (!has_own_copy && is_gone(store, node) && (!is_shared || replaced == Some(node)))
     };
     take_over_data(store, name, DataCondition::MayBeEmpty, is_replaced, now);
+    record_member_data(store, name, now);
+    end_bootstrap(store, name, now);
+}
+
+/// Records the restored volume of a group's member as used at once. Otherwise the member would count as empty.
+fn record_member_data(store: &mut Store, name: &str, now: Now) {
+    let Some(service) = store.group_volume_of(name).map(|volume| volume.service_key()) else {
+        return;
+    };
+    if store.state.data(name, store.me).is_none_or(|record| !record.is_needed()) {
+        let record = DataRecord {
+            services: [service.service].into(),
+            is_used: true,
+            condition: DataCondition::MayBeEmpty,
+            ..DataRecord::new(service.project, DataKind::Volume, now.wall)
+        };
+        store.write(Change::Data(data_key(name, store.me), Some(Arc::new(record))), now);
+    }
 }
 
 /// The one node whose directory this node's replaces, where each node has its own: the replicas of the others still

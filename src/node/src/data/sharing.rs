@@ -6,7 +6,9 @@ use fizz_cluster::state::DataKind;
 use fizz_model::spec::{DeployMode, ProjectSpec, ServiceSpec, VolumeSharing, VolumeSpec};
 
 use super::{bindings::BINDINGS, loss::describe_data, users::data_of};
-use crate::{DataChange, DataEffect, FieldError, store::Store};
+use crate::{
+    DataChange, DataEffect, FieldError, groups::volume::derived_volume_errors, store::Store,
+};
 
 /// The errors in how a project shares its volumes. `exists`: whether a node has just listed a volume of a name.
 pub(crate) fn sharing_errors(
@@ -21,7 +23,7 @@ pub(crate) fn sharing_errors(
             .or_else(|| change_error(store, project, volume, exists(&volume.name)))?;
         Some(FieldError::new(&["volumes", key, "x-fizz", "sharing"], message))
     });
-    errors.collect()
+    errors.chain(derived_volume_errors(&store.state, project)).collect()
 }
 
 fn users<'a>(project: &'a ProjectSpec, name: &str) -> Vec<&'a ServiceSpec> {

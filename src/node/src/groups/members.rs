@@ -109,7 +109,7 @@ fn members_of(
 }
 
 /// Whether a replica should keep running.
-fn is_wanted(store: &Store, key: &ServiceKey, slot: Slot) -> bool {
+pub(crate) fn is_wanted(store: &Store, key: &ServiceKey, slot: Slot) -> bool {
     let service = store.state.services().get(key);
     service.is_some_and(|it| it.desired_state == DesiredState::Run && slot.0 <= it.replicas)
         && !is_stopped_replica(store, key, slot)

@@ -3,6 +3,7 @@
 //! [`fizz_reconcile::Group`] has the rule, [`members`] its input, and `agent::group_gate` applies it.
 
 pub(crate) mod bootstrap;
+pub(crate) mod empty_members;
 pub(crate) mod force;
 pub(crate) mod lost_members;
 pub(crate) mod members;

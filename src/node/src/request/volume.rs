@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use fizz_cluster::state::{BackupStatus, CopyProgress};
+use fizz_cluster::state::{BackupStatus, CopyProgress, DataKey};
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime};
 
 /// A request about local data.
@@ -36,6 +36,18 @@ pub enum VolumeRequest {
         /// The volumes and paths of which this node has a copy with that suffix.
         available: BTreeSet<String>,
     },
+    /// Replace the data of all members of a group with earlier copies. Members without one start empty.
+    RevertGroup {
+        /// The name of the group's volume.
+        volume: String,
+        /// What follows the name of a member's volume in the name of its copy: `.before-TIME`.
+        suffix: String,
+        /// The volumes of which a node has a copy with that suffix. `None`, in the rehearsal of a restore: the node
+        /// chooses where each member should get one.
+        copies: Option<BTreeSet<DataKey>>,
+    },
+    /// Let the empty members of the group with this data start, although no member with the data is healthy.
+    Bootstrap(String),
     /// Give up lost data, so that its services start empty.
     Reset {
         /// The volume's name or path.
@@ -73,6 +85,8 @@ impl VolumeRequest {
                 | Self::Adopt { .. }
                 | Self::AdoptStandbyCopy(_)
                 | Self::Revert { .. }
+                | Self::RevertGroup { .. }
+                | Self::Bootstrap(_)
                 | Self::Reset { .. }
         )
     }
@@ -149,6 +163,11 @@ pub enum VolumeAction {
         /// What follows the data's name in the name of the copy.
         suffix: String,
         /// The time in the new name of the replaced data.
+        time: WallTime,
+    },
+    /// Rename a volume to its [`leftover_data_name`], so that its service starts empty.
+    Empty {
+        /// The time in that name.
         time: WallTime,
     },
     /// Put a complete copy into the place of the data.

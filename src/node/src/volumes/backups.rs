@@ -178,6 +178,14 @@ impl<'a> ConfiguredBackup<'a> {
         backups.flat_map(|backup| backup.for_each_replica(&view.state))
     }
 
+    /// The backup of the group's volume that a name stands for.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn of_group(view: &'a NodeView, name: &str) -> Option<Self> {
+        let volume = view.group_volume(name)?;
+        Self::of_project(volume.project).find(|backup| backup.source.as_str() == volume.spec.name)
+    }
+
     /// The backup of each replica's volume, if each has its own. Otherwise this backup.
     fn for_each_replica(self, state: &ClusterState) -> Vec<Self> {
         let name = self.source.as_str();

@@ -6,6 +6,7 @@ mod drain;
 mod failover;
 pub(super) mod group;
 mod group_backups;
+pub(super) mod group_reverts;
 mod lost_writes;
 mod moves;
 pub(super) mod removed_copies;

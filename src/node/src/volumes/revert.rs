@@ -12,13 +12,20 @@ use fizz_cluster::state::{Change, ContainerRecord, DesiredState, RevertRecord, R
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime, earlier_copy_of};
 
 use super::{
-    group::{VolumeGroup, check_destination, has_files, in_next_term, volume_group, write_volumes},
+    group::{
+        VolumeGroup, check_destination, has_files, in_next_term, own_containers_of, volume_group,
+        write_volumes,
+    },
     snapshots::{SNAPSHOTS, forget_snapshot, notify},
 };
 use crate::{
     Now, VolumeAction, VolumeTask,
     agent::ContainerAgent,
-    data::{records::write_own_data, requests::take_over_restored_data, users::DataUsers},
+    data::{
+        records::write_own_data,
+        requests::{give_up_data, take_over_restored_data},
+        users::DataUsers,
+    },
     leftover_data_name,
     store::Store,
 };
@@ -70,7 +77,7 @@ pub(crate) fn plan_revert(
     let time = now.wall.max(copy_time.max(last.unwrap_or_default()) + Millis::from_secs(1));
     let revert = RevertRecord {
         node,
-        suffix: suffix.to_owned(),
+        suffix: Some(suffix.to_owned()),
         group: group.volumes.iter().filter(|name| available.contains(*name)).cloned().collect(),
         time,
         services: group.services().collect(),
@@ -82,10 +89,11 @@ pub(crate) fn plan_revert(
 
 /// Tells of a service that mounts one of a revert's copies, as one does that recovers rows from it. It would write to the
 /// same files as the services of the data.
-fn copy_in_use(store: &Store, revert: &RevertRecord) -> Option<String> {
+pub(super) fn copy_in_use(store: &Store, revert: &RevertRecord) -> Option<String> {
+    let suffix = revert.suffix.as_ref()?;
     let users = DataUsers::new(store);
     revert.group.iter().find_map(|name| {
-        let copy = format!("{name}{}", revert.suffix);
+        let copy = format!("{name}{suffix}");
         let (user, _) = users.of(&copy).first()?;
         let ServiceKey { project, service } = user;
         Some(format!(
@@ -95,13 +103,13 @@ fn copy_in_use(store: &Store, revert: &RevertRecord) -> Option<String> {
 }
 
 /// Checks that no move and no other revert is at work on a group.
-fn check_at_rest(store: &Store, group: &VolumeGroup) -> Result<(), String> {
+pub(super) fn check_at_rest(store: &Store, group: &VolumeGroup) -> Result<(), String> {
     for name in &group.volumes {
         if store.state.volume(name).is_some_and(|record| !record.has_stable_owner()) {
             return Err(format!("`{name}` is being moved: wait until that has finished"));
         }
         let revert = store.state.reverts().get(name);
-        if revert.is_some_and(|it| it.is_in_progress() && !can_abandon(store, it)) {
+        if revert.is_some_and(|it| it.is_in_progress() && !is_stuck(store, it)) {
             return Err(format!(
                 "`{name}` is already being reverted: wait until that has finished"
             ));
@@ -134,7 +142,14 @@ fn check_return(
 }
 
 /// Writes the record of a revert for each volume and path that it replaces.
-pub(crate) fn write_revert(store: &mut Store, revert: RevertRecord, now: Now) {
+pub(crate) fn write_revert(store: &mut Store, mut revert: RevertRecord, now: Now) {
+    // A node that has left the cluster has nothing to set aside.
+    if revert.suffix.is_none() && store.state.has_left(revert.node) {
+        for name in &revert.group {
+            give_up_data(store, name, revert.node, now);
+        }
+        revert.stage = RevertStage::Done;
+    }
     let revert = Arc::new(revert);
     let changes =
         revert.group.iter().map(|name| Change::Revert(name.clone(), Some(revert.clone())));
@@ -160,8 +175,24 @@ pub(crate) fn revert_obstacle(store: &Store, revert: &RevertRecord) -> Option<St
     }
 }
 
-/// Whether a revert is stuck, and is known to have left the current data in place. A node that died may have swapped some.
+/// Whether a revert replaces the volume of a group's member.
+pub(super) fn is_of_group(store: &Store, revert: &RevertRecord) -> bool {
+    revert.group.iter().any(|name| store.group_volume_of(name).is_some())
+}
+
+/// Whether the services may continue without a stuck revert. The members of a group may not once one of them may have
+/// its earlier data, as the others would undo that.
 pub(crate) fn can_abandon(store: &Store, revert: &RevertRecord) -> bool {
+    let all = store.state.reverts().iter().map(|(_, other)| other);
+    let mut fellows = all.filter(|other| other.is_simultaneous_with(revert));
+    is_stuck(store, revert)
+        && (!is_of_group(store, revert)
+            || store.state.has_left(revert.node)
+            || fellows.all(|other| is_stuck(store, other)))
+}
+
+/// Whether a revert is stuck, and is known to have left the current data in place. A node that died may have swapped some.
+pub(crate) fn is_stuck(store: &Store, revert: &RevertRecord) -> bool {
     let is_elsewhere =
         |name: &String| store.state.volume(name).is_some_and(|it| it.owner != revert.node);
     revert_obstacle(store, revert).is_some()
@@ -226,13 +257,22 @@ pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeT
             && copy_in_use(store, revert).is_none()
             && !containers.any(|it| delays_swap(store, revert, it))
             && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
+            && (revert.suffix.is_some() || revert.group.iter().all(|it| is_unmounted(store, it)))
     };
     let task = |revert: &RevertRecord| VolumeTask {
         group: revert.group.clone(),
         volumes_with_files: revert.group.clone(),
-        action: VolumeAction::Revert { suffix: revert.suffix.clone(), time: revert.time },
+        action: match revert.suffix.clone() {
+            Some(suffix) => VolumeAction::Revert { suffix, time: revert.time },
+            None => VolumeAction::Empty { time: revert.time },
+        },
     };
     reverts_in_progress(store).filter(is_due).map(task).collect()
+}
+
+/// Whether no container of this node mounts a volume, not even a stopped one. Only then can the volume be removed.
+fn is_unmounted(store: &Store, volume: &str) -> bool {
+    own_containers_of(store, &volume_group(store, volume, store.me)).is_empty()
 }
 
 /// Lets the services start with the copies that this node has put in place, or records why it could not.
@@ -250,18 +290,21 @@ pub(super) fn revert_finished(
     if stage == RevertStage::Done {
         become_owner(store, first, revert.time, now);
         for name in volumes {
-            store.host.advertised_inventory.add_moved_data(name);
-            take_over_restored_data(store, name, now);
-            let copy = format!("{name}{}", revert.suffix);
-            forget_snapshot(store, &copy, now);
-            write_own_data(store, &copy, None, now);
+            let replacement = if let Some(suffix) = &revert.suffix {
+                store.host.advertised_inventory.add_moved_data(name);
+                take_over_restored_data(store, name, now);
+                let copy = format!("{name}{suffix}");
+                forget_snapshot(store, &copy, now);
+                write_own_data(store, &copy, None, now);
+                copy
+            } else {
+                store.host.advertised_inventory.volume_removed(name, &store.projects);
+                give_up_data(store, name, store.me, now);
+                "an empty volume".to_owned()
+            };
             let kept = leftover_data_name(name, revert.time);
-            notify(
-                store,
-                name,
-                "reverted",
-                format!("to {copy}; the replaced data is kept as {kept}"),
-            );
+            let reason = format!("to {replacement}; the replaced data is kept as {kept}");
+            notify(store, name, "reverted", reason);
         }
         store.write_own_record(now);
     }

@@ -11,6 +11,7 @@ use super::{
         advertises, global_user_of, is_any_reverting, own_containers_of, volume_group,
         volumes_with_files,
     },
+    group_reverts::{reset, revert_group},
     lost_writes::set_aside_time,
     moves::{
         fail_move, install_finished, last_pass_finished, precopy_finished, take_over_moved_data,
@@ -31,7 +32,8 @@ use super::{
 use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
     agent::ContainerAgent,
-    data::requests::{check_adoption, reset_data, set_backup_status},
+    data::requests::{check_adoption, set_backup_status},
+    groups::bootstrap::force_bootstrap,
     leftover_data_name,
     placement::inputs::is_owner_alive,
     store::Store,
@@ -65,7 +67,11 @@ impl VolumeController {
                 let revert = plan_revert(store, &copy, now).map_err(Refusal::Conflict)?;
                 write_revert(store, revert, now);
             }
-            VolumeRequest::Reset { volume, node } => return reset_data(store, &volume, node, now),
+            VolumeRequest::RevertGroup { volume, suffix, copies } => {
+                return revert_group(store, &volume, &suffix, copies, now);
+            }
+            VolumeRequest::Bootstrap(volume) => force_bootstrap(store, &volume, now)?,
+            VolumeRequest::Reset { volume, node } => return reset(store, &volume, node, now),
             VolumeRequest::BackupStatus { volume, status } => {
                 set_backup_status(store, &volume, status, now)
             }
@@ -187,7 +193,9 @@ impl VolumeController {
             (VolumeAction::RemoveSnapshot { time }, Ok(_)) => {
                 volumes.iter().for_each(|volume| snapshot_expired(store, volume, time, now));
             }
-            (VolumeAction::Revert { .. }, result) => revert_finished(store, volumes, result, now),
+            (VolumeAction::Revert { .. } | VolumeAction::Empty { .. }, result) => {
+                revert_finished(store, volumes, result, now);
+            }
             // The daemon tries these again.
             (VolumeAction::SetAside { .. } | VolumeAction::RemoveSnapshot { .. }, Err(_))
             | (VolumeAction::DiscardCopies { .. }, _) => {}

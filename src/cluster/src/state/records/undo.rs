@@ -54,8 +54,9 @@ pub enum SnapshotStage {
 pub struct RevertRecord {
     /// The node that has the copy.
     pub node: NodeId,
-    /// What follows the data's name in the name of the copy: `.before-TIME`.
-    pub suffix: String,
+    /// What follows the data's name in the name of the copy: `.before-TIME`. `None`: there is no copy, and the data is
+    /// only set aside, so that its service starts empty.
+    pub suffix: Option<String>,
     /// The volumes and paths that are replaced together, this one included, sorted.
     pub group: Vec<String>,
     /// It identifies the revert. The replaced data is named after this time.
@@ -87,6 +88,12 @@ impl RevertRecord {
     #[must_use]
     pub fn is_in_progress(&self) -> bool {
         matches!(self.stage, RevertStage::Pending | RevertStage::Failing(_))
+    }
+
+    /// Whether both were requested together, as the reverts of a group's members are.
+    #[must_use]
+    pub fn is_simultaneous_with(&self, other: &Self) -> bool {
+        self.time == other.time && self.services == other.services
     }
 }
 
@@ -148,6 +155,7 @@ impl SnapshotEncoding {
 #[derive(Serialize, Deserialize)]
 pub(in crate::state) struct RevertEncoding {
     node: u128,
+    /// Since encoding version 15, it is empty if there is no copy.
     suffix: String,
     group: List<String>,
     time: u64,
@@ -169,7 +177,7 @@ impl From<&RevertRecord> for RevertEncoding {
         let service = |key: &ServiceKey| (key.project.to_string(), key.service.to_string());
         Self {
             node: revert.node.0,
-            suffix: revert.suffix.clone(),
+            suffix: revert.suffix.clone().unwrap_or_default(),
             group: List(revert.group.clone()),
             time: revert.time.0,
             services: List(revert.services.iter().map(service).collect()),
@@ -191,7 +199,7 @@ impl RevertEncoding {
         });
         Ok(RevertRecord {
             node: NodeId(self.node),
-            suffix: self.suffix,
+            suffix: (!self.suffix.is_empty()).then_some(self.suffix),
             group: self.group.0,
             time: WallTime(self.time),
             services: services.collect::<Result<_, CodecError>>()?,

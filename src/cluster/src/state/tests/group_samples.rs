@@ -5,7 +5,8 @@ use std::sync::Arc;
 use fizz_model::{ContainerId, Millis, NodeId, ServiceKey, Slot};
 
 use crate::state::{
-    Change, Disruption, Forced, MemberId, ReplicaRequests, Ticket, TurnKey, TurnRecord,
+    BootstrapRecord, Change, Disruption, Forced, GroupKey, MemberId, ReplicaRequests, Ticket,
+    TurnKey, TurnRecord,
 };
 
 pub(super) fn changes() -> [Change; 2] {
@@ -27,4 +28,9 @@ pub(super) fn changes() -> [Change; 2] {
         forced: Some(Forced { version: 8, runs, excused: [member].into() }),
     };
     [Change::Turn(key, Some(Arc::new(turn))), Change::Replicas(service, Some(Arc::new(requests)))]
+}
+
+pub(super) fn bootstrap() -> Change {
+    let key = GroupKey { project: "p".parse().unwrap(), group: "g".parse().unwrap() };
+    Change::Bootstrap(key, Some(Arc::new(BootstrapRecord { targets: ["/d".to_owned()].into() })))
 }

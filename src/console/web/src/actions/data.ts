@@ -34,7 +34,14 @@ export function backUp({ name, node_name: node }: Data): Action {
   };
 }
 
-export function restore({ name, node_name: node }: Data, snapshot: VolumeSnapshot): Action {
+/** The name under which data is restored. The volume of a group's member is restored with its whole group. */
+export function restoredName(data: Data): string {
+  return data.group_volume ?? data.name;
+}
+
+export function restore(data: Data, snapshot: VolumeSnapshot): Action {
+  const name = restoredName(data);
+  const node = data.node_name;
   const id = snapshot.id.slice(0, 8);
   return {
     verb: "Restore",

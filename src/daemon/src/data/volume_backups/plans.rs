@@ -11,6 +11,8 @@ use super::{
     create::hook_container,
     data::Data,
     error::BackupError,
+    group_restore::GroupRestore,
+    member_restore::check_single_member,
     restore::{Order, check_target},
     selection,
 };
@@ -49,8 +51,13 @@ pub(super) async fn restore(
     requested: Option<(BackupRepository, Credentials)>,
     order: Order<'_>,
 ) -> Result<ActionPlan, BackupError> {
+    if context.node.view().group_volume(order.target.as_str()).is_some() {
+        return Ok(GroupRestore::prepare(context, requested, order).await?.plan());
+    }
+    let member_warning = check_single_member(&context.node.view(), order.target)?;
     let (restic, _) = context.open(order.from, requested)?;
-    let (snapshot, unexpected) = selection::choose(&restic, order.from, order.snapshot).await?;
+    let (snapshot, unexpected) =
+        selection::choose(context, &restic, order.from, order.snapshot).await?;
     let (existing, swap) = check_target(context, order).await?;
     let mut plan = ActionPlan::default();
     plan.steps.push(format!(
@@ -59,7 +66,7 @@ pub(super) async fn restore(
         snapshot.id,
         snapshot.time.utc().strftime("%Y-%m-%d %H:%M UTC")
     ));
-    plan.warnings.extend(unexpected);
+    plan.warnings.extend(unexpected.into_iter().chain(member_warning));
     if existing.is_some() {
         let target = order.target;
         plan.steps.push(format!(

@@ -16,7 +16,7 @@ use tracing::warn;
 use super::{context::Context, data::Data, error::BackupError};
 
 /// How long the client waits for the services to stop. The revert continues afterwards.
-const REVERT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+pub(super) const REVERT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// A revert that the node would accept.
 pub(super) struct Swap {
@@ -67,7 +67,7 @@ impl Swap {
         }
         let outcome = |view: &Arc<NodeView>| {
             let revert = view.state.reverts().get(name)?;
-            (revert.suffix == suffix && revert.stage != RevertStage::Pending)
+            (revert.suffix.as_deref() == Some(suffix) && revert.stage != RevertStage::Pending)
                 .then(|| Arc::clone(revert))
         };
         let mut views = context.node.views.clone();
@@ -102,6 +102,6 @@ fn revert(name: &str, suffix: &str) -> Request {
     }))
 }
 
-fn refused(refusal: Refusal) -> BackupError {
+pub(super) fn refused(refusal: Refusal) -> BackupError {
     BackupError::Other(refusal.to_string())
 }

@@ -114,6 +114,7 @@ impl Duty for VolumeManager {
             | VolumeAction::CheckFailover { .. }
             | VolumeAction::Install { .. }
             | VolumeAction::Revert { .. }
+            | VolumeAction::Empty { .. }
             | VolumeAction::SetAside { .. }
             | VolumeAction::DiscardCopies { .. } => RETRY_DELAY,
         })
@@ -191,6 +192,12 @@ impl VolumeManager {
             }
             VolumeAction::RemoveSnapshot { time } => self.remove_snapshot(task, time).await,
             VolumeAction::Revert { ref suffix, time } => self.revert(task, suffix, time).await,
+            VolumeAction::Empty { time } => {
+                self.for_each_volume(task, |volume| async move {
+                    volume.set_aside(&leftover_data_name(volume.name(), time)).await
+                })
+                .await
+            }
             VolumeAction::Install { copy } => {
                 self.for_each_volume(task, |volume| async move { volume.install(copy).await }).await
             }

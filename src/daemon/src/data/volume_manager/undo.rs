@@ -199,7 +199,7 @@ async fn swap_all(
 fn declared_labels(view: &NodeView, name: &str) -> BTreeMap<String, String> {
     let declared = view.projects.values().find_map(|project| {
         let mut volumes = project.volumes.iter();
-        let (key, _) = volumes.find(|(_, spec)| spec.name == name && !spec.external)?;
+        let (key, _) = volumes.find(|(_, spec)| spec.has_name(name) && !spec.external)?;
         Some([
             (labels::NODE, view.me.to_string()),
             (labels::PROJECT, project.name.to_string()),
