@@ -16,7 +16,7 @@ from .visitor import Visitor
 
 PROGRAMS = [
     Program("postgres", r"(\S*/)?postgres -D ", "cwd"),
-    Program("db", r"(?s)\S*python3 -c .* /patroni.yml$", "root/var/lib/postgresql"),
+    Program("db", r"(?s)\S*python3 .*/patroni.yml$", "root/var/lib/postgresql"),
     Program("etcd", r"etcd$", "root/var/lib/etcd"),
     Program("web", r"\S*python3 /web.py$", "cwd"),
 ]
