@@ -65,6 +65,8 @@ DEEP=(
     cluster::backup_mistakes:: cluster::paused_passes::
     # cluster::backup_faults::two_commands restores all lost data, too.
     cluster::backup_faults::replicas
+    # The file's other test restores a group, too, and the tests of fizz_node have the rules for lost members.
+    cluster::group_backups::a_lost_group
     # The other test of cluster::federation:: shares a service, too, and fizz_federation and fizz_relay have the faults.
     cluster::federation::postgresql cluster::federation::an_invitation
     # The simulator has more faults, and more of them at once.
@@ -629,7 +631,10 @@ shell_scripts() {
 # Lints all Python files, and checks the types of those that are not tests. The observer checks its table at each start.
 python_scripts() {
     tests/observer/observe.py --list >/dev/null || return
-    flake8 --config .config/flake8.ini packaging tests && mypy --strict --cache-dir /dev/null packaging
+    flake8 --config .config/flake8.ini examples packaging tests || return
+    mypy --strict --cache-dir /dev/null packaging || return
+    # Patroni is installed only in the recipe's image.
+    mypy --strict --cache-dir /dev/null --no-site-packages --ignore-missing-imports examples/postgres/run-patroni.py
 }
 
 # Checks that .config/deny.toml allows each part of the licence of every linked crate.

@@ -15,18 +15,18 @@ ARE_COMMITS_BLOCKED = """
         AND NOT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum') AND state = 'streaming')
 """
 
-blocked_since = None
+blocked_since: float | None = None
 
 
-def are_commits_blocked(request):
+def are_commits_blocked(request: RestApiHandler) -> bool:
     try:
-        return request.query(ARE_COMMITS_BLOCKED)[0][0]
+        return bool(request.query(ARE_COMMITS_BLOCKED)[0][0])
     except Exception:
         # PostgreSQL is not running, so Patroni alone decides on the role.
         return False
 
 
-def get_writable(request):
+def get_writable(request: RestApiHandler) -> None:
     """Answers `GET /writable` like `GET /primary`, but fails while commits wait for a standby that is not there."""
     global blocked_since
     now = time.monotonic()
