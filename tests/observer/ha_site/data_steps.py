@@ -47,7 +47,7 @@ def delete_files(site: Site) -> None:
 
 @step(1.5, on="site", replicas=("1", "2"))
 def scale_members(site: Site, replicas: str) -> None:
-    """A single member can't commit, as the recipe waits for a standby. The status must blame the database, not only the route."""
+    """A single member can't commit without a standby. The status must blame the database, not only the route."""
     site.plan_outage()
     with site.exposed():
         scale(site, "db", int(replicas))
