@@ -4,7 +4,7 @@ use fizz_cluster::state::Stage;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::Spreading;
+use crate::{Request, Spreading};
 
 fn service(keys: Value) -> Value {
     let mut service = json!({"image": "app", "network_mode": "none"});
@@ -38,6 +38,33 @@ fn a_completed_migration_does_not_run_again_because_its_node_is_dead() {
     cluster.boot(0);
     cluster.advance(60_000);
     assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 3), "{}", cluster.describe());
+}
+
+#[test]
+fn a_completed_service_does_not_run_again_for_a_rebalance_or_a_drain() {
+    let mut cluster = Cluster::new(3);
+    cluster.set_running_max(usize::MAX);
+    cluster.advance(15_000);
+    cluster.drain(1);
+    cluster.drain(2);
+    let services = json!({"seed": service(json!({"scale": 6}))});
+    cluster.up(0, services.clone());
+    cluster.advance(6_000);
+    cluster.complete_containers(0);
+    cluster.uncordon(1);
+    cluster.uncordon(2);
+    cluster.advance(6_000);
+    cluster.request(0, Request::Rebalance { dry_run: false });
+    cluster.advance(10_000);
+    assert_eq!(cluster.start_count(), 6, "{}", cluster.describe());
+    cluster.drain(0);
+    cluster.advance(30_000);
+    assert_eq!(cluster.start_count(), 6, "{}", cluster.describe());
+
+    cluster.up(1, services);
+    cluster.advance(30_000);
+    assert_eq!(cluster.running().len(), 6, "{}", cluster.describe());
+    assert!(!cluster.running().contains(&0));
 }
 
 #[test]
