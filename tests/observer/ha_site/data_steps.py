@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from installation import RECOVERY_SECONDS
 from judge import Violation, stretched
 from steps.backups import BACKUP_LAG_SECONDS, back_up, restore_and_check, restore_backup, stop_database
 from steps.backups import wait_for_scheduled_backup
@@ -55,6 +56,10 @@ def scale_members(site: Site, replicas: str) -> None:
     if not site.judge.wait(lambda: site.customer.is_served(now), stretched(OUTAGE_SECONDS)):
         site.truth.expect_kind("no_primary", f"no commit succeeds with {replicas} of {MEMBERS} members")
     scale(site, "db", MEMBERS)
+    # The outage that the operator has caused lasts until a standby has connected.
+    now = time.time()
+    if not site.judge.wait(lambda: site.customer.is_served(now), stretched(RECOVERY_SECONDS)):
+        raise Violation(4, f"no commit succeeds with {MEMBERS} members again; {site.status()}")
 
 
 @step(1.5, on="site", then=("nothing", "backup", "stop"))
