@@ -137,7 +137,7 @@ fn stopped_namespace_owner(project: &Project<'_>, spec: &ServiceSpec) -> Option<
         (!is_running)
             .then(|| Blocked { waiting: format!("{name} to run").into(), is_permanent: false })
     };
-    shared_namespace_services(spec).iter().find_map(blocked_by)
+    namespace_owners(spec).iter().find_map(blocked_by)
 }
 
 /// What blocks the creation of a service's containers: a container that does not exist yet and whose namespace or
@@ -181,9 +181,8 @@ pub(super) fn is_needed_for_creation(project: &Project<'_>, name: &ServiceName) 
     })
 }
 
-/// The services whose namespaces or volumes a service's containers share.
-#[must_use]
-pub fn shared_namespace_services(spec: &ServiceSpec) -> Vec<ServiceName> {
+/// The services whose namespaces a service's containers join. Unlike volumes, these exist only while their owner runs.
+fn namespace_owners(spec: &ServiceSpec) -> Vec<ServiceName> {
     let container = &spec.container;
     let mut owners = vec![];
     if let NetworkMode::Service(name) = &container.network {
@@ -194,7 +193,14 @@ pub fn shared_namespace_services(spec: &ServiceSpec) -> Vec<ServiceName> {
             owners.push(name.clone());
         }
     }
-    for entry in &container.volumes_from {
+    owners
+}
+
+/// The services whose namespaces or volumes a service's containers share.
+#[must_use]
+pub fn shared_namespace_services(spec: &ServiceSpec) -> Vec<ServiceName> {
+    let mut owners = namespace_owners(spec);
+    for entry in &spec.container.volumes_from {
         let name = entry.strip_prefix("service:").unwrap_or(entry);
         if !name.starts_with("container:") {
             owners.extend(name.split(':').next().and_then(|service| service.parse().ok()));
