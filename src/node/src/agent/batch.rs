@@ -21,10 +21,7 @@ use super::{
 use crate::{
     Now, Placements,
     deployments::replica_requests::is_stopped_replica,
-    placement::{
-        inputs::has_completed_on_dead_node,
-        services::{place, place_services},
-    },
+    placement::services::{place, place_services},
     store::{Store, reconcile_scope::BATCH_MAX, work_queue::Pass},
 };
 
@@ -112,7 +109,7 @@ impl ContainerAgent {
                 container.node == store.me
                     || store.cluster.is_alive(container.node)
                     || ((store.projects.is_job_finished(container, &store.state)
-                        || has_completed_on_dead_node(store, container))
+                        || container.has_completed())
                         && assignments.binary_search(&assignment).is_ok())
             };
             let containers = store

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz_model::{ContainerId, Millis, ProjectName, ScheduledTime, ServiceKey, ServiceName, Slot};
 
 use super::{ContainerAgent, local_container::LocalContainer};
-use crate::{Now, store::Store};
+use crate::{Now, placement::completed::is_completed_migration, store::Store};
 
 impl ContainerAgent {
     /// Sets the deadline of a job's run from the job's timeout. `run_time` is the time since the run started.
@@ -59,10 +59,12 @@ impl ContainerAgent {
 pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[ContainerId], now: Now) {
     let mut completed: BTreeMap<ServiceKey, BTreeSet<Slot>> = BTreeMap::new();
     let records = containers.iter().filter_map(|container| store.state.container(*container));
-    for container in
-        records.filter(|container| store.projects.is_job_finished(container, &store.state))
-    {
-        completed.entry(container.service.clone()).or_default().insert(container.slot);
+    for container in records {
+        if store.projects.is_job_finished(container, &store.state)
+            || is_completed_migration(store, container)
+        {
+            completed.entry(container.service.clone()).or_default().insert(container.slot);
+        }
     }
     for (key, slots) in completed {
         let is_global =

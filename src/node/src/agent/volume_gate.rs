@@ -9,7 +9,9 @@ use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeRecord};
 use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
 use fizz_reconcile::Step;
 
-use super::{ContainerAgent, job::save_completed_job_slots};
+use super::{
+    ContainerAgent, job::save_completed_job_slots, missing_containers::is_meant_to_complete,
+};
 use crate::{
     Now,
     data::replica_volumes::volumes_of_replica,
@@ -161,15 +163,15 @@ pub(super) fn has_moved_here(store: &Store, key: &ServiceKey) -> bool {
     })
 }
 
-/// Records that a job has completed, if its container is removed because its data has moved away. Otherwise the job
-/// would run again on the new owner.
+/// Records that a job or a migration has completed, if its container is removed because its data has moved away.
+/// Otherwise it would run again on the new owner.
 pub(super) fn save_completion_before_data_moves(
     store: &mut Store,
     container: ContainerId,
     now: Now,
 ) {
     let Some(record) = store.state.container(container) else { return };
-    if store.state.volumes().next().is_none() || !store.projects.is_job_container(record) {
+    if store.state.volumes().next().is_none() || !is_meant_to_complete(store, record) {
         return;
     }
     let project = &record.service.project;

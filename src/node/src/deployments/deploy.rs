@@ -394,7 +394,7 @@ fn decide(
         grace: request.grace,
         renew_volumes: request.renew_volumes,
     };
-    store.reset_rollout_if_no_containers(&key, &mut record);
+    store.complete_request(&key, Some(spec), &mut record);
     record.renew_volumes &= record.rollout.stage != Stage::Done;
     let plan = planned_service(store, &key, current.map(AsRef::as_ref), &record);
     Ok(ServiceDecision { plan, record })

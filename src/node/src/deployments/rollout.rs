@@ -327,7 +327,7 @@ pub(super) fn decide_rollback(
             ..new_record
         },
     };
-    store.reset_rollout_if_no_containers(key, &mut record);
+    store.complete_request(key, Some(spec), &mut record);
     let plan = planned_service(store, key, current, &record);
     ServiceDecision { plan, record }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use fizz_cluster::state::{
-    Availability, ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord,
+    ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord,
 };
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
@@ -17,7 +17,7 @@ use fizz_scheduler::{
     STOPPED_KEEP_PRIORITY_MAX, local_image_key,
 };
 
-use super::container_sync::has_synced;
+use super::{completed::completed_runs, container_sync::has_synced};
 use crate::{
     Now,
     data::{anonymous::anonymous_volumes, availability::DataNeeds, directories::Directories},
@@ -154,7 +154,7 @@ pub(super) fn nodes_with_init_done(
     nodes
 }
 
-/// The pending and completed runs of a job. Another service has them only if a replica has completed on a dead node.
+/// The pending and completed runs of a job. Another service has them only if a replica has completed.
 pub(crate) fn job_runs(
     store: &Store,
     key: &ServiceKey,
@@ -163,66 +163,11 @@ pub(crate) fn job_runs(
 ) -> Option<JobRuns> {
     let spec = store.projects.spec_of(key)?;
     if !spec.deploy.mode.is_job() {
-        return completed_runs(store, key, service, has_completed_on_dead_node);
+        return completed_runs(store, key, service);
     }
     let containers = store.containers.of_service(key);
     let skew_corrected_time = store.cluster.skew_corrected_time(now);
     reconcile::job_runs(service, spec, containers.map(AsRef::as_ref), skew_corrected_time)
-}
-
-/// The runs of a service that is no job, if any of its containers keeps its replica as completed.
-fn completed_runs(
-    store: &Store,
-    key: &ServiceKey,
-    service: &ServiceRecord,
-    is_completed: fn(&Store, &ContainerRecord) -> bool,
-) -> Option<JobRuns> {
-    let completed = store.containers.of_service(key).filter(|it| is_completed(store, it));
-    let nodes: BTreeMap<Slot, NodeId> = completed.map(|it| (it.slot, it.node)).collect();
-    (!nodes.is_empty()).then(|| JobRuns {
-        pending: (1..=service.replicas).map(Slot).filter(|it| !nodes.contains_key(it)).collect(),
-        finished: nodes
-            .iter()
-            .map(|(slot, node)| Assignment { slot: *slot, node: *node })
-            .collect(),
-    })
-}
-
-/// Whether a replica that is no job but is meant to complete, such as the migration of a Compose file, has done so on a
-/// node that is dead now. It does not run again for that.
-pub(crate) fn has_completed_on_dead_node(store: &Store, container: &ContainerRecord) -> bool {
-    !store.is_alive(container.node)
-        && has_completed_for_good(store, container)
-        && store.projects.is_awaited_to_complete(&container.service)
-}
-
-/// Whether such a replica has completed on a node that is dead or being drained.
-fn has_completed_on_departing_node(store: &Store, container: &ContainerRecord) -> bool {
-    let node = store.state.nodes().get(&container.node);
-    let is_draining = node.is_some_and(|it| it.settings.availability == Availability::Draining);
-    has_completed_on_dead_node(store, container)
-        || (is_draining
-            && store.is_alive(container.node)
-            && has_completed_for_good(store, container))
-}
-
-/// Whether a replica that is no job has completed, and no request or policy starts it again. Moving it would.
-pub(super) fn has_completed_for_good(store: &Store, container: &ContainerRecord) -> bool {
-    if !container.has_completed() {
-        return false;
-    }
-    let key = &container.service;
-    let service = store.state.services().get(key).zip(store.projects.spec_of(key));
-    service.is_some_and(|(service, spec)| {
-        let mut others = store.containers.of_service(key).filter(|it| it.id != container.id);
-        service.desired_state == DesiredState::Run
-            && container.one_off.is_none()
-            && container.slot.0 <= service.replicas
-            && !(spec.deploy.mode.is_job() || spec.deploy.mode.is_global())
-            && !reconcile::runs_or_will_run(container, service, spec)
-            && !store.state.has_left(container.node)
-            && !others.any(|it| it.one_off.is_none() && it.slot == container.slot)
-    })
 }
 
 pub(super) fn placement_inputs(
@@ -260,13 +205,32 @@ pub(super) fn placement_inputs(
     let staying: Vec<Vec<ExistingContainer>> = staying.collect();
     for (input, containers) in inputs.iter_mut().zip(staying) {
         input.containers = containers;
-        add_progress(store, input, group.len() > 1, now);
+        add_progress(store, input, now);
+    }
+    if inputs.len() > 1 {
+        forget_runs_left_behind(&mut inputs);
     }
     inputs
 }
 
+/// Services that share a node stay on the node with most of their containers. Finished runs do not count once the
+/// others run elsewhere, or they would draw the others back when their node returns.
+fn forget_runs_left_behind(inputs: &mut [PlacementInput]) {
+    let containers = inputs.iter().flat_map(|input| &input.containers);
+    let running = containers.filter(|it| it.keep_priority > STOPPED_KEEP_PRIORITY_MAX);
+    let nodes: BTreeSet<NodeId> = running.map(|container| container.node).collect();
+    for input in inputs {
+        let Some(runs) = &input.runs else { continue };
+        input.containers.retain(|container| {
+            let replica = Assignment { slot: container.slot, node: container.node };
+            runs.finished.binary_search(&replica).is_err()
+                || nodes.iter().all(|node| *node == container.node)
+        });
+    }
+}
+
 /// Adds what a deployed service has and a planned one lacks: anonymous volumes, frozen replicas and runs.
-fn add_progress(store: &Store, input: &mut PlacementInput, is_colocated: bool, now: Now) {
+fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
     let PlacementInput { key, record, containers, target_nodes, bound_rules, .. } = input;
     // A replica whose container was removed by hand returns to its anonymous volumes. Its directory comes first.
     let anonymous = anonymous_volumes(store, key).filter(|_| bound_rules.is_none());
@@ -292,10 +256,7 @@ fn add_progress(store: &Store, input: &mut PlacementInput, is_colocated: bool, n
             target_nodes.entry(volume.slot).or_insert(node);
         }
     }
-    // A service that must share a node with others may prepare their files, and so runs again where they move to.
-    let drained = completed_runs(store, key, record, has_completed_on_departing_node)
-        .filter(|_| !is_colocated);
-    input.runs = drained.or_else(|| job_runs(store, key, record, now));
+    input.runs = job_runs(store, key, record, now);
     input.slots_to_place = input.runs.as_ref().map(|runs| job_slots(store, key, runs));
     input.nodes_with_init_done = nodes_with_init_done(store, key, record);
 }

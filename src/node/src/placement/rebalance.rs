@@ -7,7 +7,7 @@ use fizz_scheduler::{self as scheduler, Move, PlacementGroup};
 
 use super::{
     data_waits::used_anonymous_volumes,
-    inputs::{PlacementInput, has_completed_for_good, placement_group, placement_inputs},
+    inputs::{PlacementInput, placement_group, placement_inputs},
     services::colocation_groups,
 };
 use crate::{
@@ -65,12 +65,8 @@ pub(super) fn balancing_moves(
     // A completed replica would run again on its new node.
     for (_, inputs) in &inputs_by_project {
         let [input] = &inputs[..] else { continue };
-        for container in store.containers.of_service(&input.key) {
-            if has_completed_for_good(store, container) {
-                moves.retain(|replica| {
-                    replica.service != input.key || replica.slot != container.slot
-                });
-            }
+        for finished in input.finished_replicas() {
+            moves.retain(|replica| replica.service != input.key || replica.slot != finished.slot);
         }
     }
     // Anonymous volumes do not move, so neither do their replicas, nor the services that share a node with these.

@@ -283,7 +283,7 @@ impl ParsedProject {
     pub(crate) fn with_neighbours(&self, service: &ServiceName) -> Vec<ServiceName> {
         let spec = self.spec.services.get(service);
         let mut services = spec.map_or(vec![], |spec| reconcile::services_needed_to_plan(spec));
-        services.extend(self.readers.get(service).into_iter().flatten().cloned());
+        services.extend(self.readers_of(service).iter().cloned());
         services.push(service.clone());
         services
     }
@@ -313,6 +313,11 @@ impl ParsedProject {
             let key = ServiceKey { project: self.spec.name.clone(), service: service.clone() };
             Some(((key, *hash), Arc::clone(spec)))
         })
+    }
+
+    /// The services whose plan reads the containers of this one.
+    pub(crate) fn readers_of(&self, service: &ServiceName) -> &[ServiceName] {
+        self.readers.get(service).map_or(&[], Vec::as_slice)
     }
 
     /// Groups of services that must share a node. `must_colocate` tells whether the services that mount a path must

@@ -3,20 +3,34 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{Change, ServiceRecord, Stage};
-use fizz_model::ServiceKey;
+use fizz_model::{ServiceKey, spec::ServiceSpec};
 
 use super::Store;
 use crate::{EventSubject, Now};
 
 impl Store {
+    /// Makes the changes that follow from a user's request. `next` is the service's new record, and `spec` its new
+    /// definition.
+    pub(crate) fn complete_request(
+        &self,
+        key: &ServiceKey,
+        spec: Option<&ServiceSpec>,
+        next: &mut ServiceRecord,
+    ) {
+        self.reset_rollout_if_no_containers(key, next);
+        // Unlike a job, a completed migration runs again when it is started.
+        let current = self.state.services().get(key);
+        if current.is_some_and(|current| next.start_requests > current.start_requests)
+            && spec.is_some_and(|spec| !spec.deploy.mode.is_job())
+        {
+            next.completed_job_slots.clear();
+        }
+    }
+
     /// Resets the rollout of a service that was scaled to 0 or removed, and now gets containers again. As for a new
     /// service, they are all created from the current definition and image, after its init containers have completed.
     /// `next` is the service's new record.
-    pub(crate) fn reset_rollout_if_no_containers(
-        &self,
-        key: &ServiceKey,
-        next: &mut ServiceRecord,
-    ) {
+    fn reset_rollout_if_no_containers(&self, key: &ServiceKey, next: &mut ServiceRecord) {
         let is_empty =
             self.state.services().get(key).is_some_and(|current| !current.wants_containers());
         if !is_empty || !next.wants_containers() {
@@ -40,7 +54,7 @@ impl Store {
     ) {
         let record = self.changed_service_record(key, |record| {
             change(record);
-            self.reset_rollout_if_no_containers(key, record);
+            self.complete_request(key, self.projects.spec_of(key), record);
         });
         if let Some(record) = record {
             self.write(Change::Service(key.clone(), Some(record)), now);

@@ -6,6 +6,7 @@ mod backups;
 mod certificates;
 mod health_checks;
 mod cluster;
+mod completed;
 mod data_affinity;
 mod group_data;
 mod groups;

@@ -4,67 +4,12 @@ use fizz_cluster::state::Stage;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::{Request, Spreading};
+use crate::Spreading;
 
 fn service(keys: Value) -> Value {
     let mut service = json!({"image": "app", "network_mode": "none"});
     service.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
     service
-}
-
-#[test]
-fn a_completed_migration_does_not_run_again_because_its_node_is_dead() {
-    let mut cluster = Cluster::new(3);
-    cluster.advance(15_000);
-    let after =
-        json!({"migrate": {"condition": "service_completed_successfully", "required": true}});
-    cluster.drain(1);
-    cluster.drain(2);
-    cluster.up(
-        0,
-        json!({"migrate": service(json!({})), "web": service(json!({"depends_on": after}))}),
-    );
-    cluster.advance(6_000);
-    cluster.complete_where(0, |container| container.service.as_str() == "migrate");
-    cluster.advance(6_000);
-    cluster.uncordon(1);
-    cluster.advance(6_000);
-    assert_eq!((cluster.running(), cluster.start_count()), (vec![0], 2), "{}", cluster.describe());
-
-    cluster.power_off(0);
-    cluster.advance(60_000);
-    assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 3), "{}", cluster.describe());
-    assert!(cluster.is_ready(1), "{}", cluster.stuck_reasons(1));
-    cluster.boot(0);
-    cluster.advance(60_000);
-    assert_eq!((cluster.running(), cluster.start_count()), (vec![1], 3), "{}", cluster.describe());
-}
-
-#[test]
-fn a_completed_service_does_not_run_again_for_a_rebalance_or_a_drain() {
-    let mut cluster = Cluster::new(3);
-    cluster.set_running_max(usize::MAX);
-    cluster.advance(15_000);
-    cluster.drain(1);
-    cluster.drain(2);
-    let services = json!({"seed": service(json!({"scale": 6}))});
-    cluster.up(0, services.clone());
-    cluster.advance(6_000);
-    cluster.complete_containers(0);
-    cluster.uncordon(1);
-    cluster.uncordon(2);
-    cluster.advance(6_000);
-    cluster.request(0, Request::Rebalance { dry_run: false });
-    cluster.advance(10_000);
-    assert_eq!(cluster.start_count(), 6, "{}", cluster.describe());
-    cluster.drain(0);
-    cluster.advance(30_000);
-    assert_eq!(cluster.start_count(), 6, "{}", cluster.describe());
-
-    cluster.up(1, services);
-    cluster.advance(30_000);
-    assert_eq!(cluster.running().len(), 6, "{}", cluster.describe());
-    assert!(!cluster.running().contains(&0));
 }
 
 #[test]
