@@ -83,13 +83,7 @@ pub(super) async fn start(
     let suffix = copy.strip_prefix(&name).ok_or_else(not_found)?;
     let mut copies = BTreeSet::new();
     for volume in [*volume].into_iter().chain(volume.siblings()) {
-        let (mut moments, warnings) = moments(app, view, &volume).await?;
-        // A member whose node does not answer would be emptied, although it may have the copy.
-        if !warnings.is_empty() {
-            let causes = warnings.join("; ");
-            return Err(ApiError::Conflict(format!("can't list the copies of `{name}`: {causes}")));
-        }
-        copies.extend(moments.remove(suffix).into_iter().flat_map(|moment| moment.copies));
+        copies.extend(copies_with_suffix(app, view, &volume, suffix).await?);
     }
     if !copies.iter().any(|key| volume.contains(&key.name)) {
         return Err(not_found());
@@ -99,12 +93,9 @@ pub(super) async fn start(
         volume.used_data().into_iter().all(|key| copies.contains(key))
     };
     for derived in volume.derived() {
-        let (mut moments, _) = moments(app, view, &derived).await?;
-        if let Some(moment) = moments.remove(suffix)
-            && is_complete(volume, &copies)
-            && is_complete(&derived, &moment.copies)
-        {
-            copies.extend(moment.copies);
+        let derived_copies = copies_with_suffix(app, view, &derived, suffix).await?;
+        if is_complete(volume, &copies) && is_complete(&derived, &derived_copies) {
+            copies.extend(derived_copies);
         }
     }
     let request = VolumeRequest::RevertGroup {
@@ -113,6 +104,23 @@ pub(super) async fn start(
         copies: Some(copies),
     };
     app.send_change(Request::Volume(Box::new(request))).await.map(drop)
+}
+
+/// The members' copies with this suffix. It fails if a node does not answer, as that node's member would be emptied
+/// although it may have the copy.
+async fn copies_with_suffix(
+    app: &App,
+    view: &NodeView,
+    volume: &GroupVolume<'_>,
+    suffix: &str,
+) -> ApiResult<BTreeSet<DataKey>> {
+    let (mut moments, warnings) = moments(app, view, volume).await?;
+    if !warnings.is_empty() {
+        let name = volume.name();
+        let causes = warnings.join("; ");
+        return Err(ApiError::Conflict(format!("can't list the copies of `{name}`: {causes}")));
+    }
+    Ok(moments.remove(suffix).unwrap_or_default().copies)
 }
 
 /// Combines the last reverts of the members and of the derived volumes into that of the group.

@@ -42,6 +42,18 @@ pub(crate) fn recorded_replicas(state: &ClusterState, volume: &str) -> BTreeSet<
     state.all_data().filter_map(|(key, _)| replica_of_volume(volume, &key.name)).collect()
 }
 
+/// The replicas of a service that have a volume of their own or will get one, including those that were scaled away.
+pub(crate) fn replicas_with_volume(
+    state: &ClusterState,
+    service: &ServiceKey,
+    volume: &str,
+) -> BTreeSet<Slot> {
+    let replicas = state.services().get(service).map_or(1, |record| record.replicas.max(1));
+    let mut slots = recorded_replicas(state, volume);
+    slots.extend((1..=replicas).map(Slot));
+    slots
+}
+
 /// The replica whose own volume has this name.
 pub(crate) fn replica_with_volume(store: &Store, name: &str) -> Option<(ServiceKey, Slot)> {
     store.projects.iter().find_map(|(project, parsed)| {

@@ -42,11 +42,7 @@ pub(crate) fn reset_data(
         }));
     }
     let lost = records.iter().filter(|(key, _)| state.data_loss(key).is_some());
-    let mut changes: Vec<Change> =
-        lost.map(|(key, record)| release(store, key, record, now)).collect();
-    if state.volume(name).is_some_and(|volume| state.has_left(volume.owner)) {
-        changes.push(Change::Volume(name.to_owned(), None));
-    }
+    let changes = releases(store, name, lost.copied(), now);
     store.write_batch(changes, now);
     Ok(Response::Done)
 }
@@ -55,12 +51,23 @@ pub(crate) fn reset_data(
 pub(crate) fn give_up_data(store: &mut Store, name: &str, node: NodeId, now: Now) {
     let records = store.state.data_named(name);
     let gone = records.filter(|(key, _)| key.node == node || store.state.has_left(key.node));
+    let changes = releases(store, name, gone, now);
+    store.write_batch(changes, now);
+}
+
+/// The changes that release these records of a volume, and the volume itself if its owner has left the cluster.
+fn releases<'a>(
+    store: &Store,
+    name: &str,
+    records: impl Iterator<Item = (&'a DataKey, &'a Arc<DataRecord>)>,
+    now: Now,
+) -> Vec<Change> {
     let mut changes: Vec<Change> =
-        gone.map(|(key, record)| release(store, key, record, now)).collect();
+        records.map(|(key, record)| release(store, key, record, now)).collect();
     if store.state.volume(name).is_some_and(|volume| store.state.has_left(volume.owner)) {
         changes.push(Change::Volume(name.to_owned(), None));
     }
-    store.write_batch(changes, now);
+    changes
 }
 
 /// Refuses to adopt data on this node while a container of another node that is alive runs with data of the name.

@@ -7,7 +7,9 @@ use fizz_model::spec::{DeployMode, ProjectSpec, ServiceSpec, VolumeSharing, Volu
 
 use super::{bindings::BINDINGS, loss::describe_data, users::data_of};
 use crate::{
-    DataChange, DataEffect, FieldError, groups::volume::derived_volume_errors, store::Store,
+    DataChange, DataEffect, FieldError,
+    groups::volume::{ambiguous_name_errors, derived_volume_errors},
+    store::Store,
 };
 
 /// The errors in how a project shares its volumes. `exists`: whether a node has just listed a volume of a name.
@@ -23,7 +25,10 @@ pub(crate) fn sharing_errors(
             .or_else(|| change_error(store, project, volume, exists(&volume.name)))?;
         Some(FieldError::new(&["volumes", key, "x-fizz", "sharing"], message))
     });
-    errors.chain(derived_volume_errors(&store.state, project)).collect()
+    let mut errors: Vec<FieldError> = errors.collect();
+    errors.extend(derived_volume_errors(&store.state, project));
+    errors.extend(ambiguous_name_errors(store, project));
+    errors
 }
 
 fn users<'a>(project: &'a ProjectSpec, name: &str) -> Vec<&'a ServiceSpec> {

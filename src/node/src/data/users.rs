@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::{ContainerRecord, DataIdentity};
 use fizz_model::{
-    ServiceKey, Slot,
+    ServiceKey,
     spec::{DeployMode, ProjectSpec, ServiceSpec, VolumeSharing},
 };
 use fizz_scheduler::{MountedData, mounted_data};
 
-use super::replica_volumes::{for_replicas, recorded_replicas};
+use super::replica_volumes::{for_replicas, replicas_with_volume};
 use crate::store::Store;
 
 /// The data that a service mounts. A volume with `sharing: per_replica` has its name without a replica's number.
@@ -76,13 +76,7 @@ impl DataUsers {
         for (project, parsed) in store.projects.iter() {
             for spec in parsed.spec.services.values() {
                 let key = ServiceKey { project: project.clone(), service: spec.name.clone() };
-                let slots = |volume: &str| {
-                    let replicas =
-                        store.state.services().get(&key).map_or(1, |it| it.replicas.max(1));
-                    let mut slots = recorded_replicas(&store.state, volume);
-                    slots.extend((1..=replicas).map(Slot));
-                    slots
-                };
+                let slots = |volume: &str| replicas_with_volume(&store.state, &key, volume);
                 let mounted = data_of(spec, &parsed.spec);
                 for data in mounted.flat_map(|data| for_replicas(data, &parsed.spec, slots)) {
                     users.entry(data.name.clone()).or_default().push((key.clone(), data));

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_model::{
-    ServiceKey, Slot,
+    ServiceKey,
     spec::{MountKind, VolumeSpec, replica_volume_name},
 };
 
-use super::replica_volumes::recorded_replicas;
+use super::replica_volumes::replicas_with_volume;
 use crate::NodeView;
 
 impl NodeView {
@@ -39,9 +39,7 @@ impl NodeView {
         if !volume.is_per_replica() {
             return vec![volume.name.clone()];
         }
-        let replicas = self.state.services().get(service).map_or(1, |record| record.replicas);
-        let mut slots = recorded_replicas(&self.state, &volume.name);
-        slots.extend((1..=replicas).map(Slot));
+        let slots = replicas_with_volume(&self.state, service, &volume.name);
         slots.into_iter().map(|slot| replica_volume_name(&volume.name, slot)).collect()
     }
 }

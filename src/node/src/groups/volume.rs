@@ -11,7 +11,7 @@ use fizz_model::{
 
 use crate::{
     FieldError, NodeView,
-    data::{loss::ways_out_of_loss, replica_volumes::recorded_replicas, users::data_of},
+    data::{loss::ways_out_of_loss, replica_volumes::replicas_with_volume, users::data_of},
     store::Store,
 };
 
@@ -120,9 +120,7 @@ impl<'a> GroupVolume<'a> {
     }
 
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
-        let mut slots = recorded_replicas(self.state, &self.spec.name);
-        slots.extend((1..=self.replicas()).map(Slot));
-        slots
+        replicas_with_volume(self.state, &self.service_key(), &self.spec.name)
     }
 
     /// The number of members that are not scaled away.
@@ -208,6 +206,38 @@ impl<'a> GroupVolume<'a> {
              has, and `fizz volume reset {name}` starts a new, empty database"
         )
     }
+}
+
+/// The errors for volumes whose name would stand for two things: a group's volume, and another volume.
+pub(crate) fn ambiguous_name_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
+    let others = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
+    let mut projects: Vec<&ProjectSpec> = others.filter(|it| it.name != project.name).collect();
+    projects.push(project);
+    let mut errors = vec![];
+    for group_volume in projects.iter().flat_map(|it| GroupVolume::of_project(&store.state, it)) {
+        let name = group_volume.name();
+        if name == group_volume.spec.name {
+            continue;
+        }
+        let owner = &group_volume.project.name;
+        let key = if *owner == project.name {
+            let is_taken = projects.iter().any(|other| other.volume_named(&name).is_some())
+                || store.state.data_named(&name).any(|(_, record)| record.is_needed());
+            is_taken.then_some(group_volume.key)
+        } else {
+            let same = project.volumes.iter().find(|(_, volume)| volume.name == name);
+            same.map(|(key, _)| key.as_str())
+        };
+        if let Some(key) = key {
+            let message = format!(
+                "in commands, `{name}` stands for the members' volumes of `{}` in project {owner}, but another volume \
+                 has that name; rename one of the two",
+                group_volume.key
+            );
+            errors.push(FieldError::new(&["volumes", key], message));
+        }
+    }
+    errors
 }
 
 /// The errors in `x-fizz.derived_from` of a project's volumes.

@@ -320,3 +320,21 @@ fn a_volume_is_derived_only_from_the_original_volume_of_a_group() {
     outdated.advance(15_000);
     assert!(outdated.refusal(0, deployment(model("true"))).contains("need all nodes on 0.6"));
 }
+
+#[test]
+fn the_name_of_a_groups_volume_can_not_also_be_that_of_another_volume() {
+    let mut numbered = model("true");
+    numbered["volumes"]["db"]["name"] = json!("pg{{.Task.Slot}}");
+    let other = json!({
+        "name": "blog",
+        "services": {"web": {"image": "web", "network_mode": "none"}},
+        "volumes": {"files": {"name": "shop_db"}},
+    });
+    for (first, second) in [(&numbered, &other), (&other, &numbered)] {
+        let mut cluster = cluster(1);
+        cluster.request(0, deployment(first.clone()));
+        cluster.advance(5_000);
+        let refusal = cluster.refusal(0, deployment(second.clone()));
+        assert!(refusal.contains("`shop_db` stands for the members' volumes"), "{refusal}");
+    }
+}
