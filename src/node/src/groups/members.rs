@@ -203,6 +203,8 @@ pub(crate) fn taking_of(store: &Store, container: &ContainerRecord, cause: Disru
         service.previous.is_none() && !container.matches_template(&service.template)
     });
     let is_broken = match container.state {
+        // After `fizz pause`, the members would otherwise all wait for each other.
+        _ if container.is_paused() && cause == Disruption::Restart => true,
         ContainerState::Healthy => false,
         ContainerState::Running => is_given_up && !container.is_healthy(),
         ContainerState::Pending

@@ -367,6 +367,21 @@ impl Cluster {
         }
     }
 
+    /// Freezes the running containers of a machine, as `docker pause` does.
+    pub(super) fn pause_containers(&mut self, index: usize) {
+        let mut ids = vec![];
+        for container in self.machines[index].containers.values_mut() {
+            if let RuntimeState::Running { paused, .. } = &mut container.state {
+                *paused = true;
+                ids.push(container.container);
+            }
+        }
+        for container in ids {
+            let observation = runtime::observe(&self.machines[index].containers, container);
+            self.handle_event(index, Event::ContainerObserved(container, observation));
+        }
+    }
+
     /// Adds the record of a node that has not joined yet, as the restore of a backup does.
     pub(super) fn add_expected_node(&mut self, index: usize, name: &str) {
         self.stop_daemon(index);

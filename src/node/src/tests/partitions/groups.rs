@@ -255,3 +255,16 @@ fn a_removed_nodes_member_starts_empty_unless_another_service_writes_its_data() 
         assert_eq!(cluster.running().len(), expected, "{}", cluster.describe());
     }
 }
+
+#[test]
+fn a_restart_ends_the_pause_of_a_whole_group() {
+    let mut cluster = cluster(&["", "", ""]);
+    cluster.up(0, json!({"db": member("db", 3)}));
+    cluster.advance(20_000);
+    (0..3).for_each(|node| cluster.pause_containers(node));
+    cluster.advance(2_000);
+    cluster.request(0, command(&["db"], RESTART));
+    cluster.advance(60_000);
+    assert_eq!(restarted(&cluster).len(), 3, "{}", cluster.describe());
+    assert!(cluster.is_ready(0), "{}", cluster.stuck_reasons(0));
+}
