@@ -425,27 +425,32 @@ fn without_a_group_several_members_are_taken_at_once() {
 /// The numbers of nodes and services of the large cluster, unless `FIZZ_SIM_LARGE=300x1000` sets them.
 const LARGE_DEFAULT: (usize, usize) = (12, 24);
 
-#[test]
-fn a_large_cluster_converges() {
-    let (nodes, services) = std::env::var("FIZZ_SIM_LARGE").map_or(LARGE_DEFAULT, |text| {
-        let (nodes, services) = text.split_once('x').expect("nodes and services: 300x1000");
-        (nodes.parse().unwrap(), services.parse().unwrap())
-    });
-    let log = std::env::var("FIZZ_SIM_LOG").is_ok();
-    let result = run_scenario(nodes, 1, log, |simulation| simulation.run_large_cluster(services));
-    std::io::stderr().write_all(result.counters.report().as_bytes()).unwrap();
-    assert_eq!(result.failure, None);
-}
+mod deep {
+    use super::*;
 
-#[test]
-fn past_failures_do_not_recur() {
-    for (test_filter, regressions, run_seed) in [
-        ("members", REGRESSIONS, run_membership_seed as fn(u64, bool) -> SeedResult),
-        ("services", WORKLOAD_REGRESSIONS, run_workload_seed),
-    ] {
-        let seeds: Vec<u64> = regressions.iter().map(|(seed, _)| *seed).collect();
-        let (failed, _) = run_seeds(&seeds, false, test_filter, run_seed);
-        assert!(failed.is_empty(), "{failed:?}; they found once: {regressions:?}");
+    #[test]
+    fn a_large_cluster_converges() {
+        let (nodes, services) = std::env::var("FIZZ_SIM_LARGE").map_or(LARGE_DEFAULT, |text| {
+            let (nodes, services) = text.split_once('x').expect("nodes and services: 300x1000");
+            (nodes.parse().unwrap(), services.parse().unwrap())
+        });
+        let log = std::env::var("FIZZ_SIM_LOG").is_ok();
+        let result =
+            run_scenario(nodes, 1, log, |simulation| simulation.run_large_cluster(services));
+        std::io::stderr().write_all(result.counters.report().as_bytes()).unwrap();
+        assert_eq!(result.failure, None);
+    }
+
+    #[test]
+    fn past_failures_do_not_recur() {
+        for (test_filter, regressions, run_seed) in [
+            ("members", REGRESSIONS, run_membership_seed as fn(u64, bool) -> SeedResult),
+            ("services", WORKLOAD_REGRESSIONS, run_workload_seed),
+        ] {
+            let seeds: Vec<u64> = regressions.iter().map(|(seed, _)| *seed).collect();
+            let (failed, _) = run_seeds(&seeds, false, test_filter, run_seed);
+            assert!(failed.is_empty(), "{failed:?}; they found once: {regressions:?}");
+        }
     }
 }
 

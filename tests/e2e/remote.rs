@@ -182,13 +182,6 @@ fn assert_contains_all(output: &str, expected: &[&str]) {
 }
 
 #[test]
-fn a_project_is_built_deployed_and_used_from_a_laptop() {
-    let laptop = Laptop::ready();
-    use_project(&laptop);
-    assert_eq!(laptop.logins(), 1);
-}
-
-#[test]
 fn all_commands_work_where_sshd_forbids_forwarding() {
     let laptop = Laptop::new();
     laptop.run_script("echo 'AllowTcpForwarding no' >> node1.conf");
@@ -402,6 +395,17 @@ fn contexts_are_managed_without_a_daemon() {
         fizz(&[], args)
     });
     fs::remove_dir_all(home).unwrap();
+}
+
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn a_project_is_built_deployed_and_used_from_a_laptop() {
+        let laptop = Laptop::ready();
+        use_project(&laptop);
+        assert_eq!(laptop.logins(), 1);
+    }
 }
 
 /// A broken context file is reported, and commands that need no daemon still work.

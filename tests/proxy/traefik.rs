@@ -317,57 +317,62 @@ async fn the_proxy_accepts_the_routes_of_any_labels() {
     }
 }
 
-#[tokio::test]
-async fn labels_are_never_more_open_than_under_traefik() {
-    let mut backends = BTreeMap::new();
-    for name in SERVICES.into_iter().chain(["hidden"]) {
-        backends.insert(name, Backend::start().await.address);
-    }
-    let (mut proxy, certificate) = (Proxy::start([]).await, certificate("site.test"));
-    proxy.certificates =
-        Some(Certificates { fallback: Some(certificate.clone()), ..Certificates::default() });
-    let (directory, tls) =
-        (proxy.directory.join("traefik"), connector(&certificate, &TLS13, "http/1.1"));
-    let traefik = Traefik::start(&directory);
-    let sets =
-        std::env::var("FIZZ_TEST_LABEL_SETS").map_or(LABEL_SETS, |count| count.parse().unwrap());
-    let (mut by_fizz, mut by_traefik) = (0, 0);
-    for seed in 0..sets {
-        let labels = generate(seed);
-        proxy.routes.routes = fizz_routes(&labels, &backends);
-        proxy.apply().await;
-        traefik
-            .load(&directory, traefik_config(&labels, &backends, seed), &certificate, seed)
-            .await;
-        for (ours, theirs, tls) in
-            [(proxy.http, traefik.http, None), (proxy.https, traefik.https, Some(&tls))]
-        {
-            let open = async |address| Connection::open(address, tls).await.unwrap();
-            let mut connections = [open(ours).await, open(theirs).await, open(traefik.http).await];
-            let cells = HOSTS.iter().flat_map(|host| PATHS.map(|path| (host, path)));
-            for (index, (host, path)) in (usize::try_from(seed).unwrap()..).zip(cells) {
-                let probe = Probe { host, path, client: index % CLIENTS.len() };
-                let (ours, mut theirs) =
-                    (connections[0].send(probe).await, connections[1].send(probe).await);
-                if ours.is_ok() && theirs == Err(404) {
-                    // Fizz serves a router with `tls` on port 443 even if Traefik has it only on port 80.
-                    theirs = connections[2].send(probe).await;
+mod deep {
+    use super::*;
+
+    #[tokio::test]
+    async fn labels_are_never_more_open_than_under_traefik() {
+        let mut backends = BTreeMap::new();
+        for name in SERVICES.into_iter().chain(["hidden"]) {
+            backends.insert(name, Backend::start().await.address);
+        }
+        let (mut proxy, certificate) = (Proxy::start([]).await, certificate("site.test"));
+        proxy.certificates =
+            Some(Certificates { fallback: Some(certificate.clone()), ..Certificates::default() });
+        let (directory, tls) =
+            (proxy.directory.join("traefik"), connector(&certificate, &TLS13, "http/1.1"));
+        let traefik = Traefik::start(&directory);
+        let sets = std::env::var("FIZZ_TEST_LABEL_SETS")
+            .map_or(LABEL_SETS, |count| count.parse().unwrap());
+        let (mut by_fizz, mut by_traefik) = (0, 0);
+        for seed in 0..sets {
+            let labels = generate(seed);
+            proxy.routes.routes = fizz_routes(&labels, &backends);
+            proxy.apply().await;
+            traefik
+                .load(&directory, traefik_config(&labels, &backends, seed), &certificate, seed)
+                .await;
+            for (ours, theirs, tls) in
+                [(proxy.http, traefik.http, None), (proxy.https, traefik.https, Some(&tls))]
+            {
+                let open = async |address| Connection::open(address, tls).await.unwrap();
+                let mut connections =
+                    [open(ours).await, open(theirs).await, open(traefik.http).await];
+                let cells = HOSTS.iter().flat_map(|host| PATHS.map(|path| (host, path)));
+                for (index, (host, path)) in (usize::try_from(seed).unwrap()..).zip(cells) {
+                    let probe = Probe { host, path, client: index % CLIENTS.len() };
+                    let (ours, mut theirs) =
+                        (connections[0].send(probe).await, connections[1].send(probe).await);
+                    if ours.is_ok() && theirs == Err(404) {
+                        // Fizz serves a router with `tls` on port 443 even if Traefik has it only on port 80.
+                        theirs = connections[2].send(probe).await;
+                    }
+                    by_fizz += usize::from(ours.is_ok());
+                    by_traefik += usize::from(theirs.is_ok());
+                    let routers =
+                        labels.values().flatten().filter(|(key, _)| key.starts_with("routers."));
+                    assert!(
+                        ours.is_err() || ours == theirs || (theirs.is_ok() && has_tie(&labels)),
+                        "seed {seed}, {probe:?}, TLS {}: Fizz {ours:?}, Traefik {theirs:?}\n{:#?}",
+                        tls.is_some(),
+                        routers.collect::<BTreeMap<_, _>>()
+                    );
                 }
-                by_fizz += usize::from(ours.is_ok());
-                by_traefik += usize::from(theirs.is_ok());
-                let routers =
-                    labels.values().flatten().filter(|(key, _)| key.starts_with("routers."));
-                assert!(
-                    ours.is_err() || ours == theirs || (theirs.is_ok() && has_tie(&labels)),
-                    "seed {seed}, {probe:?}, TLS {}: Fizz {ours:?}, Traefik {theirs:?}\n{:#?}",
-                    tls.is_some(),
-                    routers.collect::<BTreeMap<_, _>>()
-                );
             }
         }
+        println!("{sets} label sets: Fizz forwarded {by_fizz} requests, and Traefik {by_traefik}");
+        assert!(by_traefik < 3 * by_fizz, "denying everything proves nothing");
     }
-    println!("{sets} label sets: Fizz forwarded {by_fizz} requests, and Traefik {by_traefik}");
-    assert!(by_traefik < 3 * by_fizz, "denying everything proves nothing");
 }
 
 /// Whether two routers have the same priority. Traefik does not define which of them gets a request, so the two proxies

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Address and port of a node's API.
-pub(super) fn api_address(nodes: &Nodes, node: &str) -> String {
+pub(crate) fn api_address(nodes: &Nodes, node: &str) -> String {
     nodes.address(node).replace(":7780", ":7782")
 }
 
@@ -133,46 +133,13 @@ services:
     deploy: {mode: global}
 "#;
 
-#[test]
-fn logs_and_stats_of_all_nodes_contain_only_the_projects_of_a_token() {
-    let nodes = Nodes::cluster_on(2, EngineKind::from_env());
-    nodes.load_busybox(&["a".into(), "b".into()]);
-    let (authority, file) = (TempFile::new("authority"), TempFile::new("compose.yaml"));
-    fs::write(&authority.0, nodes.run("a", &["access", "authority"])).unwrap();
-    fs::write(&file.0, PROJECT).unwrap();
-    for project in ["shop", "blog"] {
-        nodes.run("a", &["-p", project, "-f", &file.0, "up", "-d", "--wait"]);
-    }
-    let create = |args: &[&str]| {
-        nodes.run("a", &[&["access", "create", "--role", "read", "--ttl", "1h"], args].concat())
-    };
-    let (unlimited, limited) = (create(&["all"]), create(&["shop", "--project", "shop"]));
-    let address = api_address(&nodes, "a");
-    // The numbers of lines about `shop` and about `blog`. Warnings do not count.
-    let count_lines = |token: &str, path: &str| {
-        let body =
-            nodes.shell("a", &curl(token, &authority, &format!("'https://{address}{path}'")));
-        let lines = || body.lines().filter(|line| !line.contains("\"container\":\"\""));
-        assert!(token == unlimited || !body.contains("blog"), "{path}: {body}");
-        ["shop-web", "blog-web"].map(|name| lines().filter(|line| line.contains(name)).count())
-    };
-    for path in ["/v1/logs", "/v1/logs?service=web", "/v1/stats", "/v1/stats?service=web"] {
-        nodes.wait_until(&format!("{path} has all containers"), || {
-            count_lines(&unlimited, path) == [2, 2]
-        });
-        nodes.wait_until(&format!("{path} has those of shop"), || {
-            count_lines(&limited, path) == [2, 0]
-        });
-    }
-}
-
 /// URL of a node's stream of events, with curl's option for a stream.
 fn events_url(nodes: &Nodes, node: &str) -> String {
     format!("-N https://{}/v1/events?since=0", api_address(nodes, node))
 }
 
 /// A command that runs beside the test, killed when dropped.
-pub(super) struct BackgroundCommand(pub(super) Child);
+pub(crate) struct BackgroundCommand(pub(crate) Child);
 
 impl Drop for BackgroundCommand {
     fn drop(&mut self) {
@@ -217,4 +184,41 @@ fn only_tls_1_3_is_accepted_and_each_certificate_is_of_the_clusters_authority() 
         .unwrap();
     let certificate = String::from_utf8(certificate.stdout).unwrap();
     assert!(certificate.contains("CA:TRUE"), "{certificate}");
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn logs_and_stats_of_all_nodes_contain_only_the_projects_of_a_token() {
+        let nodes = Nodes::cluster_on(2, EngineKind::from_env());
+        nodes.load_busybox(&["a".into(), "b".into()]);
+        let (authority, file) = (TempFile::new("authority"), TempFile::new("compose.yaml"));
+        fs::write(&authority.0, nodes.run("a", &["access", "authority"])).unwrap();
+        fs::write(&file.0, PROJECT).unwrap();
+        for project in ["shop", "blog"] {
+            nodes.run("a", &["-p", project, "-f", &file.0, "up", "-d", "--wait"]);
+        }
+        let create = |args: &[&str]| {
+            nodes.run("a", &[&["access", "create", "--role", "read", "--ttl", "1h"], args].concat())
+        };
+        let (unlimited, limited) = (create(&["all"]), create(&["shop", "--project", "shop"]));
+        let address = api_address(&nodes, "a");
+        // The numbers of lines about `shop` and about `blog`. Warnings do not count.
+        let count_lines = |token: &str, path: &str| {
+            let body =
+                nodes.shell("a", &curl(token, &authority, &format!("'https://{address}{path}'")));
+            let lines = || body.lines().filter(|line| !line.contains("\"container\":\"\""));
+            assert!(token == unlimited || !body.contains("blog"), "{path}: {body}");
+            ["shop-web", "blog-web"].map(|name| lines().filter(|line| line.contains(name)).count())
+        };
+        for path in ["/v1/logs", "/v1/logs?service=web", "/v1/stats", "/v1/stats?service=web"] {
+            nodes.wait_until(&format!("{path} has all containers"), || {
+                count_lines(&unlimited, path) == [2, 2]
+            });
+            nodes.wait_until(&format!("{path} has those of shop"), || {
+                count_lines(&limited, path) == [2, 0]
+            });
+        }
+    }
 }

@@ -215,59 +215,6 @@ fn start_ssh_servers(client: &Client<'_>) {
     fs::write(format!("{home}/ssh.conf"), config).unwrap();
 }
 
-#[test]
-fn a_context_skips_a_node_that_has_left_its_cluster() {
-    let nodes = Nodes::cluster(3, "none");
-    let client = Client::new(&nodes);
-    start_ssh_servers(&client);
-    client.create_token("a", "ci", &["--role", "read"]);
-    let tls_nodes = format!("{},{}", api_address(&nodes, "b"), api_address(&nodes, "c"));
-    client.run(&format!("context create tls --token-file ci.token --at {tls_nodes}"));
-    for (name, ssh) in [
-        ("shared", "b,c"),
-        ("tunnel", "b-strict,c-strict"),
-        ("own", "b,c"),
-        ("unused", "root@b,root@c"),
-        ("only-b", "b"),
-    ] {
-        client.run(&format!("context create {name} --ssh {ssh} --ssh-config ssh.conf"));
-    }
-    let status = |context: &str| {
-        let is_shared = u8::from(context != "own");
-        client.run_script(&format!(
-            "export FIZZ_SSH_MULTIPLEX={is_shared}; fizz --context {context} cluster status 2>&1 || echo failed"
-        ))
-    };
-    let used = ["shared", "tunnel", "own", "tls"];
-    for context in used {
-        nodes.wait_until(&format!("{context} uses b"), || status(context).contains("Node      b"));
-    }
-
-    let left = client.run("--context only-b leave");
-    assert_contains_all(&left, &["run `fizz context update shared --ssh c`"]);
-    assert_contains_all(&status("only-b"), &["Node `b` is not in a cluster"]);
-    for context in used.into_iter().chain(["unused"]) {
-        assert_contains_all(&status(context), &["warning: ", "; trying ", "Node      c"]);
-    }
-
-    // The context of the standalone node follows it into its own cluster. The others do not, even without `c`.
-    client.run("--context only-b init");
-    assert_contains_all(&status("only-b"), &["Members   1 alive"]);
-    nodes.lab("kill", &["c"]);
-    for context in used.into_iter().chain(["unused"]) {
-        let output = status(context);
-        assert!(output.ends_with("failed") && !output.contains("Members"), "{context}: {output}");
-    }
-    client.run("context update shared --ssh b");
-    let other_cluster = [
-        "b is not in the cluster of context `shared`: it belongs to another one",
-        "--ssh USER@HOST,",
-    ];
-    assert_contains_all(&status("shared"), &other_cluster);
-    client.run("context update shared --cluster auto");
-    assert_contains_all(&status("shared"), &["Members   1 alive"]);
-}
-
 /// Follows the project's logs into a file. Returns once the first line has arrived.
 fn follow_logs(client: &Client<'_>, log: &Path) -> BackgroundCommand {
     let script = client.script("exec 2>&1; fizz -p shop logs -f");
@@ -332,6 +279,68 @@ fn a_remote_daemon_is_trusted_by_its_tokens_cluster_or_by_the_machines_certifica
          unshare -m sh -c 'mount --bind hosts /etc/hosts && {FIZZ} --host https://fizz.example nodes' 2>&1"
     ));
     assert_contains_all(&nodes_by_name, &["b *"]);
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn a_context_skips_a_node_that_has_left_its_cluster() {
+        let nodes = Nodes::cluster(3, "none");
+        let client = Client::new(&nodes);
+        start_ssh_servers(&client);
+        client.create_token("a", "ci", &["--role", "read"]);
+        let tls_nodes = format!("{},{}", api_address(&nodes, "b"), api_address(&nodes, "c"));
+        client.run(&format!("context create tls --token-file ci.token --at {tls_nodes}"));
+        for (name, ssh) in [
+            ("shared", "b,c"),
+            ("tunnel", "b-strict,c-strict"),
+            ("own", "b,c"),
+            ("unused", "root@b,root@c"),
+            ("only-b", "b"),
+        ] {
+            client.run(&format!("context create {name} --ssh {ssh} --ssh-config ssh.conf"));
+        }
+        let status = |context: &str| {
+            let is_shared = u8::from(context != "own");
+            client.run_script(&format!(
+                "export FIZZ_SSH_MULTIPLEX={is_shared}; fizz --context {context} cluster status 2>&1 || echo failed"
+            ))
+        };
+        let used = ["shared", "tunnel", "own", "tls"];
+        for context in used {
+            nodes.wait_until(&format!("{context} uses b"), || {
+                status(context).contains("Node      b")
+            });
+        }
+
+        let left = client.run("--context only-b leave");
+        assert_contains_all(&left, &["run `fizz context update shared --ssh c`"]);
+        assert_contains_all(&status("only-b"), &["Node `b` is not in a cluster"]);
+        for context in used.into_iter().chain(["unused"]) {
+            assert_contains_all(&status(context), &["warning: ", "; trying ", "Node      c"]);
+        }
+
+        // The context of the standalone node follows it into its own cluster. The others do not, even without `c`.
+        client.run("--context only-b init");
+        assert_contains_all(&status("only-b"), &["Members   1 alive"]);
+        nodes.lab("kill", &["c"]);
+        for context in used.into_iter().chain(["unused"]) {
+            let output = status(context);
+            assert!(
+                output.ends_with("failed") && !output.contains("Members"),
+                "{context}: {output}"
+            );
+        }
+        client.run("context update shared --ssh b");
+        let other_cluster = [
+            "b is not in the cluster of context `shared`: it belongs to another one",
+            "--ssh USER@HOST,",
+        ];
+        assert_contains_all(&status("shared"), &other_cluster);
+        client.run("context update shared --cluster auto");
+        assert_contains_all(&status("shared"), &["Members   1 alive"]);
+    }
 }
 
 /// Restarts the daemon of node `b` with the certificate in the client's home directory, and with its API at all addresses, as

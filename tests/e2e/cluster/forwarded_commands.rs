@@ -79,29 +79,33 @@ fn every_command_works_on_a_node_that_does_not_run_the_project() {
     assert_eq!(nodes.run("b", &["volume", "ls", "-q"]), "");
 }
 
-#[test]
-fn a_command_ends_if_its_node_loses_power_and_boots_at_once() {
-    let nodes = Nodes::cluster(2, "docker");
-    nodes.load_busybox(&["b".into()]);
-    let file = TempFile::new("compose.yaml");
-    let on_b = "deploy: {placement: {constraints: [node.hostname == b]}}";
-    fs::write(
-        &file.0,
-        format!("services: {{web: {{image: busybox, command: sleep 9999, {on_b}}}}}"),
-    )
-    .unwrap();
-    nodes.run("a", &["-f", &file.0, "-p", "shop", "up", "--wait"]);
-    let mut exec =
-        nodes.fizz("a", &["-p", "shop", "exec", "-T", "web", "sh", "-c", "echo on; sleep 9999"]);
-    let mut exec = exec.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(exec.stdout.take().unwrap()).lines();
-    assert_eq!(lines.next().unwrap().unwrap(), "on");
-    // No packet of the dying processes gets out.
-    nodes.shell("b", "ip link set eth0 down");
-    nodes.lab("kill", &["b"]);
-    nodes.lab("start", &["b"]);
-    nodes.wait_until("the command ends", || exec.try_wait().unwrap().is_some());
-    assert!(!exec.wait().unwrap().success());
+mod deep {
+    use super::*;
+
+    #[test]
+    fn a_command_ends_if_its_node_loses_power_and_boots_at_once() {
+        let nodes = Nodes::cluster(2, "docker");
+        nodes.load_busybox(&["b".into()]);
+        let file = TempFile::new("compose.yaml");
+        let on_b = "deploy: {placement: {constraints: [node.hostname == b]}}";
+        fs::write(
+            &file.0,
+            format!("services: {{web: {{image: busybox, command: sleep 9999, {on_b}}}}}"),
+        )
+        .unwrap();
+        nodes.run("a", &["-f", &file.0, "-p", "shop", "up", "--wait"]);
+        let mut exec = nodes
+            .fizz("a", &["-p", "shop", "exec", "-T", "web", "sh", "-c", "echo on; sleep 9999"]);
+        let mut exec = exec.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(exec.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "on");
+        // No packet of the dying processes gets out.
+        nodes.shell("b", "ip link set eth0 down");
+        nodes.lab("kill", &["b"]);
+        nodes.lab("start", &["b"]);
+        nodes.wait_until("the command ends", || exec.try_wait().unwrap().is_some());
+        assert!(!exec.wait().unwrap().success());
+    }
 }
 
 fn expect_files_are_copied(nodes: &Nodes, project: &str) {

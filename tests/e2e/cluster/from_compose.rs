@@ -184,81 +184,86 @@ fn a_cluster_refuses_a_running_project_and_adopts_it_with_all_its_data() {
     shop.nodes.wait_until("the port is published", || shop.nodes.shell("a", &request) == "ok");
 }
 
-#[test]
-fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_containers() {
-    let nodes = Nodes::standalone_on(1, EngineKind::Docker);
-    nodes.load_busybox(&["a".to_owned()]);
-    let shop = Shop::start(nodes, "a");
-    shop.fail_to_adopt("command: ['false'], restart: always");
-    let old_db = shop.docker(&["inspect", "-f", "{{.Id}}", "shop-db"]);
-    shop.compose(&["stop"]);
-    shop.expect_events("stop web, stop db");
-    shop.expect_refusal("a", &["--wait"], &["has stopped containers", "fizz up --adopt"]);
+mod deep {
+    use super::*;
 
-    // The power fails while the command waits for the new database.
-    fs::remove_file(shop.folder.join("log/healthy")).unwrap();
-    let mut adopt = shop.up_command("a", &["--adopt"]).stderr(Stdio::null()).spawn().unwrap();
-    shop.expect_events("start db");
-    adopt.kill().unwrap();
-    adopt.wait().unwrap();
-    shop.nodes.lab("kill", &["a"]);
-    shop.nodes.lab("start", &["a"]);
-    shop.expect_events("start db");
-    assert!(shop.old_containers().iter().all(|old| old.contains(" exited ")));
-    shop.expect_refusal("a", &["--wait"], &["is not finished", "run `fizz up --adopt`"]);
+    #[test]
+    fn a_single_node_continues_an_interrupted_adoption_and_never_runs_both_containers() {
+        let nodes = Nodes::standalone_on(1, EngineKind::Docker);
+        nodes.load_busybox(&["a".to_owned()]);
+        let shop = Shop::start(nodes, "a");
+        shop.fail_to_adopt("command: ['false'], restart: always");
+        let old_db = shop.docker(&["inspect", "-f", "{{.Id}}", "shop-db"]);
+        shop.compose(&["stop"]);
+        shop.expect_events("stop web, stop db");
+        shop.expect_refusal("a", &["--wait"], &["has stopped containers", "fizz up --adopt"]);
 
-    // The new container does not start while somebody runs the old one.
-    shop.nodes.run("a", &["-p", "shop", "stop"]);
-    shop.docker(&["start", &old_db]);
-    shop.expect_events("stop db, start db");
-    let mut start = shop.nodes.fizz("a", &["-p", "shop", "start", "db"]);
-    let mut start = start.stderr(Stdio::null()).spawn().unwrap();
-    shop.nodes.wait_until("the new container waits", || {
-        let containers = shop.nodes.run_json("a", &["-p", "shop", "ps", "-a"]).to_string();
-        containers.contains("is using the same data; stop it with `docker compose down`")
-    });
-    start.kill().unwrap();
-    start.wait().unwrap();
+        // The power fails while the command waits for the new database.
+        fs::remove_file(shop.folder.join("log/healthy")).unwrap();
+        let mut adopt = shop.up_command("a", &["--adopt"]).stderr(Stdio::null()).spawn().unwrap();
+        shop.expect_events("start db");
+        adopt.kill().unwrap();
+        adopt.wait().unwrap();
+        shop.nodes.lab("kill", &["a"]);
+        shop.nodes.lab("start", &["a"]);
+        shop.expect_events("start db");
+        assert!(shop.old_containers().iter().all(|old| old.contains(" exited ")));
+        shop.expect_refusal("a", &["--wait"], &["is not finished", "run `fizz up --adopt`"]);
 
-    fs::write(shop.folder.join("log/healthy"), "").unwrap();
-    shop.up(&["--adopt"]);
-    shop.expect_events("stop db, start db, start web");
-    shop.expect_data(7);
-    assert_eq!(shop.old_containers(), Vec::<String>::new());
-    shop.up(&["--wait"]);
-}
-
-#[test]
-fn a_container_that_keeps_crashing_is_restored_and_adopted() {
-    let nodes = Nodes::standalone_on(1, EngineKind::Docker);
-    nodes.load_busybox(&["a".to_owned()]);
-    let folder = nodes.data_dir("a").with_file_name("shop");
-    fs::create_dir_all(&folder).unwrap();
-    let shop = Shop { nodes, node: "a", folder };
-    let set_command = |command: &str| {
-        let web = format!("{{image: busybox, restart: always, command: {command}}}");
-        fs::write(shop.folder.join("compose.yaml"), format!("services: {{web: {web}}}")).unwrap();
-    };
-    set_command("['false']");
-    shop.compose(&["up", "-d"]);
-    let id = shop.docker(&["ps", "-aq"]);
-    let inspect = |format: &str| shop.docker(&["inspect", "-f", format, &id]);
-    // Docker doubles the delay with each restart. The sixth is 3.2 s.
-    let wait_for_long_delay = || {
-        shop.nodes.wait_until("Docker delays the container's restart", || {
-            inspect("{{.RestartCount}}").parse::<u32>().unwrap() >= 6
-                && inspect("{{.State.Status}}") == "restarting"
+        // The new container does not start while somebody runs the old one.
+        shop.nodes.run("a", &["-p", "shop", "stop"]);
+        shop.docker(&["start", &old_db]);
+        shop.expect_events("stop db, start db");
+        let mut start = shop.nodes.fizz("a", &["-p", "shop", "start", "db"]);
+        let mut start = start.stderr(Stdio::null()).spawn().unwrap();
+        shop.nodes.wait_until("the new container waits", || {
+            let containers = shop.nodes.run_json("a", &["-p", "shop", "ps", "-a"]).to_string();
+            containers.contains("is using the same data; stop it with `docker compose down`")
         });
-    };
-    let name_and_policy = || inspect("{{.Name}} {{.HostConfig.RestartPolicy.Name}}");
-    let before = name_and_policy();
+        start.kill().unwrap();
+        start.wait().unwrap();
 
-    wait_for_long_delay();
-    shop.expect_refusal("a", &["--adopt"], &["service web: ", "containers were restored"]);
-    assert_eq!(name_and_policy(), before);
+        fs::write(shop.folder.join("log/healthy"), "").unwrap();
+        shop.up(&["--adopt"]);
+        shop.expect_events("stop db, start db, start web");
+        shop.expect_data(7);
+        assert_eq!(shop.old_containers(), Vec::<String>::new());
+        shop.up(&["--wait"]);
+    }
 
-    wait_for_long_delay();
-    set_command("[sleep, '1000']");
-    shop.up(&["--adopt"]);
-    assert_eq!(shop.old_containers(), Vec::<String>::new());
+    #[test]
+    fn a_container_that_keeps_crashing_is_restored_and_adopted() {
+        let nodes = Nodes::standalone_on(1, EngineKind::Docker);
+        nodes.load_busybox(&["a".to_owned()]);
+        let folder = nodes.data_dir("a").with_file_name("shop");
+        fs::create_dir_all(&folder).unwrap();
+        let shop = Shop { nodes, node: "a", folder };
+        let set_command = |command: &str| {
+            let web = format!("{{image: busybox, restart: always, command: {command}}}");
+            fs::write(shop.folder.join("compose.yaml"), format!("services: {{web: {web}}}"))
+                .unwrap();
+        };
+        set_command("['false']");
+        shop.compose(&["up", "-d"]);
+        let id = shop.docker(&["ps", "-aq"]);
+        let inspect = |format: &str| shop.docker(&["inspect", "-f", format, &id]);
+        // Docker doubles the delay with each restart. The sixth is 3.2 s.
+        let wait_for_long_delay = || {
+            shop.nodes.wait_until("Docker delays the container's restart", || {
+                inspect("{{.RestartCount}}").parse::<u32>().unwrap() >= 6
+                    && inspect("{{.State.Status}}") == "restarting"
+            });
+        };
+        let name_and_policy = || inspect("{{.Name}} {{.HostConfig.RestartPolicy.Name}}");
+        let before = name_and_policy();
+
+        wait_for_long_delay();
+        shop.expect_refusal("a", &["--adopt"], &["service web: ", "containers were restored"]);
+        assert_eq!(name_and_policy(), before);
+
+        wait_for_long_delay();
+        set_command("[sleep, '1000']");
+        shop.up(&["--adopt"]);
+        assert_eq!(shop.old_containers(), Vec::<String>::new());
+    }
 }

@@ -107,12 +107,6 @@ fn direct_checks_on_docker() {
 }
 
 #[test]
-fn direct_checks_on_other_engines() {
-    direct_checks_change_no_outcome(EngineKind::Podman);
-    direct_checks_change_no_outcome(EngineKind::Containerd);
-}
-
-#[test]
 fn a_setting_turns_direct_checks_off() {
     let nodes = Nodes::cluster(1, "docker");
     let config = fs::read_to_string(nodes.config_path("a")).unwrap();
@@ -128,4 +122,14 @@ fn a_setting_turns_direct_checks_off() {
         assert!(!checks.contains("with status 200"), "{checks}");
         checks.matches(r#""passed":true"#).count() == 5
     });
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn direct_checks_on_other_engines() {
+        direct_checks_change_no_outcome(EngineKind::Podman);
+        direct_checks_change_no_outcome(EngineKind::Containerd);
+    }
 }

@@ -157,22 +157,6 @@ fn time_to_open(nodes: &Nodes, node: &str) -> Duration {
     })
 }
 
-#[test]
-fn a_restarted_node_gets_the_key_while_any_other_member_hangs() {
-    let nodes = Nodes::cluster(3, "none");
-    nodes.run("c", &["secret", "lock"]);
-    for paused in [None, Some("a"), Some("b")] {
-        for node in ["a", "b", "c"] {
-            nodes.wait_for_members(node, &THREE_ALIVE);
-            nodes.wait_until("the node has the key", || is_open(&nodes, node));
-        }
-        nodes.lab("kill", &["c"]);
-        paused.inspect(|node| drop(nodes.lab("pause", &[node])));
-        println!("open after {:.2?}; paused: {paused:?}", time_to_open(&nodes, "c"));
-        paused.inspect(|node| drop(nodes.lab("resume", &[node])));
-    }
-}
-
 /// Creates an age identity. Returns its file and its recipient.
 fn age_identity() -> (TempFile, String) {
     let file = TempFile::new("identity");
@@ -224,5 +208,25 @@ fn shares_are_sealed_to_people_and_foreign_and_replaced_ones_are_named() {
     ] {
         let message = give_share(&nodes, input);
         assert!(message.contains(expected), "expected `{expected}`: {message}");
+    }
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn a_restarted_node_gets_the_key_while_any_other_member_hangs() {
+        let nodes = Nodes::cluster(3, "none");
+        nodes.run("c", &["secret", "lock"]);
+        for paused in [None, Some("a"), Some("b")] {
+            for node in ["a", "b", "c"] {
+                nodes.wait_for_members(node, &THREE_ALIVE);
+                nodes.wait_until("the node has the key", || is_open(&nodes, node));
+            }
+            nodes.lab("kill", &["c"]);
+            paused.inspect(|node| drop(nodes.lab("pause", &[node])));
+            println!("open after {:.2?}; paused: {paused:?}", time_to_open(&nodes, "c"));
+            paused.inspect(|node| drop(nodes.lab("resume", &[node])));
+        }
     }
 }

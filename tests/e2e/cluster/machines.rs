@@ -125,35 +125,39 @@ fn a_clone_is_held_back_and_the_running_node_is_not_disturbed() {
     nodes.run("c", &["-p", "shop", "down"]);
 }
 
-#[test]
-fn a_clone_that_boots_without_a_network_yields_later_and_may_replace_its_original() {
-    let nodes = Nodes::cluster(3, "none");
-    let (address_of_b, address_of_c) = (nodes.address("b"), nodes.address("c"));
-    nodes.lab("kill", &["c"]);
-    nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "dead")]);
-    nodes.run("a", &["node", "rm", "c"]);
-    nodes.wait_until("b has the next key", || {
-        nodes.run_json("b", &["cluster", "status"])["key_epoch"] == 1
-    });
-    nodes.lab("pause", &["b"]);
-    copy_directory(&nodes.data_dir("b"), &nodes.data_dir("c"));
-    nodes.lab("resume", &["b"]);
-    nodes.lab("partition", &["a,b/c"]);
-    nodes.lab("start", &["c"]);
-    nodes.wait_until("the copy runs on its own", || {
-        nodes.member_states("c").contains(&("a".into(), "dead".into()))
-    });
-    nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive")]);
-    nodes.lab("heal", &[]);
-    wait_until_c_is_held(&nodes);
-    nodes.wait_for_members("b", &[("a", "alive"), ("b", "alive")]);
-    assert!(nodes.run("a", &["nodes"]).contains(&address_of_b));
+mod deep {
+    use super::*;
 
-    nodes.lab("kill", &["b"]);
-    fs::remove_file(nodes.data_dir("c").join("duplicate")).unwrap();
-    nodes.wait_until("the node has the address of the copy", || {
-        let listed = nodes.run_json("a", &["nodes"]);
-        let mut listed = listed.as_array().unwrap().iter();
-        listed.any(|node| node["address"] == address_of_c.as_str() && node["state"] == "alive")
-    });
+    #[test]
+    fn a_clone_that_boots_without_a_network_yields_later_and_may_replace_its_original() {
+        let nodes = Nodes::cluster(3, "none");
+        let (address_of_b, address_of_c) = (nodes.address("b"), nodes.address("c"));
+        nodes.lab("kill", &["c"]);
+        nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "dead")]);
+        nodes.run("a", &["node", "rm", "c"]);
+        nodes.wait_until("b has the next key", || {
+            nodes.run_json("b", &["cluster", "status"])["key_epoch"] == 1
+        });
+        nodes.lab("pause", &["b"]);
+        copy_directory(&nodes.data_dir("b"), &nodes.data_dir("c"));
+        nodes.lab("resume", &["b"]);
+        nodes.lab("partition", &["a,b/c"]);
+        nodes.lab("start", &["c"]);
+        nodes.wait_until("the copy runs on its own", || {
+            nodes.member_states("c").contains(&("a".into(), "dead".into()))
+        });
+        nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive")]);
+        nodes.lab("heal", &[]);
+        wait_until_c_is_held(&nodes);
+        nodes.wait_for_members("b", &[("a", "alive"), ("b", "alive")]);
+        assert!(nodes.run("a", &["nodes"]).contains(&address_of_b));
+
+        nodes.lab("kill", &["b"]);
+        fs::remove_file(nodes.data_dir("c").join("duplicate")).unwrap();
+        nodes.wait_until("the node has the address of the copy", || {
+            let listed = nodes.run_json("a", &["nodes"]);
+            let mut listed = listed.as_array().unwrap().iter();
+            listed.any(|node| node["address"] == address_of_c.as_str() && node["state"] == "alive")
+        });
+    }
 }

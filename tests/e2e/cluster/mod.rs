@@ -1,48 +1,25 @@
 //! Clusters of real daemons, operated by the command line.
 
-mod access;
-mod backup_faults;
-mod backup_mistakes;
-mod backup_repositories;
-mod backups;
+pub(crate) mod access;
 mod compose_keys;
 mod contexts;
 mod copied_files;
 mod dead_node;
-mod delivery;
-mod devices;
+mod deep;
 mod engines;
-mod faults;
 mod federation;
 mod forwarded_commands;
 mod from_compose;
-mod group_backups;
-mod groups;
 mod health;
-mod http;
 mod images;
 mod key_rotation;
 mod locked_secrets;
 mod machines;
-mod lost_data;
-mod meshed;
-mod monitoring;
-mod network_volumes;
 pub(crate) mod nodes;
-mod paused_passes;
-mod primary;
-mod pruning;
-mod recipes;
 mod reboot;
-mod replica_data;
 mod replicas;
 mod scrapes;
 mod secret_variables;
-mod standby;
-mod stateful_services;
-mod volume_moves;
-mod undo;
-mod volume_backups;
 
 use std::{
     fs,
@@ -56,13 +33,13 @@ use std::{
 use fizz::gossip::{Epoch, Key, Keyring, Token};
 use nodes::Nodes;
 
-const THREE_ALIVE: [(&str, &str); 3] = [("a", "alive"), ("b", "alive"), ("c", "alive")];
+pub(crate) const THREE_ALIVE: [(&str, &str); 3] = [("a", "alive"), ("b", "alive"), ("c", "alive")];
 
 /// A file in the temporary directory, removed when dropped. Its name is unique, whatever `name` is.
-struct TempFile(String);
+pub(crate) struct TempFile(pub(crate) String);
 
 impl TempFile {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let file = format!("fizz-e2e-{}-{number}-{name}", std::process::id());

@@ -155,88 +155,6 @@ fn containers_on<'a>(containers: &'a [Container], node: &str) -> Vec<&'a Contain
     containers.iter().filter(|container| container.1 == node).collect()
 }
 
-#[test]
-fn replicas_survive_the_loss_of_a_node_and_are_updated_without_downtime() {
-    let web = WebCluster::new(3);
-    let first = web.wait_for_even_distribution(&["a", "b", "c"]);
-
-    // A node is lost: its replicas start on the others, and no other container is replaced.
-    web.nodes.lab("kill", &["c"]);
-    let killed = Instant::now();
-    let without_c = web.wait_for_five_replicas("a", &["a", "b"]);
-    println!("the replicas of a lost node were healthy on others after {:?}", killed.elapsed());
-    assert!(
-        first
-            .iter()
-            .filter(|container| container.1 != "c")
-            .all(|container| without_c.contains(container)),
-        "{without_c:?}"
-    );
-    web.nodes.lab("start", &["c"]);
-    web.nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "alive")]);
-    web.nodes.wait_until("c has removed its old containers", || {
-        let output = web.nodes.docker("c", &["ps", "-aq"]).output().unwrap();
-        output.stdout.is_empty()
-    });
-    assert_eq!(
-        web.wait_for_five_replicas("c", &["a", "b", "c"]),
-        without_c,
-        "the return of a node moved a replica"
-    );
-
-    // An update that does not become healthy, or whose containers can't be created, is rolled back. No old replica is stopped.
-    for (image, reason) in [("busybox", "health"), ("missing\n    pull_policy: never", "missing")] {
-        web.write("bad", "true");
-        let compose = fs::read_to_string(&web.file.0).unwrap();
-        let compose = compose.replace("image: busybox", &format!("image: {image}"));
-        fs::write(&web.file.0, compose).unwrap();
-        web.nodes.fizz("a", &["-f", &web.file.0, "up", "-d"]).output().unwrap();
-        web.nodes.wait_until(&format!("the update was rolled back ({reason})"), || {
-            let status = web.nodes.run_json("b", &["-p", "web", "rollout", "status"]);
-            let service = &status[0];
-            let error = service["failed"]["why"].as_str().unwrap_or_default();
-            service["stage"] == "done" && error.contains(reason)
-        });
-        assert_eq!(
-            web.wait_for_five_replicas("b", &["a", "b", "c"]),
-            without_c,
-            "an old replica was replaced"
-        );
-    }
-
-    // An update continues when the client that started it, and the node that accepted it, are gone.
-    web.write("2", "touch /ok");
-    let up =
-        web.nodes.fizz("b", &["-f", &web.file.0, "up", "--wait"]).stderr(Stdio::null()).spawn();
-    let mut up = up.unwrap();
-    web.nodes.wait_until("the first replica is updated", || {
-        web.containers_seen_by("a", &["a", "c"])
-            .0
-            .iter()
-            .any(|container| web.version_of(container) == "2")
-    });
-    up.kill().unwrap();
-    up.wait().unwrap();
-    web.nodes.lab("kill", &["b"]);
-    web.nodes.wait_until("all replicas are updated", || {
-        let (containers, all_healthy) = web.containers_seen_by("a", &["a", "c"]);
-        all_healthy
-            && containers.len() == 5
-            && containers.iter().all(|container| web.version_of(container) == "2")
-    });
-    web.wait_for_five_replicas("a", &["a", "c"]);
-}
-
-#[test]
-fn both_sides_of_a_partition_run_all_replicas_and_duplicates_are_removed_afterwards() {
-    expect_replicas_on_both_sides(&["a"], &["b", "c"]);
-}
-
-#[test]
-fn five_nodes_run_all_replicas_on_both_sides_of_a_partition() {
-    expect_replicas_on_both_sides(&["a", "b"], &["c", "d", "e"]);
-}
-
 /// Partitions a cluster into these sides. Expects all replicas on each side, and each replica once after the partition.
 fn expect_replicas_on_both_sides(left: &[&str], right: &[&str]) {
     let nodes = [left, right].concat();
@@ -255,69 +173,165 @@ fn expect_replicas_on_both_sides(left: &[&str], right: &[&str]) {
     );
 }
 
-#[test]
-fn a_node_is_drained_and_gets_replicas_again_and_an_update_is_rolled_back() {
-    let web = WebCluster::new(3);
-    let nodes = ["a", "b", "c"];
-    let first = web.wait_for_five_replicas("a", &nodes);
+mod smoke {
+    use super::*;
 
-    // Each replica is stopped only after its replacement is healthy. Node c stops them, so it must know.
-    let drain = web.nodes.fizz("a", &["drain", "c"]).stderr(Stdio::null()).spawn();
-    let mut drain = drain.unwrap();
-    let status = loop {
-        let healthy = web.count_healthy("c");
-        assert!((5..=6).contains(&healthy), "{healthy} are well");
-        match drain.try_wait().unwrap() {
-            Some(status) => break status,
-            None => sleep(Duration::from_millis(20)),
+    #[test]
+    fn replicas_survive_the_loss_of_a_node_and_are_updated_without_downtime() {
+        let web = WebCluster::new(3);
+        let first = web.wait_for_even_distribution(&["a", "b", "c"]);
+
+        // A node is lost: its replicas start on the others, and no other container is replaced.
+        web.nodes.lab("kill", &["c"]);
+        let killed = Instant::now();
+        let without_c = web.wait_for_five_replicas("a", &["a", "b"]);
+        println!("the replicas of a lost node were healthy on others after {:?}", killed.elapsed());
+        assert!(
+            first
+                .iter()
+                .filter(|container| container.1 != "c")
+                .all(|container| without_c.contains(container)),
+            "{without_c:?}"
+        );
+        web.nodes.lab("start", &["c"]);
+        web.nodes.wait_for_members("a", &[("a", "alive"), ("b", "alive"), ("c", "alive")]);
+        web.nodes.wait_until("c has removed its old containers", || {
+            let output = web.nodes.docker("c", &["ps", "-aq"]).output().unwrap();
+            output.stdout.is_empty()
+        });
+        assert_eq!(
+            web.wait_for_five_replicas("c", &["a", "b", "c"]),
+            without_c,
+            "the return of a node moved a replica"
+        );
+
+        // An update that does not become healthy, or whose containers can't be created, is rolled back. No old replica is stopped.
+        for (image, reason) in
+            [("busybox", "health"), ("missing\n    pull_policy: never", "missing")]
+        {
+            web.write("bad", "true");
+            let compose = fs::read_to_string(&web.file.0).unwrap();
+            let compose = compose.replace("image: busybox", &format!("image: {image}"));
+            fs::write(&web.file.0, compose).unwrap();
+            web.nodes.fizz("a", &["-f", &web.file.0, "up", "-d"]).output().unwrap();
+            web.nodes.wait_until(&format!("the update was rolled back ({reason})"), || {
+                let status = web.nodes.run_json("b", &["-p", "web", "rollout", "status"]);
+                let service = &status[0];
+                let error = service["failed"]["why"].as_str().unwrap_or_default();
+                service["stage"] == "done" && error.contains(reason)
+            });
+            assert_eq!(
+                web.wait_for_five_replicas("b", &["a", "b", "c"]),
+                without_c,
+                "an old replica was replaced"
+            );
         }
-    };
-    assert!(status.success(), "{status}");
-    let drained = web.wait_for_five_replicas("b", &["a", "b"]);
-    assert!(
-        first
+
+        // An update continues when the client that started it, and the node that accepted it, are gone.
+        web.write("2", "touch /ok");
+        let up =
+            web.nodes.fizz("b", &["-f", &web.file.0, "up", "--wait"]).stderr(Stdio::null()).spawn();
+        let mut up = up.unwrap();
+        web.nodes.wait_until("the first replica is updated", || {
+            web.containers_seen_by("a", &["a", "c"])
+                .0
+                .iter()
+                .any(|container| web.version_of(container) == "2")
+        });
+        up.kill().unwrap();
+        up.wait().unwrap();
+        web.nodes.lab("kill", &["b"]);
+        web.nodes.wait_until("all replicas are updated", || {
+            let (containers, all_healthy) = web.containers_seen_by("a", &["a", "c"]);
+            all_healthy
+                && containers.len() == 5
+                && containers.iter().all(|container| web.version_of(container) == "2")
+        });
+        web.wait_for_five_replicas("a", &["a", "c"]);
+    }
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn both_sides_of_a_partition_run_all_replicas_and_duplicates_are_removed_afterwards() {
+        expect_replicas_on_both_sides(&["a"], &["b", "c"]);
+    }
+
+    #[test]
+    fn five_nodes_run_all_replicas_on_both_sides_of_a_partition() {
+        expect_replicas_on_both_sides(&["a", "b"], &["c", "d", "e"]);
+    }
+
+    #[test]
+    fn a_node_is_drained_and_gets_replicas_again_and_an_update_is_rolled_back() {
+        let web = WebCluster::new(3);
+        let nodes = ["a", "b", "c"];
+        let first = web.wait_for_five_replicas("a", &nodes);
+
+        // Each replica is stopped only after its replacement is healthy. Node c stops them, so it must know.
+        let drain = web.nodes.fizz("a", &["drain", "c"]).stderr(Stdio::null()).spawn();
+        let mut drain = drain.unwrap();
+        let status = loop {
+            let healthy = web.count_healthy("c");
+            assert!((5..=6).contains(&healthy), "{healthy} are well");
+            match drain.try_wait().unwrap() {
+                Some(status) => break status,
+                None => sleep(Duration::from_millis(20)),
+            }
+        };
+        assert!(status.success(), "{status}");
+        let drained = web.wait_for_five_replicas("b", &["a", "b"]);
+        assert!(
+            first
+                .iter()
+                .filter(|container| container.1 != "c")
+                .all(|container| drained.contains(container)),
+            "{drained:?}"
+        );
+        web.nodes.wait_until("c has removed its old containers", || {
+            let output = web.nodes.docker("c", &["ps", "-aq"]).output().unwrap();
+            output.stdout.is_empty()
+        });
+        let explanation = web.nodes.run_json("b", &["-p", "web", "explain", "web"]);
+        let c = explanation["nodes"]
+            .as_array()
+            .unwrap()
             .iter()
-            .filter(|container| container.1 != "c")
-            .all(|container| drained.contains(container)),
-        "{drained:?}"
-    );
-    web.nodes.wait_until("c has removed its old containers", || {
-        let output = web.nodes.docker("c", &["ps", "-aq"]).output().unwrap();
-        output.stdout.is_empty()
-    });
-    let explanation = web.nodes.run_json("b", &["-p", "web", "explain", "web"]);
-    let c =
-        explanation["nodes"].as_array().unwrap().iter().find(|node| node["name"] == "c").unwrap();
-    assert!(c["objections"].to_string().contains("drain"), "{explanation}");
-    assert_eq!(explanation["replicas"].as_array().unwrap().len(), 5, "{explanation}");
+            .find(|node| node["name"] == "c")
+            .unwrap();
+        assert!(c["objections"].to_string().contains("drain"), "{explanation}");
+        assert_eq!(explanation["replicas"].as_array().unwrap().len(), 5, "{explanation}");
 
-    // Accepting containers again moves none. A rebalance moves as many replicas to the node as an even distribution needs.
-    web.nodes.run("b", &["uncordon", "c"]);
-    web.nodes.wait_until("a rebalance would move a replica", || {
-        !web.rebalance(&["--dry-run"]).is_empty()
-    });
-    assert_eq!(web.wait_for_five_replicas("c", &nodes), drained, "the plan moved a replica");
-    assert_eq!(web.rebalance(&[]), ["c"]);
-    web.nodes.wait_until("c has one replica", || {
-        containers_on(&web.containers_seen_by("b", &nodes).0, "c").len() == 1
-    });
-    let rebalanced = web.wait_for_five_replicas("b", &nodes);
-    let unmoved = rebalanced.iter().filter(|container| drained.contains(container)).count();
-    assert_eq!((containers_on(&rebalanced, "c").len(), unmoved), (1, 4), "{rebalanced:?}");
-    assert_eq!(web.rebalance(&[]), <[&str; 0]>::default(), "another rebalance moved a replica");
+        // Accepting containers again moves none. A rebalance moves as many replicas to the node as an even distribution needs.
+        web.nodes.run("b", &["uncordon", "c"]);
+        web.nodes.wait_until("a rebalance would move a replica", || {
+            !web.rebalance(&["--dry-run"]).is_empty()
+        });
+        assert_eq!(web.wait_for_five_replicas("c", &nodes), drained, "the plan moved a replica");
+        assert_eq!(web.rebalance(&[]), ["c"]);
+        web.nodes.wait_until("c has one replica", || {
+            containers_on(&web.containers_seen_by("b", &nodes).0, "c").len() == 1
+        });
+        let rebalanced = web.wait_for_five_replicas("b", &nodes);
+        let unmoved = rebalanced.iter().filter(|container| drained.contains(container)).count();
+        assert_eq!((containers_on(&rebalanced, "c").len(), unmoved), (1, 4), "{rebalanced:?}");
+        assert_eq!(web.rebalance(&[]), <[&str; 0]>::default(), "another rebalance moved a replica");
 
-    // A rollback of the update, from another node.
-    web.write("2", "touch /ok");
-    web.nodes.run("b", &["-f", &web.file.0, "up", "--wait"]);
-    let second = web.wait_for_five_replicas("b", &nodes);
-    assert!(second.iter().all(|container| web.version_of(container) == "2"), "{second:?}");
-    web.nodes.wait_until("c knows both versions", || web.history("c").len() == 2);
-    web.nodes.run("c", &["-p", "web", "rollback"]);
-    let rolled_back = web.wait_for_five_replicas("c", &nodes);
-    assert!(
-        rolled_back.iter().all(|container| web.version_of(container) == "1"),
-        "{rolled_back:?}"
-    );
-    let versions = [("3".to_owned(), Some(1)), ("2".to_owned(), None), ("1".to_owned(), None)];
-    assert_eq!(web.history("c"), versions);
+        // A rollback of the update, from another node.
+        web.write("2", "touch /ok");
+        web.nodes.run("b", &["-f", &web.file.0, "up", "--wait"]);
+        let second = web.wait_for_five_replicas("b", &nodes);
+        assert!(second.iter().all(|container| web.version_of(container) == "2"), "{second:?}");
+        web.nodes.wait_until("c knows both versions", || web.history("c").len() == 2);
+        web.nodes.run("c", &["-p", "web", "rollback"]);
+        let rolled_back = web.wait_for_five_replicas("c", &nodes);
+        assert!(
+            rolled_back.iter().all(|container| web.version_of(container) == "1"),
+            "{rolled_back:?}"
+        );
+        let versions = [("3".to_owned(), Some(1)), ("2".to_owned(), None), ("1".to_owned(), None)];
+        assert_eq!(web.history("c"), versions);
+    }
 }

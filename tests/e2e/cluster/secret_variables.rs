@@ -1,4 +1,4 @@
-//! Secrets in variables, and generated secrets. `meshed::markers` checks that no response and no file has their values.
+//! Secrets in variables, and generated secrets. `meshed::deep::markers` checks that no response and no file has their values.
 
 use std::fs;
 

@@ -80,15 +80,19 @@ fn a_full_disk_refuses_changes_and_the_daemon_survives() {
     expect_changes_accepted(&mut machine);
 }
 
-#[test]
-fn a_disk_that_became_read_only_refuses_changes_and_the_daemon_survives() {
-    let mut machine = deploy_on_small_disk();
-    let data = machine.data_dir();
-    let data = data.display();
-    machine.kill_daemon();
-    machine.engine().shell(&format!("mount -o remount,ro {data}"));
-    machine.start_daemon();
-    expect_refusals_and_restarts(&machine, "Read-only file system");
-    machine.engine().shell(&format!("mount -o remount,rw {data}"));
-    expect_changes_accepted(&mut machine);
+mod deep {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_became_read_only_refuses_changes_and_the_daemon_survives() {
+        let mut machine = deploy_on_small_disk();
+        let data = machine.data_dir();
+        let data = data.display();
+        machine.kill_daemon();
+        machine.engine().shell(&format!("mount -o remount,ro {data}"));
+        machine.start_daemon();
+        expect_refusals_and_restarts(&machine, "Read-only file system");
+        machine.engine().shell(&format!("mount -o remount,rw {data}"));
+        expect_changes_accepted(&mut machine);
+    }
 }

@@ -25,29 +25,6 @@ fn wait_for_problems(nodes: &Nodes, node: &str, ids: &[&str]) -> String {
 }
 
 #[test]
-fn a_broken_network_is_a_problem_on_every_node_until_it_is_repaired() {
-    let nodes = Nodes::cluster(3, "none");
-    let chain = "chain i { type filter hook prerouting priority -300; udp dport 7781 drop; }";
-    nodes.shell("b", &format!("nft 'table inet cloud {{ {chain}; }}'"));
-    let title = wait_for_problems(&nodes, "a", &["node:b check udp"]);
-    assert!(title.contains("unreachable through the mesh (UDP port 7781)"), "{title}");
-    for node in ["b", "c"] {
-        wait_for_problems(&nodes, node, &["node:b check udp"]);
-    }
-    nodes.shell("b", "nft delete table inet cloud");
-    wait_for_problems(&nodes, "a", &[]);
-
-    let chain = "chain onward { type filter hook forward priority 0; policy drop; }";
-    nodes.shell("b", &format!("nft 'table inet site {{ {chain}; }}'"));
-    nodes.shell("c", "ip route add 10.0.0.0/8 dev eth0");
-    let titles = wait_for_problems(&nodes, "a", &["node:b check forwarding", "node:c check range"]);
-    assert!(titles.contains("table inet site") && titles.contains("10.0.0.0/8"), "{titles}");
-    nodes.shell("b", "nft delete table inet site");
-    nodes.shell("c", "ip route del 10.0.0.0/8 dev eth0");
-    wait_for_problems(&nodes, "a", &[]);
-}
-
-#[test]
 fn a_member_restores_its_sysctls_and_starts_beside_overlapping_routes() {
     let nodes = Nodes::standalone(2);
     nodes.shell("b", "ip route add 10.0.0.0/8 dev eth0");
@@ -77,4 +54,32 @@ fn a_member_restores_its_sysctls_and_starts_beside_overlapping_routes() {
     nodes.shell("b", "ip route add 10.100.7.0/24 dev eth0 metric 100");
     nodes.restart_daemon("b");
     nodes.wait_for_members("b", &[("a", "alive"), ("b", "alive")]);
+}
+
+mod deep {
+    use super::*;
+
+    #[test]
+    fn a_broken_network_is_a_problem_on_every_node_until_it_is_repaired() {
+        let nodes = Nodes::cluster(3, "none");
+        let chain = "chain i { type filter hook prerouting priority -300; udp dport 7781 drop; }";
+        nodes.shell("b", &format!("nft 'table inet cloud {{ {chain}; }}'"));
+        let title = wait_for_problems(&nodes, "a", &["node:b check udp"]);
+        assert!(title.contains("unreachable through the mesh (UDP port 7781)"), "{title}");
+        for node in ["b", "c"] {
+            wait_for_problems(&nodes, node, &["node:b check udp"]);
+        }
+        nodes.shell("b", "nft delete table inet cloud");
+        wait_for_problems(&nodes, "a", &[]);
+
+        let chain = "chain onward { type filter hook forward priority 0; policy drop; }";
+        nodes.shell("b", &format!("nft 'table inet site {{ {chain}; }}'"));
+        nodes.shell("c", "ip route add 10.0.0.0/8 dev eth0");
+        let titles =
+            wait_for_problems(&nodes, "a", &["node:b check forwarding", "node:c check range"]);
+        assert!(titles.contains("table inet site") && titles.contains("10.0.0.0/8"), "{titles}");
+        nodes.shell("b", "nft delete table inet site");
+        nodes.shell("c", "ip route del 10.0.0.0/8 dev eth0");
+        wait_for_problems(&nodes, "a", &[]);
+    }
 }

@@ -199,47 +199,51 @@ fn request_on(stream: &mut TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_floating_address_outlives_its_node() {
-    let site = Site::start();
-    addresses_in_use_are_refused(&site);
-    for address in [site.v4, site.v6] {
-        site.lab.shell("a", &format!("fizz address add {address}"));
-    }
-    site.move_to("a");
-    the_address_is_not_the_nodes_own(&site);
-    // Node b forwards published ports with the firewall, and the others with eBPF.
-    site.without_failures(|| {
-        site.lab.shell("a", "fizz drain a");
-        assert!(!site.holders(site.v4).contains(&"a"));
-        assert!(site.refusal(&format!("address move {} a", site.v4)).contains("is drained"));
-        site.move_to("b");
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn a_floating_address_outlives_its_node() {
+        let site = Site::start();
+        addresses_in_use_are_refused(&site);
+        for address in [site.v4, site.v6] {
+            site.lab.shell("a", &format!("fizz address add {address}"));
+        }
+        site.move_to("a");
+        the_address_is_not_the_nodes_own(&site);
+        // Node b forwards published ports with the firewall, and the others with eBPF.
+        site.without_failures(|| {
+            site.lab.shell("a", "fizz drain a");
+            assert!(!site.holders(site.v4).contains(&"a"));
+            assert!(site.refusal(&format!("address move {} a", site.v4)).contains("is drained"));
+            site.move_to("b");
+            site.move_to("c");
+        });
+        site.lab.shell("a", "fizz uncordon a");
+        a_restart_keeps_connections(&site, "c");
+        a_partition_leaves_one_holder_in_the_majority(&site, "c");
+
+        site.lab.run(&["pause", "c"]);
+        site.expect_takeover("c");
+        site.lab.run(&["resume", "c"]);
         site.move_to("c");
-    });
-    site.lab.shell("a", "fizz uncordon a");
-    a_restart_keeps_connections(&site, "c");
-    a_partition_leaves_one_holder_in_the_majority(&site, "c");
+        a_healed_link_leaves_one_holder(&site, "c");
 
-    site.lab.run(&["pause", "c"]);
-    site.expect_takeover("c");
-    site.lab.run(&["resume", "c"]);
-    site.move_to("c");
-    a_healed_link_leaves_one_holder(&site, "c");
+        site.move_to("c");
+        site.lab.run(&["kill", "c"]);
+        site.expect_takeover("c");
+        let holders = site.holders(site.v4);
+        site.lab.run(&["start", "c"]);
+        site.add_own_ipv6("c");
+        site.lab.wait_until("c is a candidate", |_| {
+            site.json("c", "address ls")[0]["candidates"][2].is_string()
+        });
+        assert_eq!(site.holders(site.v4), holders, "the address has moved back");
 
-    site.move_to("c");
-    site.lab.run(&["kill", "c"]);
-    site.expect_takeover("c");
-    let holders = site.holders(site.v4);
-    site.lab.run(&["start", "c"]);
-    site.add_own_ipv6("c");
-    site.lab.wait_until("c is a candidate", |_| {
-        site.json("c", "address ls")[0]["candidates"][2].is_string()
-    });
-    assert_eq!(site.holders(site.v4), holders, "the address has moved back");
-
-    a_stranger_is_reported(&site);
-    a_job_moves_a_routed_address(&site);
-    the_address_is_released(&site);
+        a_stranger_is_reported(&site);
+        a_job_moves_a_routed_address(&site);
+        the_address_is_released(&site);
+    }
 }
 
 fn addresses_in_use_are_refused(site: &Site) {

@@ -94,16 +94,6 @@ fn every_node_has_its_own_docker() {
 }
 
 #[test]
-fn every_node_has_its_own_podman() {
-    expect_separate_engines(&PODMAN);
-}
-
-#[test]
-fn every_node_has_its_own_containerd() {
-    expect_separate_engines(&CONTAINERD);
-}
-
-#[test]
 fn a_node_without_a_runtime_reports_that_and_is_idle() {
     let lab = TestLab::start(1, "none");
     assert!(
@@ -138,4 +128,18 @@ fn a_node_without_a_runtime_reports_that_and_is_idle() {
     sleep(Duration::from_secs(2));
     assert_eq!(log(), log_before, "an idle node wrote to its log");
     assert!(cpu_ticks(&lab) - ticks_before <= 2, "an idle node used the processor");
+}
+
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn every_node_has_its_own_podman() {
+        expect_separate_engines(&PODMAN);
+    }
+
+    #[test]
+    fn every_node_has_its_own_containerd() {
+        expect_separate_engines(&CONTAINERD);
+    }
 }

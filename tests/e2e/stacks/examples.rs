@@ -29,55 +29,6 @@ fn changed_shop_containers(
 }
 
 #[test]
-fn the_shop_example_can_be_used_changed_scaled_and_removed() {
-    let mut shop = Stack::example("shop");
-    shop.set("SHOP_PORT", SHOP_PORT);
-    shop.up().stderr_contains(&["Plan for shop (new project):", "+ service web: created"]);
-    let url = format!("http://127.0.0.1:{SHOP_PORT}");
-    assert!(http_get(&[&url]).contains("<h1>Shop</h1>"));
-    let items = format!("{url}/cgi-bin/items");
-    let page = http_get(&["--post-data", "lamp", &items]);
-    assert!(page.contains("We have") && page.contains("lamp"), "{page}");
-
-    // A changed variable replaces only the container that uses it.
-    let before = shop.running();
-    shop.set("SHOP_GREETING", "Fresh today");
-    shop.up().stderr_contains(&[
-        "~ service app: replaced",
-        "environment.GREETING  \"We have\" -> \"Fresh today\"",
-        "(3 services unchanged)",
-    ]);
-    assert_eq!(changed_shop_containers(&shop, &before), ["shop-app-1"]);
-    let page = http_get(&[&items]);
-    assert!(page.contains("Fresh today") && page.contains("lamp"), "{page}");
-
-    // A changed config file replaces the web server.
-    let before = shop.running();
-    shop.edit("compose.yaml", "<p>The goods:", "<p>All goods:");
-    shop.up().stderr_contains(&["~ service web: replaced", "its contents changed"]);
-    assert_eq!(changed_shop_containers(&shop, &before), ["shop-web-1"]);
-    assert!(http_get(&[&url]).contains("All goods"));
-
-    let before = shop.running();
-    shop.fizz(&["scale", "app=3"]).expect_success();
-    shop.wait_until("three applications are healthy", |shop| healthy_count(shop, "app") == 3);
-    assert_eq!(changed_shop_containers(&shop, &before), ["shop-app-2", "shop-app-3"]);
-    shop.fizz(&["scale", "app=1"]).expect_success();
-    shop.wait_until("one application is left", |shop| healthy_count(shop, "app") == 1);
-    assert_eq!(changed_shop_containers(&shop, &before), [""; 0]);
-
-    assert!(shop.fizz(&["logs", "web"]).expect_success().stdout.contains("response:200"));
-    let output = shop.fizz(&["exec", "-T", "db", "sh", "-c", "cat /data/items; exit 7"]);
-    assert_eq!((output.code, output.stdout.as_str()), (7, "lamp\n"), "{}", output.stderr);
-
-    let jobs: Vec<_> =
-        shop.ps().into_iter().filter(|container| container["service"] == "migrate").collect();
-    assert_eq!(jobs.len(), 1);
-    assert_values(&jobs[0], &[("/state", "stopped".into()), ("/exit_code", 0.into())]);
-    shop.down();
-}
-
-#[test]
 fn the_telemetry_example_shows_samples_and_isolates_its_networks() {
     let mut telemetry = Stack::example("telemetry");
     telemetry.set("TELEMETRY_PORT", TELEMETRY_PORT);
@@ -151,4 +102,57 @@ fn the_queue_example_processes_tasks_and_scales_down() {
         "{containers:#?}"
     );
     queue.down();
+}
+
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn the_shop_example_can_be_used_changed_scaled_and_removed() {
+        let mut shop = Stack::example("shop");
+        shop.set("SHOP_PORT", SHOP_PORT);
+        shop.up().stderr_contains(&["Plan for shop (new project):", "+ service web: created"]);
+        let url = format!("http://127.0.0.1:{SHOP_PORT}");
+        assert!(http_get(&[&url]).contains("<h1>Shop</h1>"));
+        let items = format!("{url}/cgi-bin/items");
+        let page = http_get(&["--post-data", "lamp", &items]);
+        assert!(page.contains("We have") && page.contains("lamp"), "{page}");
+
+        // A changed variable replaces only the container that uses it.
+        let before = shop.running();
+        shop.set("SHOP_GREETING", "Fresh today");
+        shop.up().stderr_contains(&[
+            "~ service app: replaced",
+            "environment.GREETING  \"We have\" -> \"Fresh today\"",
+            "(3 services unchanged)",
+        ]);
+        assert_eq!(changed_shop_containers(&shop, &before), ["shop-app-1"]);
+        let page = http_get(&[&items]);
+        assert!(page.contains("Fresh today") && page.contains("lamp"), "{page}");
+
+        // A changed config file replaces the web server.
+        let before = shop.running();
+        shop.edit("compose.yaml", "<p>The goods:", "<p>All goods:");
+        shop.up().stderr_contains(&["~ service web: replaced", "its contents changed"]);
+        assert_eq!(changed_shop_containers(&shop, &before), ["shop-web-1"]);
+        assert!(http_get(&[&url]).contains("All goods"));
+
+        let before = shop.running();
+        shop.fizz(&["scale", "app=3"]).expect_success();
+        shop.wait_until("three applications are healthy", |shop| healthy_count(shop, "app") == 3);
+        assert_eq!(changed_shop_containers(&shop, &before), ["shop-app-2", "shop-app-3"]);
+        shop.fizz(&["scale", "app=1"]).expect_success();
+        shop.wait_until("one application is left", |shop| healthy_count(shop, "app") == 1);
+        assert_eq!(changed_shop_containers(&shop, &before), [""; 0]);
+
+        assert!(shop.fizz(&["logs", "web"]).expect_success().stdout.contains("response:200"));
+        let output = shop.fizz(&["exec", "-T", "db", "sh", "-c", "cat /data/items; exit 7"]);
+        assert_eq!((output.code, output.stdout.as_str()), (7, "lamp\n"), "{}", output.stderr);
+
+        let jobs: Vec<_> =
+            shop.ps().into_iter().filter(|container| container["service"] == "migrate").collect();
+        assert_eq!(jobs.len(), 1);
+        assert_values(&jobs[0], &[("/state", "stopped".into()), ("/exit_code", 0.into())]);
+        shop.down();
+    }
 }

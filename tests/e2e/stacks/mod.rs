@@ -9,6 +9,7 @@ mod commands;
 mod examples;
 mod failures;
 mod init;
+mod jobs;
 mod network_attachment;
 mod secrets;
 mod service_actions;

@@ -65,18 +65,6 @@ fn a_dry_run_changes_nothing_and_a_paused_service_can_be_resumed_or_restarted() 
 }
 
 #[test]
-fn run_with_rm_returns_when_its_container_is_gone() {
-    let stack = Stack::new("reused", FILE);
-    for _ in 0..2 {
-        let run = stack.fizz(&["run", "--rm", "--name", "reused-job", "db", "true"]);
-        let stderr = run.expect_success().stderr;
-        assert!(!stderr.contains("may not be removed"), "{stderr}");
-        assert_eq!(states(&stack), "");
-    }
-    stack.down();
-}
-
-#[test]
 fn run_takes_capabilities_and_files_of_variables_and_attach_returns_the_status() {
     let stack = Stack::new("attached", FILE);
     stack.write("vars", "A='from file'\nB=1\n");
@@ -107,4 +95,20 @@ fn run_takes_capabilities_and_files_of_variables_and_attach_returns_the_status()
     engine().docker(&["exec", "-d", "attached-web-1", "touch", "/end"]);
     assert_eq!((&first, child.wait().unwrap().code()), (b"tick", Some(7)));
     stack.down();
+}
+
+mod smoke {
+    use super::*;
+
+    #[test]
+    fn run_with_rm_returns_when_its_container_is_gone() {
+        let stack = Stack::new("reused", FILE);
+        for _ in 0..2 {
+            let run = stack.fizz(&["run", "--rm", "--name", "reused-job", "db", "true"]);
+            let stderr = run.expect_success().stderr;
+            assert!(!stderr.contains("may not be removed"), "{stderr}");
+            assert_eq!(states(&stack), "");
+        }
+        stack.down();
+    }
 }

@@ -1,0 +1,86 @@
+//! The files that travel with a deployment, and the paths that are data.
+
+use std::fs;
+
+use crate::delivery::{
+    assert_contains,
+    project::Project,
+    repository::{IDLE, Repository, web},
+};
+
+#[test]
+fn tracked_mounts_travel_with_and_without_ro() {
+    let shop = Project::new("mounted");
+    shop.repository.write("site/pages/index", "one");
+    shop.repository.write("web.conf", "on");
+    shop.repository.commit_compose(&web("volumes: ['./site:/site:ro', './web.conf:/web.conf']"));
+    assert_contains(&shop.add(&[]), "Git tracks `web.conf`");
+    let content = || shop.exec("web", "echo $(cat /site/pages/* /web.conf)");
+    assert_eq!(content(), "oneon");
+    assert_contains(&shop.exec("web", "(echo off >/web.conf) 2>&1 || true"), "Read-only");
+
+    shop.repository.git(&["mv", "site/pages/index", "site/pages/home"]);
+    shop.repository.write("web.conf", "off");
+    shop.repository.commit("Change only mounted files");
+    shop.sync();
+    assert_eq!(content(), "oneoff");
+    assert_eq!(shop.exec("web", "ls /site/pages"), "home");
+}
+
+#[test]
+fn other_relative_paths_are_data_in_a_stable_folder() {
+    let shop = Project::new("stable");
+    let commit_word = |word: &str| {
+        let keys = "volumes: ['./data:/data', './uploads:/uploads']";
+        shop.repository.commit_compose(&web(&format!("{keys}, environment: {{WORD: {word}}}")));
+    };
+    shop.repository.write("uploads/.gitkeep", "");
+    commit_word("one");
+    shop.add(&["--trusted"]);
+    shop.exec("web", "echo row >/data/rows; echo photo >/uploads/photo");
+    commit_word("two");
+    shop.sync();
+    assert_eq!(shop.exec("web", "echo $WORD $(cat /data/* /uploads/*)"), "two row photo");
+    assert_eq!(shop.lab.shell("a", "cd /srv/fizz/stable; cat data/* uploads/*"), "row\nphoto");
+}
+
+#[test]
+fn a_running_project_keeps_its_data_folder_when_git_is_attached() {
+    let shop = Project::new("attached");
+    let compose =
+        |word: &str| web(&format!("volumes: ['./data:/data'], environment: {{WORD: {word}}}"));
+    let folder = shop.lab.folder.join("attached");
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("compose.yaml"), format!("{IDLE}{}", compose("one"))).unwrap();
+    shop.lab.shell("a", "cd attached; fizz up --wait");
+    shop.exec("web", "echo row >/data/rows");
+    let containers = shop.containers();
+
+    shop.repository.commit_compose(&compose("one"));
+    shop.add(&["--trusted"]);
+    assert_eq!(shop.containers(), containers);
+    shop.repository.commit_compose(&compose("two"));
+    shop.sync();
+    shop.exec("web", "echo $WORD >>/data/rows");
+    assert_eq!(fs::read_to_string(folder.join("data/rows")).unwrap(), "row\ntwo\n");
+}
+
+#[test]
+fn a_submodule_is_exported_at_its_pinned_commit() {
+    let shop = Project::new("nested");
+    let theme = Repository::new(&shop.lab, "nested-theme");
+    theme.write("style", "one");
+    theme.commit("Add a style");
+    let local = ["-c", "protocol.file.allow=always", "submodule"];
+    shop.repository.git(&[&local[..], &["add", "../nested-theme.git", "theme"]].concat());
+    theme.write("style", "two");
+    theme.commit("Change the style");
+    shop.repository.commit_compose(&web("volumes: ['./theme:/theme:ro']"));
+    shop.add(&[]);
+    assert_eq!(shop.exec("web", "echo $(ls -A /theme) $(cat /theme/style)"), "style one");
+
+    shop.repository.git(&[&local[..], &["update", "--remote"]].concat());
+    shop.repository.commit("Update the theme");
+    shop.sync();
+    assert_eq!(shop.exec("web", "cat /theme/style"), "two");
+}

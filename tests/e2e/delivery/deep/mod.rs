@@ -1,0 +1,15 @@
+//! The suite `deep-delivery`, together with the modules named `deep` in the files beside this folder.
+
+mod builds;
+mod commits;
+mod confinement;
+mod failures;
+mod files;
+mod gitea;
+mod node_faults;
+mod one_off;
+mod registry_access;
+mod rights;
+mod sops;
+mod variables;
+mod webhooks;
