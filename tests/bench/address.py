@@ -19,7 +19,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lab import Lab, report_figure, running_lab, wait_until
+from service_lab import ServiceLab, report_figure, running_lab, wait_until
 
 GOAL_SECONDS = 3.0
 PORT = 8080
@@ -76,17 +76,17 @@ def watch(pids: dict[str, int], client_pid: int, address: str, is_cut: threading
     return max(later - earlier for earlier, later in zip(answers, answers[1:])), overlap
 
 
-def start_keepalived(lab: Lab, node: str) -> None:
+def start_keepalived(lab: ServiceLab, node: str) -> None:
     """The lab ends it with its node, whose /run is empty after a boot."""
-    lab.on(node, "sh", "-c", f"keepalived --vrrp --use-file {lab.dir}/keepalived.conf </dev/null >/dev/null 2>&1")
+    lab.output(node, "sh", "-c", f"keepalived --vrrp --use-file {lab.dir}/keepalived.conf </dev/null >/dev/null 2>&1")
 
 
-def cut_power(lab: Lab, nodes: list[str], client: str, addresses: dict[str, str]) -> dict[str, tuple[float, float]]:
+def cut_power(lab: ServiceLab, nodes: list[str], client: str, addresses: dict[str, str]) -> dict[str, tuple[float, float]]:
     pids = {node: lab.machine(node)["pid"] for node in nodes}
     wait_until("keepalived has one holder", lambda: len(holders(pids, addresses["keepalived"])) == 1)
     wait_until("all nodes are candidates", lambda: len(lab.json("address", "ls")[0]["candidates"]) == len(nodes))
     [victim] = holders(pids, addresses["keepalived"])
-    lab.fizz("address", "move", addresses["Fizz"], victim)
+    lab.must("address", "move", addresses["Fizz"], victim)
     is_cut = threading.Event()
     client_pid = lab.machine(client)["pid"]
     with ThreadPoolExecutor(len(addresses)) as pool:
@@ -94,11 +94,11 @@ def cut_power(lab: Lab, nodes: list[str], client: str, addresses: dict[str, str]
         # The failure must not have a fixed place in the period of the probes or the advertisements.
         time.sleep(2 + random.random())
         try:
-            lab.lab("kill", victim)
+            lab.command("kill", victim)
         finally:
             is_cut.set()
         results = {name: run.result() for name, run in runs.items()}
-    lab.lab("start", victim)
+    lab.command("start", victim)
     start_keepalived(lab, victim)
     wait_until("the replicas are healthy", lambda: lab.attempt("status").returncode == 0)
     return results
@@ -112,11 +112,11 @@ def main() -> None:
     args = parser.parse_args()
     with running_lab("bench-address", args.nodes + 1, args.fizz) as lab:
         *nodes, client = sorted(lab.names)
-        lab.on(client, args.fizz.resolve(), "leave")
+        lab.output(client, args.fizz.resolve(), "leave")
         subnet = lab.machine("a")["address"].rsplit(".", 1)[0]
         addresses = {"Fizz": f"{subnet}.200", "keepalived": f"{subnet}.201"}
         lab.deploy({"ports": [f"{PORT}:80"], "stop_signal": "SIGKILL", "deploy": {"mode": "global"}})
-        lab.fizz("address", "add", addresses["Fizz"])
+        lab.must("address", "add", addresses["Fizz"])
         (lab.dir / "keepalived.conf").write_text(KEEPALIVED.format(address=addresses["keepalived"]))
         for node in nodes:
             start_keepalived(lab, node)

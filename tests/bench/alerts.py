@@ -31,8 +31,8 @@ from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Lab, idle_service, report_figure, running_lab, wait_until
 from receiver import CHANNEL, Message, Receiver
+from service_lab import ServiceLab, idle_service, report_figure, running_lab, wait_until
 
 NODES = 3
 SENDER_SECONDS_MAX = 45
@@ -78,9 +78,9 @@ def main() -> None:
     sys.exit(0 if all(results) else "a goal was missed")
 
 
-def up(lab: Lab, project: str, services: dict, **sections: dict) -> None:
+def up(lab: ServiceLab, project: str, services: dict, **sections: dict) -> None:
     file = lab.compose_file(project, services, **sections)
-    lab.fizz("-p", project, "up", "-f", file, "--wait", "--wait-timeout", COMMAND_TIMEOUT)
+    lab.must("-p", project, "up", "-f", file, "--wait", "--wait-timeout", COMMAND_TIMEOUT)
 
 
 def shell(script: str) -> list[str]:
@@ -103,14 +103,14 @@ def wait_for(seconds: float, is_reached: Callable[[], bool]) -> None:
         time.sleep(0.5)
 
 
-def sender(lab: Lab, receiver: Receiver, _options: argparse.Namespace) -> list[bool]:
+def sender(lab: ServiceLab, receiver: Receiver, _options: argparse.Namespace) -> list[bool]:
     node = max(lab.json("nodes"), key=priority)["name"]
     spread = idle_service({"deploy": {"replicas": NODES}})
     up(lab, "shop", {"web": spread, "db": idle_service(pinned_to(node))})
-    if len(lab.on(node, "docker", "ps", "--quiet", "--filter", "ancestor=busy:1").split()) < 2:
+    if len(lab.output(node, "docker", "ps", "--quiet", "--filter", "ancestor=busy:1").split()) < 2:
         raise RuntimeError(f"node {node} does not run both services")
     killed = time.time()
-    lab.lab("kill", node)
+    lab.command("kill", node)
     wait_for(MESSAGE_TIMEOUT, lambda: bool(receiver.messages()))
     time.sleep(QUIET_SECONDS)
     firing = [message for message in receiver.messages() if message.firing]
@@ -128,7 +128,7 @@ def priority(node: dict) -> bytes:
     return hashlib.sha256(bytes.fromhex(node["id"]) + CHANNEL.encode()).digest()
 
 
-def flapping(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
+def flapping(lab: ServiceLab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
     first_failure = int(time.time()) + 30
 
     def crashes(seconds: int) -> dict:
@@ -169,7 +169,7 @@ def flapping(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[
     ]
 
 
-def deploy_broken(lab: Lab, project: str, services: dict, **sections: dict) -> None:
+def deploy_broken(lab: ServiceLab, project: str, services: dict, **sections: dict) -> None:
     """Deploys services that may fail. It is an error only if the cluster does not accept them."""
     file = lab.compose_file(project, services, **sections)
     done = lab.attempt("-p", project, "up", "-f", file, "--wait", "--wait-timeout", 3)
@@ -193,7 +193,7 @@ class Fault:
 class ProjectFaults:
     """Each public method injects a fault into a new project."""
 
-    def __init__(self, lab: Lab, project: str, seed: int) -> None:
+    def __init__(self, lab: ServiceLab, project: str, seed: int) -> None:
         choices = random.Random(f"{seed} {project}")
         self.lab, self.project = lab, project
         self.node, self.delay, self.status = choices.choice(lab.names), choices.randint(1, 15), choices.randint(1, 125)
@@ -252,8 +252,8 @@ class ProjectFaults:
 
     def deleted_volume(self) -> Fault:
         self._deploy_volume({})
-        self.lab.fizz("-p", self.project, "stop")
-        docker = partial(self.lab.on, self.node, "docker")
+        self.lab.must("-p", self.project, "stop")
+        docker = partial(self.lab.output, self.node, "docker")
         docker("rm", *docker("ps", "--all", "--quiet", "--filter", f"volume={self.volume}").split())
         docker("volume", "rm", self.volume)
         self.lab.attempt("-p", self.project, "up", "-f", self.lab.dir / f"{self.project}.yaml", "-d")
@@ -268,7 +268,7 @@ class ProjectFaults:
         return Fault("failing backup", f"volume:{self.volume}", ("backup_failed",))
 
 
-def faults(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
+def faults(lab: ServiceLab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
     choices = random.Random(options.seed)
     kinds = [method for name, method in vars(ProjectFaults).items() if not name.startswith("_")]
     count = options.faults - NODES
@@ -288,7 +288,7 @@ def faults(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[bo
     return [report_figure(figure, f"{options.faults} of {options.faults}", unnamed == 0)]
 
 
-def await_messages(lab: Lab, receiver: Receiver, injected: list[Fault]) -> int:
+def await_messages(lab: ServiceLab, receiver: Receiver, injected: list[Fault]) -> int:
     """Waits until messages have named these faults. Prints those that no message names, and returns their number."""
 
     def unnamed() -> list[Fault]:
@@ -305,23 +305,23 @@ def await_messages(lab: Lab, receiver: Receiver, injected: list[Fault]) -> int:
     return len(missed)
 
 
-def fill_disk(lab: Lab, node: str) -> Fault:
+def fill_disk(lab: ServiceLab, node: str) -> Fault:
     """Fills the node's `/run`, which is a small file system in memory that no other node shares."""
-    if int(lab.on(node, "stat", "--format", "%d", "/run")) == Path("/run").stat().st_dev:
+    if int(lab.output(node, "stat", "--format", "%d", "/run")) == Path("/run").stat().st_dev:
         raise RuntimeError(f"node {node} shares /run with this machine")
-    lab.on(node, "mount", "-o", "remount,size=64m", "/run")
-    free = int(lab.on(node, "df", "--block-size=1", "--output=avail", "/run").split()[1])
-    lab.on(node, "fallocate", "--length", free, "/run/ballast")
+    lab.output(node, "mount", "-o", "remount,size=64m", "/run")
+    free = int(lab.output(node, "df", "--block-size=1", "--output=avail", "/run").split()[1])
+    lab.output(node, "fallocate", "--length", free, "/run/ballast")
     return Fault("full disk", f"node:{node}", ("disk_full",))
 
 
-def stop_runtime(lab: Lab, node: str) -> Fault:
-    lab.on(node, "sh", "-c", 'kill -KILL "$(cat /run/docker.pid)"')
+def stop_runtime(lab: ServiceLab, node: str) -> Fault:
+    lab.output(node, "sh", "-c", 'kill -KILL "$(cat /run/docker.pid)"')
     return Fault("stopped runtime", f"node:{node}", ("runtime_down",))
 
 
-def kill_node(lab: Lab, node: str) -> Fault:
-    lab.lab("kill", node)
+def kill_node(lab: ServiceLab, node: str) -> Fault:
+    lab.command("kill", node)
     return Fault("dead node", f"node:{node}", ("node_down",))
 
 
@@ -332,7 +332,7 @@ def replicas(count: int, order: str = "stop-first") -> dict:
 class Operations:
     """Projects, and ordinary operations on them. Each operation returns when it is complete."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: ServiceLab) -> None:
         self.lab = lab
         self.versions: Counter[str] = Counter()
         slow_check = check("test -e /tmp/ready", "1m") | {"start_period": "2m", "start_interval": "2s"}
@@ -375,42 +375,42 @@ class Operations:
         sections: dict[str, dict] = {"volumes": {"data": {}}} if project == "volume" else {}
         up(self.lab, project, services, **sections)
         if project == "canary" and 1 < self.versions[project]:
-            self.lab.fizz("-p", project, "rollout", "promote", "app")
-            self.lab.fizz("-p", project, "watch")
+            self.lab.must("-p", project, "rollout", "promote", "app")
+            self.lab.must("-p", project, "watch")
 
     def scale(self, count: int) -> None:
-        self.lab.fizz("-p", "scaled", "scale", f"app={count}")
+        self.lab.must("-p", "scaled", "scale", f"app={count}")
 
     def restart(self) -> None:
-        self.lab.fizz("-p", "restarted", "restart")
+        self.lab.must("-p", "restarted", "restart")
 
     def stop_and_start(self) -> None:
-        self.lab.fizz("-p", "stopped", "stop")
+        self.lab.must("-p", "stopped", "stop")
         # A stopped service must not cause an alert, however long it is stopped.
         time.sleep(35)
-        self.lab.fizz("-p", "stopped", "start")
+        self.lab.must("-p", "stopped", "start")
 
     def drain(self) -> None:
         """Drains the node that has the volume, which moves to the next node."""
         names = self.lab.names
         node = next(it["node_name"] for it in self.lab.json("volume", "ls") if it["name"] == "volume_data")
-        self.lab.fizz("cordon", node)
-        self.lab.fizz("volume", "mv", "volume_data", names[(names.index(node) + 1) % len(names)])
-        self.lab.fizz("drain", "--timeout", COMMAND_TIMEOUT, node)
-        self.lab.fizz("uncordon", node)
+        self.lab.must("cordon", node)
+        self.lab.must("volume", "mv", "volume_data", names[(names.index(node) + 1) % len(names)])
+        self.lab.must("drain", "--timeout", COMMAND_TIMEOUT, node)
+        self.lab.must("uncordon", node)
 
     def upgrade(self, number: int) -> None:
         # Bytes at the end of a binary change its hash, but not its behaviour.
-        binary = Path(shutil.copy(self.lab.daemon, self.lab.dir / "upgrade"))
+        binary = Path(shutil.copy(self.lab.fizz, self.lab.dir / "upgrade"))
         with binary.open("a") as file:
             file.write(f"upgrade {number}")
-        self.lab.fizz("cluster", "upgrade", "--file", binary)
+        self.lab.must("cluster", "upgrade", "--file", binary)
         wait_until("the upgrade ends", lambda: self.lab.upgrade_status()["state"] in ("done", "failed"))
         if (status := self.lab.upgrade_status())["state"] != "done":
             raise RuntimeError(f"the upgrade failed: {status}")
 
 
-def ordinary(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
+def ordinary(lab: ServiceLab, receiver: Receiver, options: argparse.Namespace) -> list[bool]:
     def perform(name: str, operation: Callable[[], None]) -> None:
         started = time.monotonic()
         operation()
@@ -425,7 +425,7 @@ def ordinary(lab: Lab, receiver: Receiver, options: argparse.Namespace) -> list[
             group = next(rounds)
             remaining -= len(list(pool.map(perform, list(group)[:remaining], group.values())))
     time.sleep(QUIET_SECONDS)
-    lines = lab.fizz("events", "--all", "--since", "24h", "--until", "0s").splitlines()
+    lines = lab.must("events", "--all", "--since", "24h", "--until", "0s").splitlines()
     if not any("deployment.changed" in line for line in lines):
         raise RuntimeError("`fizz events` does not have the deployments")
     firing = [line for line in lines if "alert.state" in line and "firing" in line]

@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from lab import Lab
+from service_lab import ServiceLab
 
 MB = 1_000_000
 FILES, LARGE_BYTES, CHANGED_BYTES, PAGE_BYTES = 200, 200 * MB, 4 * MB, 8000
@@ -40,7 +40,7 @@ CHANGES: dict[str, Callable[[Path], None]] = {
 }
 
 
-def measure(lab: Lab) -> None:
+def measure(lab: ServiceLab) -> None:
     data, repository, password = lab.dir / "data", lab.dir / "repository", lab.dir / "password"
     data.mkdir()
     password.write_text("bench")
@@ -51,7 +51,7 @@ def measure(lab: Lab) -> None:
     lab.deploy({"volumes": [f"{data}:/data"]})
 
     def back_up() -> int:
-        lab.fizz("volume", "backup", data, "--repo", repository, "--password-file", password)
+        lab.must("volume", "backup", data, "--repo", repository, "--password-file", password)
         return sum(path.stat().st_size for path in repository.rglob("*") if path.is_file())
 
     size = back_up()
@@ -65,7 +65,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("fizz", type=Path)
     args = parser.parse_args()
-    lab = Lab("bench-backup-size", 1, args.fizz, args.fizz)
+    lab = ServiceLab("bench-backup-size", 1, args.fizz, args.fizz)
     try:
         lab.up()
         measure(lab)

@@ -25,7 +25,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from handshakes import Handshakes
-from lab import Lab
+from service_lab import ServiceLab
 
 NODES = 5
 SPREAD_MAX_SECONDS = 1.0
@@ -35,17 +35,17 @@ PEBBLE_SCRIPT = Path(__file__).resolve().parents[2] / "examples/site/pebble.sh"
 class Pebble:
     """An ACME authority on the last node of a lab, at which the cluster has an account. It ends with the lab."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: ServiceLab) -> None:
         self.lab, self.node, self.address = lab, lab.names[-1], lab.addresses()[-1]
         directory = lab.dir / "pebble"
         self.log, self.root = directory / "pebble.log", directory / "root.pem"
-        lab.on(self.node, PEBBLE_SCRIPT, directory, self.address)
+        lab.output(self.node, PEBBLE_SCRIPT, directory, self.address)
         url = f"https://{self.address}:14000/dir"
-        lab.fizz("cert", "account", "--email", "ops@example.com", "--directory", url, "--root", directory / "server.pem")
+        lab.must("cert", "account", "--email", "ops@example.com", "--directory", url, "--root", directory / "server.pem")
 
     def resolve(self, host: str, address: str) -> None:
         record = json.dumps({"host": f"{host}.", "addresses": [address]})
-        self.lab.on(self.node, "curl", "-fsS", "--noproxy", "*", "-d", record, f"http://{self.address}:8055/add-a")
+        self.lab.output(self.node, "curl", "-fsS", "--noproxy", "*", "-d", record, f"http://{self.address}:8055/add-a")
 
     def orders(self) -> int:
         return self.log.read_text().count("Added order")
@@ -70,9 +70,9 @@ def main() -> None:
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("run it as root: it boots machines")
-    lab = Lab(options.name, NODES, options.program, options.program)
+    lab = ServiceLab(options.name, NODES, options.program, options.program)
     try:
-        lab.boot("none")
+        lab.boot_cluster("none")
         pebble = Pebble(lab)
         runs = measure(lab, pebble, options.runs)
         time.sleep(options.linger)
@@ -81,7 +81,7 @@ def main() -> None:
         lab.down()
 
 
-def measure(lab: Lab, pebble: Pebble, count: int) -> list[Run]:
+def measure(lab: ServiceLab, pebble: Pebble, count: int) -> list[Run]:
     addresses = lab.addresses()
     handshakes = Handshakes(lab, pebble.log, pebble.root, addresses)
     runs: list[Run] = []
@@ -98,11 +98,11 @@ def measure(lab: Lab, pebble: Pebble, count: int) -> list[Run]:
     return runs
 
 
-def deploy(lab: Lab, node: str, project: str, host: str) -> None:
+def deploy(lab: ServiceLab, node: str, project: str, host: str) -> None:
     service = {"image": "web", "scale": 0, "expose": ["80"], "x-fizz": {"http": [host]}}
     file = lab.dir / "compose.yaml"
     file.write_text(json.dumps({"services": {"web": service}}))
-    lab.on(node, lab.cli, "-p", project, "up", "-f", file, "-d")
+    lab.output(node, lab.cli, "-p", project, "up", "-f", file, "-d")
 
 
 def report(runs: list[Run], late_orders: int) -> None:

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from lab import PROJECT, Lab, idle_service, report_figure, run, running_lab, wait_until
+from service_lab import PROJECT, ServiceLab, idle_service, report_figure, run, running_lab, wait_until
 
 WEBHOOK_GOAL_SECONDS = 5.0
 POLL_GOAL_SECONDS = 65.0
@@ -24,7 +24,7 @@ SERVER = Path(__file__).resolve().parents[1] / "e2e/cluster/delivery/server.py"
 URL = "http://127.0.0.1:8000/shop.git"
 
 
-def push(lab: Lab) -> str:
+def push(lab: ServiceLab) -> str:
     """Commits a change of the service, and returns the id of the commit."""
     route = {"http": [{"host": HOST, "port": 80, "tls": "off"}]}
     service = idle_service({"environment": {"PUSHED": str(time.time())}, "x-fizz": route}, "httpd -p 80")
@@ -35,7 +35,7 @@ def push(lab: Lab) -> str:
     return run([*git, "rev-parse", "HEAD"]).strip()
 
 
-def seconds_to_rollout(lab: Lab, announce: Callable[[], object]) -> float:
+def seconds_to_rollout(lab: ServiceLab, announce: Callable[[], object]) -> float:
     """The nodes have this machine's clock, so the history says when the rollout started."""
     commit = push(lab)
     pushed = time.time()
@@ -45,17 +45,17 @@ def seconds_to_rollout(lab: Lab, announce: Callable[[], object]) -> float:
     return newest["at_ms"] / 1000 - pushed
 
 
-def runs(lab: Lab, commit: str) -> bool:
+def runs(lab: ServiceLab, commit: str) -> bool:
     source = lab.json("git", "ls")[0]
     return source["state"] == "current" and source["running"]["id"] == commit
 
 
-def send_webhook(lab: Lab, webhook: dict, address: str) -> None:
+def send_webhook(lab: ServiceLab, webhook: dict, address: str) -> None:
     curl = ["curl", "-sS", "--fail", "--noproxy", "*", "--resolve", f"{HOST}:80:{address}", "--data", "{}"]
-    lab.on("a", *curl, "--header", f"X-Gitlab-Token: {webhook['secret']}", webhook["urls"][0])
+    lab.output("a", *curl, "--header", f"X-Gitlab-Token: {webhook['secret']}", webhook["urls"][0])
 
 
-def wait_for_poll(lab: Lab) -> None:
+def wait_for_poll(lab: ServiceLab) -> None:
     def polls() -> int:
         return (lab.dir / "requests.log").read_text().count("/info/refs")
 
@@ -78,9 +78,9 @@ def main() -> None:
         run(["git", "init", lab.dir / "shop.git"])
         push(lab)
         for node in lab.names:
-            lab.on(node, "sh", "-c", f"setsid -f python3 {SERVER} {lab.dir} </dev/null >/dev/null 2>&1")
+            lab.output(node, "sh", "-c", f"setsid -f python3 {SERVER} {lab.dir} </dev/null >/dev/null 2>&1")
         wait_until("the project runs", lambda: lab.attempt("-p", PROJECT, "git", "add", URL).returncode == 0)
-        webhook = json.loads(lab.fizz("git", "webhook", PROJECT, "-o", "json"))
+        webhook = json.loads(lab.must("git", "webhook", PROJECT, "-o", "json"))
         addresses = lab.addresses()
         hooked, polled = [], []
         for number in range(args.rounds):

@@ -12,7 +12,7 @@ import statistics
 import time
 from pathlib import Path
 
-from lab import Lab, report_figure, running_lab, wait_until
+from service_lab import ServiceLab, report_figure, running_lab, wait_until
 
 GOAL_SECONDS = 10.0
 NODES = 3
@@ -28,18 +28,18 @@ zone bench.test {
 """
 
 
-def addresses(lab: Lab, server: str) -> list[str]:
-    return lab.on(server, "sh", "-c", f"dig +short +tries=1 @127.0.0.1 {HOST} || true").split()
+def addresses(lab: ServiceLab, server: str) -> list[str]:
+    return lab.output(server, "sh", "-c", f"dig +short +tries=1 @127.0.0.1 {HOST} || true").split()
 
 
-def cut_power(lab: Lab, server: str, victim: str) -> float:
+def cut_power(lab: ServiceLab, server: str, victim: str) -> float:
     address = lab.machine(victim)["address"]
     wait_until("the records name all nodes", lambda: len(addresses(lab, server)) == NODES)
     began = time.monotonic()
-    lab.lab("kill", victim)
+    lab.command("kill", victim)
     wait_until("the node has left the records", lambda: address not in addresses(lab, server))
     seconds = time.monotonic() - began
-    lab.lab("start", victim)
+    lab.command("start", victim)
     return seconds
 
 
@@ -50,11 +50,11 @@ def main() -> None:
     args = parser.parse_args()
     with running_lab("bench-dns", NODES + 1, args.fizz) as lab:
         *nodes, server = sorted(lab.names)
-        lab.on(server, args.fizz.resolve(), "leave")
+        lab.output(server, args.fizz.resolve(), "leave")
         (lab.dir / "named.conf").write_text(CONFIG)
         (lab.dir / "zone").write_text(ZONE)
         named = "setsid -f named -g -n 1 -c named.conf </dev/null >named.log 2>&1"
-        lab.on(server, "sh", "-c", f"cd {lab.dir} && tsig-keygen fizz >key && {named}")
+        lab.output(server, "sh", "-c", f"cd {lab.dir} && tsig-keygen fizz >key && {named}")
         route = {"http": [{"host": HOST, "tls": "off"}]}
         lab.deploy({"deploy": {"mode": "global"}, "expose": [80], "stop_signal": "SIGKILL", "x-fizz": route})
         add = ("dns", "provider", "add", "bench.test", lab.dir / "key", "--type", "rfc2136", "--private", "--server")

@@ -5,21 +5,19 @@ Listing hundreds of containers again and again would take CPU time from what is 
 
 import http.client
 import json
+import sys
 import threading
 import time
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from real import UnixHttp
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from unix_http import UnixHttp
 
 # Only containers with this label are followed. Its value is the version of their service.
 VERSION_LABEL = "bench.version"
 REPAIR_SECONDS = 20
-
-
-def engine_socket(lab: str, node: str) -> Path:
-    return Path("/run/fizz-lab") / lab / node / "runtime.sock"
 
 
 def get_json(socket: Path, path: str) -> Any:

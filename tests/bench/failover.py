@@ -14,35 +14,35 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from lab import PROJECT, Lab, report_figure, running_lab, wait_until
+from service_lab import PROJECT, ServiceLab, report_figure, running_lab, wait_until
 
 GOAL_SECONDS = 5.5
 CHECK = {"test": ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1/"], "interval": "1s"}
 STEPS = [("node.state", it) for it in ("suspicious", "dead")] + [("container.state", it) for it in ("running", "healthy")]
 
 
-def seconds_until_steps(lab: Lab, killed: float) -> list[float]:
+def seconds_until_steps(lab: ServiceLab, killed: float) -> list[float]:
     """The seconds from the failure until each of the steps that have happened."""
-    lines = lab.fizz("-p", PROJECT, "events", "--since", "1m", "--until", "0s", "--json").splitlines()
+    lines = lab.must("-p", PROJECT, "events", "--since", "1m", "--until", "0s", "--json").splitlines()
     events = [event for event in map(json.loads, lines) if killed < event["at_ms"] / 1000]
     times = [[it["at_ms"] / 1000 for it in events if (it["kind"], it.get("state")) == step] for step in STEPS]
     return [min(step) - killed for step in times if step]
 
 
-def fail_over(lab: Lab) -> list[float]:
+def fail_over(lab: ServiceLab) -> list[float]:
     lab.deploy({"healthcheck": CHECK, "stop_signal": "SIGKILL", "deploy": {"replicas": 3}})
     victim = random.choice([it["node_name"] for it in lab.json("-p", PROJECT, "ps") if it["node_name"] != "a"])
     # The failure must not have a fixed place in the period of the probes.
     time.sleep(2 + random.random())
     killed = time.time()
-    lab.lab("kill", victim)
+    lab.command("kill", victim)
     # Asking earlier would take CPU time from the failover.
     time.sleep(8)
     wait_until("the replacement is healthy", lambda: len(seconds_until_steps(lab, killed)) == len(STEPS))
     steps = seconds_until_steps(lab, killed)
-    lab.lab("start", victim)
+    lab.command("start", victim)
     wait_until("the node is back", lambda: all(node["state"] == "alive" for node in lab.json("nodes")))
-    lab.fizz("-p", PROJECT, "down")
+    lab.must("-p", PROJECT, "down")
     return steps
 
 

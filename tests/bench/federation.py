@@ -23,7 +23,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Lab, get, idle_service, report_figure, run, running_lab
+from service_lab import ServiceLab, get, idle_service, report_figure, run, running_lab
 
 CLIENTS = 16
 CONNECTIONS = 10_000
@@ -39,7 +39,7 @@ def main() -> None:
     options = parser.parse_args()
     with running_lab("rome", 3, options.program) as rome, running_lab("paris", 3, options.program) as paris:
         connect(rome, paris, "0%")
-        joined = paris.attempt("federation", "join", "rome", stdin=rome.fizz("federation", "invite", "paris"))
+        joined = paris.attempt("federation", "join", "rome", stdin=rome.must("federation", "invite", "paris"))
         if joined.returncode:
             sys.exit(joined.stderr)
         deploy_server(rome, "first")
@@ -48,11 +48,11 @@ def main() -> None:
     sys.exit(not all(results))
 
 
-def connect(rome: Lab, paris: Lab, loss: str) -> None:
-    paris.lab("connect", rome.name, "--nat", "--delay", f"{ROUND_TRIP * 500:.0f}ms", "--rate", 1000, "--loss", loss)
+def connect(rome: ServiceLab, paris: ServiceLab, loss: str) -> None:
+    paris.command("connect", rome.name, "--nat", "--delay", f"{ROUND_TRIP * 500:.0f}ms", "--rate", 1000, "--loss", loss)
 
 
-def deploy_server(rome: Lab, version: str) -> None:
+def deploy_server(rome: ServiceLab, version: str) -> None:
     """The replicas are on nodes a and b, so that node c is only a gateway."""
     web = {
         "image": "busy:1",
@@ -70,24 +70,24 @@ def deploy_server(rome: Lab, version: str) -> None:
         "ports": [f"{IPERF_PORT}:{IPERF_PORT}"],
         "x-fizz": {"placement": {"nodes": ["a"]}, "export": {"to": ["paris"], "ports": [IPERF_PORT]}},
     }
-    rome.fizz("-p", "shop", "up", "-f", rome.compose_file("shop", {"web": web, "iperf": iperf}), "--wait")
+    rome.must("-p", "shop", "up", "-f", rome.compose_file("shop", {"web": web, "iperf": iperf}), "--wait")
 
 
-def deploy_client(paris: Lab) -> None:
+def deploy_client(paris: ServiceLab) -> None:
     mounts = [*HOST_PROGRAMS, f"{Path(__file__).resolve().parent}:/bench:ro"]
     client = idle_service({"volumes": mounts, "x-fizz": {"placement": {"nodes": ["a"]}}})
     imports = {name: {"service": f"shop/{name}", "from": ["rome"]} for name in ("web", "iperf")}
     file = paris.compose_file("app", {"client": client}, **{"x-fizz": {"import": imports}})
-    paris.fizz("-p", "app", "up", "-f", file, "--wait")
+    paris.must("-p", "app", "up", "-f", file, "--wait")
     seconds_until(lambda: source(paris) == "rome")
 
 
-def in_client(paris: Lab, *words: object) -> list[str]:
+def in_client(paris: ServiceLab, *words: object) -> list[str]:
     command = [paris.cli, "--host", paris.machine("a")["host"], "-p", "app", "exec", "-T", "client", *words]
     return [str(word) for word in command]
 
 
-def federation(lab: Lab) -> dict:
+def federation(lab: ServiceLab) -> dict:
     """Asks the API itself, as a command would take longer than what is measured."""
     with socket.socket(socket.AF_UNIX) as api:
         api.connect(f"/run/fizz-lab/{lab.name}/a/fizz.sock")
@@ -95,7 +95,7 @@ def federation(lab: Lab) -> dict:
         return json.loads(api.makefile("rb").read().split(b"\r\n\r\n", 1)[1])
 
 
-def source(paris: Lab) -> str | None:
+def source(paris: ServiceLab) -> str | None:
     return next(it["source"] for it in federation(paris)["imports"] if it["name"] == "app/web")
 
 
@@ -108,7 +108,7 @@ def seconds_until(is_reached: Callable[[], bool]) -> float:
     return time.monotonic() - started
 
 
-def under_load(paris: Lab, connections: int, fault: Callable[[], object]) -> tuple[int, str]:
+def under_load(paris: ServiceLab, connections: int, fault: Callable[[], object]) -> tuple[int, str]:
     """Repeats a fault until the clients have made so many connections. Returns the failures, and a description."""
     command = in_client(paris, "/usr/bin/python3", "/bench/federation.py", "--clients")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as clients:
@@ -129,7 +129,7 @@ def under_load(paris: Lab, connections: int, fault: Callable[[], object]) -> tup
     return failures, f"{text} {counts['reasons'] or ''}".rstrip()
 
 
-def faults(rome: Lab, paris: Lab) -> bool:
+def faults(rome: ServiceLab, paris: ServiceLab) -> bool:
     failures, text = under_load(paris, CONNECTIONS, lambda: deploy_server(rome, str(time.time())))
     results = [report_figure(f"While the service is updated: {text}", "0 of 10,000", not failures)]
     for lab in (rome, paris):
@@ -151,18 +151,18 @@ def faults(rome: Lab, paris: Lab) -> bool:
     return all([*results, report_figure(figure, "2 s plus the round trip", max(delays) <= 2 + ROUND_TRIP)])
 
 
-def reboot(lab: Lab) -> None:
+def reboot(lab: ServiceLab) -> None:
     """Cuts the power of node c for twenty seconds."""
-    lab.lab("kill", "c")
+    lab.command("kill", "c")
     time.sleep(20)
-    lab.lab("start", "c")
+    lab.command("start", "c")
     seconds_until(lambda: len(federation(lab)["neighbours"][0]["gateways"]) == 3)
 
 
-def health_delay(rome: Lab, paris: Lab, verb: str) -> float:
+def health_delay(rome: ServiceLab, paris: ServiceLab, verb: str) -> float:
     """The time from when Rome sees the new health of the service until Paris routes by it."""
     is_up = verb == "start"
-    command = threading.Thread(target=rome.fizz, args=("-p", "shop", verb, "web"))
+    command = threading.Thread(target=rome.must, args=("-p", "shop", verb, "web"))
     command.start()
     seconds_until(lambda: (federation(rome)["exports"][1]["health"] == "healthy") == is_up)
     delay = seconds_until(lambda: (source(paris) == "rome") == is_up)
@@ -170,7 +170,7 @@ def health_delay(rome: Lab, paris: Lab, verb: str) -> float:
     return delay
 
 
-def throughput(rome: Lab, paris: Lab) -> bool:
+def throughput(rome: ServiceLab, paris: ServiceLab) -> bool:
     """One connection from the same container, to the import and to the published port, in turns."""
     results = []
     for direction, options in (("Sending", []), ("Receiving", ["--reverse"])):

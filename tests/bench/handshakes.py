@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import REQUEST_TIMEOUT, Lab
+from service_lab import REQUEST_TIMEOUT, ServiceLab
 
 PAUSE_SECONDS = 0.01
 WATCH_SECONDS_MAX = 60.0
@@ -21,11 +21,9 @@ WATCH_SECONDS_MAX = 60.0
 class Handshakes:
     """The client, on node a. To save processor time, it makes no handshake until Pebble logs a new certificate."""
 
-    def __init__(self, lab: Lab, log: Path, root: Path, addresses: list[str]) -> None:
-        words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve()]
-        self.process = subprocess.Popen(
-            [*map(str, [*words, log, root]), *addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-        )
+    def __init__(self, lab: ServiceLab, log: Path, root: Path, addresses: list[str]) -> None:
+        words = lab.words_on("a", sys.executable, Path(__file__).resolve(), log, root, *addresses)
+        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def watch(self, host: str) -> None:
         """Returns once the client waits for the certificate of this host."""

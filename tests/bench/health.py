@@ -13,7 +13,7 @@ import statistics
 import time
 from pathlib import Path
 
-from lab import Lab, report_figure, running_lab, wait_until
+from service_lab import ServiceLab, report_figure, running_lab, wait_until
 
 CONTAINERS = 60
 INTERVAL_SECONDS = 5
@@ -34,7 +34,7 @@ def percent_of_a_core(seconds: float) -> float:
     return (busy_seconds() - before) / seconds * 100
 
 
-def with_fizz(lab: Lab) -> float:
+def with_fizz(lab: ServiceLab) -> float:
     service = {
         "image": "busy:1",
         "command": SERVER,
@@ -42,20 +42,20 @@ def with_fizz(lab: Lab) -> float:
         "healthcheck": {"test": CHECK, "interval": f"{INTERVAL_SECONDS}s"},
         "deploy": {"replicas": CONTAINERS},
     }
-    lab.fizz("-p", "checked", "up", "-f", lab.compose_file("checked", {"web": service}), "--wait")
+    lab.must("-p", "checked", "up", "-f", lab.compose_file("checked", {"web": service}), "--wait")
     percent = percent_of_a_core(CHECKS * INTERVAL_SECONDS)
     assert [container["state"] for container in lab.json("-p", "checked", "ps")] == ["healthy"] * CONTAINERS
-    lab.fizz("-p", "checked", "down")
+    lab.must("-p", "checked", "down")
     return percent
 
 
-def with_docker(lab: Lab) -> float:
+def with_docker(lab: ServiceLab) -> float:
     options = ["--health-cmd", CHECK, "--health-interval", f"{INTERVAL_SECONDS}s"]
-    ids = [lab.on("a", "docker", "run", "-d", *options, "busy:1", *SERVER).strip() for _ in range(CONTAINERS)]
-    healthy = lambda: lab.on("a", "docker", "ps", "-q", "--filter", "health=healthy").split()
+    ids = [lab.output("a", "docker", "run", "-d", *options, "busy:1", *SERVER).strip() for _ in range(CONTAINERS)]
+    healthy = lambda: lab.output("a", "docker", "ps", "-q", "--filter", "health=healthy").split()
     wait_until("all are healthy", lambda: len(healthy()) == CONTAINERS)
     percent = percent_of_a_core(CHECKS * INTERVAL_SECONDS)
-    lab.on("a", "docker", "rm", "-f", *ids)
+    lab.output("a", "docker", "rm", "-f", *ids)
     return percent
 
 

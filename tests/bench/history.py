@@ -29,7 +29,7 @@ from contextlib import closing
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Lab, idle_service, report_figure, run, running_lab, wait_until
+from service_lab import ServiceLab, idle_service, report_figure, run, running_lab, wait_until
 from usage import anonymous_mb, cpu_seconds
 
 PROJECT = "shop"
@@ -82,9 +82,9 @@ def service_names(count: int, prefix: str = "service") -> list[str]:
     return [f"{prefix}-{number:03}" for number in range(count)]
 
 
-def deploy(lab: Lab, services: list[str]) -> None:
+def deploy(lab: ServiceLab, services: list[str]) -> None:
     file = lab.compose_file(PROJECT, {name: idle_service({"restart": "always"}) for name in services})
-    lab.fizz("-p", PROJECT, "up", "-f", file, "--wait")
+    lab.must("-p", PROJECT, "up", "-f", file, "--wait")
 
 
 def require(is_true: bool, problem: str) -> None:
@@ -123,7 +123,7 @@ def idle_cost(options: argparse.Namespace, binary: Path, has_history: bool) -> t
         percent = 100 * (cpu_seconds(process) - before) / (time.monotonic() - started)
         memory = anonymous_mb(process)
         if has_history:
-            series = json.loads(lab.fizz("-p", PROJECT, "stats", "--since", "1h", "-o", "json"))["series"]
+            series = json.loads(lab.must("-p", PROJECT, "stats", "--since", "1h", "-o", "json"))["series"]
             require(len(series) == options.containers, f"only {len(series)} services were recorded")
         return percent, memory
 
@@ -136,12 +136,12 @@ def queries(options: argparse.Namespace) -> list[bool]:
     with running_lab(f"{options.name}-queries", 1, options.binary) as lab:
         service, node = services[0], lab.json("nodes")[0]
         deploy(lab, [service])
-        lab.lab("kill", "a")
+        lab.command("kill", "a")
         insert(lab, "a", usage_rows(ROLLUP, node, services, range(rolled_up - ROLLUP_MS, start, -ROLLUP_MS)[::-1]))
         insert(lab, "a", usage_rows(SAMPLE, node, services, range(rolled_up, end, SAMPLE_MS)))
         documents = list(replacement_rows(node, services, start, end))
         insert(lab, "a", documents)
-        lab.lab("start", "a")
+        lab.command("start", "a")
         wait_until("the service runs again", lambda: lab.attempt("status").returncode == 0)
         print(f"queries: history.db has {database_path(lab, 'a').stat().st_size / 1e6:.0f} MB", flush=True)
 
@@ -162,12 +162,12 @@ def chart(options: argparse.Namespace) -> list[bool]:
         nodes = {bytes.fromhex(node["id"]): node for node in lab.json("nodes")}
         # The copies go where the daemons put them, so that none are streamed during the measurement.
         wait_until("the samples of each node have a copy", lambda: has_copies(lab))
-        lab.lab("kill", *lab.names)
+        lab.command("kill", *lab.names)
         for name in lab.names:
             for origin in sample_origins(lab, name):
                 services = service_names(CHART_SERVICES_PER_NODE, f"service-{nodes[origin]['name']}")
                 insert(lab, name, usage_rows(SAMPLE, nodes[origin], services, times))
-        lab.lab("start", *lab.names)
+        lab.command("start", *lab.names)
         wait_until("all nodes are alive", lambda: [it["state"] for it in lab.json("nodes")] == ["alive"] * len(nodes))
         timer = Timer(lab, "chart", CHART_MS_MAX)
         timer.chart(["stats", "--nodes", "--since", "24h"], len(nodes), times.start)
@@ -178,7 +178,7 @@ def chart(options: argparse.Namespace) -> list[bool]:
 class Timer:
     """Measures commands on node a. The slowest run of each must meet the goal."""
 
-    def __init__(self, lab: Lab, scenario: str, limit_ms: int) -> None:
+    def __init__(self, lab: ServiceLab, scenario: str, limit_ms: int) -> None:
         self.command: list[object] = [lab.cli, "--host", lab.machine("a")["host"], "-p", PROJECT]
         self.scenario, self.limit_ms = scenario, limit_ms
         self.results: list[bool] = []
@@ -206,23 +206,23 @@ class Timer:
             require(steps - 1 <= found, f"the chart of {series['name']} has {found} of {steps} steps")
 
 
-def database_path(lab: Lab, node: str) -> Path:
+def database_path(lab: ServiceLab, node: str) -> Path:
     return Path("/var/lib/fizz-lab", lab.name, node, "fizz/history.db")
 
 
-def sample_origins(lab: Lab, node: str) -> list[bytes]:
+def sample_origins(lab: ServiceLab, node: str) -> list[bytes]:
     with closing(sqlite3.connect(f"file:{database_path(lab, node)}?mode=ro", uri=True)) as database:
         return [
             origin for (origin,) in database.execute("SELECT DISTINCT origin FROM entries WHERE kind = ?", [SAMPLE])
         ]
 
 
-def has_copies(lab: Lab) -> bool:
+def has_copies(lab: ServiceLab) -> bool:
     origins = [origin for node in lab.names for origin in sample_origins(lab, node)]
     return len(set(origins)) == lab.nodes and all(min(2, lab.nodes) <= origins.count(origin) for origin in origins)
 
 
-def insert(lab: Lab, node: str, rows: Iterable[Row]) -> None:
+def insert(lab: ServiceLab, node: str, rows: Iterable[Row]) -> None:
     """Adds entries to the history of a node that is powered off."""
     with closing(sqlite3.connect(database_path(lab, node))) as database, database:
         version = database.execute("PRAGMA user_version").fetchone()[0]

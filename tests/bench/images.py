@@ -17,7 +17,7 @@ import statistics
 import time
 from pathlib import Path
 
-from lab import Lab, run
+from service_lab import ServiceLab, run
 
 MB = 1_000_000
 TIME_GOAL, BYTES_GOAL, FAN_OUT_GOAL = 0.5, 1.05, 2.5
@@ -26,7 +26,7 @@ TIME_GOAL, BYTES_GOAL, FAN_OUT_GOAL = 0.5, 1.05, 2.5
 class Project:
     """A project whose service runs on all nodes, from an image that is built from its folder."""
 
-    def __init__(self, lab: Lab, name: str, keys: dict, base_mb: int) -> None:
+    def __init__(self, lab: ServiceLab, name: str, keys: dict, base_mb: int) -> None:
         self.lab, self.name, self.folder = lab, name, lab.dir / name
         self.folder.mkdir()
         (self.folder / "Dockerfile").write_text("FROM busy:1\nCOPY base /base\nCOPY app /app\n")
@@ -40,11 +40,11 @@ class Project:
         (self.folder / "compose.yaml").write_text(json.dumps({"services": {"web": service | keys}}))
 
     def up(self, *flags: str) -> None:
-        self.lab.fizz("-f", self.folder / "compose.yaml", "up", "-d", *flags)
+        self.lab.must("-f", self.folder / "compose.yaml", "up", "-d", *flags)
 
     def save_and_load(self) -> None:
         """Builds with Docker, sends the image to both other nodes at once, and deploys it."""
-        self.lab.on("a", "docker", "build", "-q", "-t", f"{self.name}:1", self.folder)
+        self.lab.output("a", "docker", "build", "-q", "-t", f"{self.name}:1", self.folder)
         sockets = [f"unix:///run/fizz-lab/{self.lab.name}/{node}/runtime.sock" for node in self.lab.names]
         copies = [f"docker -H {sockets[0]} save {self.name}:1 | docker -H {to} load &" for to in sockets[1:]]
         run(["sh", "-c", " ".join([*copies, "wait"])])
@@ -55,20 +55,20 @@ def content(megabytes: int) -> bytes:
     return b"".join(os.urandom(500) + bytes(500) for _ in range(megabytes * 1000))
 
 
-def image_bytes(lab: Lab, node: str, direction: str) -> int:
+def image_bytes(lab: ServiceLab, node: str, direction: str) -> int:
     """The bytes of images that a node has `sent` or `received`."""
     address = lab.addresses()[lab.names.index(node)]
-    metrics = lab.on(node, "curl", "-sS", "--noproxy", "*", f"http://{address}:9464/metrics").splitlines()
+    metrics = lab.output(node, "curl", "-sS", "--noproxy", "*", f"http://{address}:9464/metrics").splitlines()
     return next(int(line.split()[1]) for line in metrics if line.startswith(f"fizz_image_{direction}_bytes_total"))
 
 
-def newest_layer_bytes(lab: Lab) -> int:
+def newest_layer_bytes(lab: ServiceLab) -> int:
     """The compressed size of the largest blob that node a got last."""
     blobs = [path.stat() for path in Path(f"/var/lib/fizz-lab/{lab.name}/a/fizz/images").rglob("*") if path.is_file()]
     return max((blob for blob in blobs if MB // 10 < blob.st_size), key=lambda blob: blob.st_mtime).st_size
 
 
-def measure(lab: Lab, args: argparse.Namespace) -> None:
+def measure(lab: ServiceLab, args: argparse.Namespace) -> None:
     ours = Project(lab, "ours", {"build": "."}, args.base_mb)
     theirs = Project(lab, "theirs", {"pull_policy": "never"}, args.base_mb)
     ways = [(ours, lambda: ours.up("--build")), (theirs, theirs.save_and_load)]
@@ -89,7 +89,7 @@ def measure(lab: Lab, args: argparse.Namespace) -> None:
     print(f"bytes to a node, beside the compressed layer: {max(byte_ratios):.4f} (goal {BYTES_GOAL})")
 
 
-def measure_fan_out(lab: Lab, args: argparse.Namespace) -> None:
+def measure_fan_out(lab: ServiceLab, args: argparse.Namespace) -> None:
     project = Project(lab, "ours", {"build": "."}, args.base_mb)
     (project.folder / "app").write_bytes(content(args.changed_mb))
     project.up("--build")
@@ -109,7 +109,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--fan-out", action="store_true")
     args = parser.parse_args()
-    lab = Lab("bench-images", 11 if args.fan_out else 3, args.fizz, args.fizz)
+    lab = ServiceLab("bench-images", 11 if args.fan_out else 3, args.fizz, args.fizz)
     try:
         lab.up()
         (measure_fan_out if args.fan_out else measure)(lab, args)

@@ -32,13 +32,13 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from engines import VERSION_LABEL, Engine, engine_socket, get_json
+from engines import VERSION_LABEL, Engine, get_json
 from kernel import available_mb, descendants, lab_cpu_seconds, machine_cpu_seconds, raised_limits
-from lab import PROJECT, Lab, idle_service, report_figure, wait_until
 from real import keep_data_in_memory, load_average
+from service_lab import PROJECT, ServiceLab, idle_service, report_figure, wait_until
 from usage import anonymous_mb, cpu_seconds
 
 PHASES = ("deploy", "rest", "ps", "update", "dead")
@@ -65,63 +65,61 @@ class Unfinished(Exception):
 FAILURES = (Unfinished, RuntimeError, OSError, subprocess.SubprocessError, http.client.HTTPException)
 
 
-class Fizz(Lab):
+class Fizz(ServiceLab):
     title = "Fizz"
-
-    def socket(self) -> Path:
-        return engine_socket(self.name, "a").with_name("fizz.sock")
 
     def service(self, keys: dict) -> dict:
         return keys | {"pull_policy": "never"}
 
-    def command(self, *words: object) -> list[object]:
-        return [self.cli, "--host", f"unix://{self.socket()}", "-p", PROJECT, *words]
+    def tool_command(self, *words: object) -> list[object]:
+        return [self.cli, "--host", f"unix://{self.daemon_socket('a')}", "-p", PROJECT, *words]
 
     def deploy_command(self, file: Path) -> list[object]:
-        return self.command("up", "-f", file, "--detach")
+        return self.tool_command("up", "-f", file, "--detach")
 
     def ps_command(self) -> list[object]:
-        return self.command("ps")
+        return self.tool_command("ps")
 
     def is_settled(self) -> bool:
-        services = get_json(self.socket(), "/v1/services")
+        services = get_json(self.daemon_socket("a"), "/v1/services")
         return all(service["ready"] and service["stage"] == "done" for service in services)
 
 
-class Swarm(Lab):
+class Swarm(ServiceLab):
     title = "Swarm"
 
-    def boot(self, runtime: str) -> None:
-        self.lab("up", "--nodes", self.nodes, "--runtime", runtime, "--no-cluster")
-        machines = self.machines()
+    def boot_cluster(self, runtime: str) -> None:
+        self.start(self.nodes, runtime, "--no-cluster")
+        machines = list(self.machines.values())
         self.names = [machine["name"] for machine in machines]
         for machine in machines:
             os.kill(machine["daemon"], signal.SIGTERM)
         wait_until("Fizz has ended", lambda: not any(Path(f"/proc/{it['daemon']}").exists() for it in machines))
         first = machines[0]["address"]
-        self.on("a", "docker", "swarm", "init", "--advertise-addr", first)
+        self.output("a", "docker", "swarm", "init", "--advertise-addr", first)
         for number, machine in enumerate(machines[1:], 1):
-            token = self.on("a", "docker", "swarm", "join-token", "--quiet", "manager" if number < MANAGERS else "worker")
+            role = "manager" if number < MANAGERS else "worker"
+            token = self.output("a", "docker", "swarm", "join-token", "--quiet", role)
             flags = ["--advertise-addr", machine["address"], "--token", token.strip()]
-            self.on(machine["name"], "docker", "swarm", "join", *flags, first)
+            self.output(machine["name"], "docker", "swarm", "join", *flags, first)
         wait_until("all nodes are ready", lambda: all(node["Status"]["State"] == "ready" for node in self.get("/nodes")))
 
     def get(self, path: str) -> list[dict]:
-        return get_json(engine_socket(self.name, "a"), path)
+        return get_json(self.engine_socket("a"), path)
 
     def service(self, keys: dict) -> dict:
         # Swarm has no pull policy: it asks the registry before each start, unless the image is given by its id.
-        image = get_json(engine_socket(self.name, "a"), f"/images/{keys['image']}/json")["Id"]
+        image = get_json(self.engine_socket("a"), f"/images/{keys['image']}/json")["Id"]
         return keys | {"image": image, "deploy": keys["deploy"] | {"endpoint_mode": "vip" if has_ipvs() else "dnsrr"}}
 
-    def command(self, *words: object) -> list[object]:
-        return ["docker", "--host", f"unix://{engine_socket(self.name, 'a')}", "stack", *words, PROJECT]
+    def tool_command(self, *words: object) -> list[object]:
+        return ["docker", "--host", f"unix://{self.engine_socket('a')}", "stack", *words, PROJECT]
 
     def deploy_command(self, file: Path) -> list[object]:
-        return self.command("deploy", "--resolve-image", "never", "-c", file)
+        return self.tool_command("deploy", "--resolve-image", "never", "-c", file)
 
     def ps_command(self) -> list[object]:
-        return self.command("ps")
+        return self.tool_command("ps")
 
     def is_settled(self) -> bool:
         return all(
@@ -136,7 +134,7 @@ class Run:
 
     def __init__(self, lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str, str], float]) -> None:
         self.lab, self.args, self.figures = lab, args, figures
-        self.engines = {node: Engine(engine_socket(lab.name, node)) for node in lab.names}
+        self.engines = {node: Engine(lab.engine_socket(node)) for node in lab.names}
         self.replicas = args.containers // args.services
         self.desired: Counter[str] = Counter()
 
@@ -155,7 +153,7 @@ class Run:
         lost = len(self.engines.pop(victim).versions())
         if not lost:
             raise Unfinished(f"node {victim} has no containers")
-        self.time_command("dead node", [self.lab.daemon, "lab", "kill", "--name", self.lab.name, victim], lost)
+        self.time_command("dead node", self.lab.words("kill", victim), lost)
 
     def roll_out(self, name: str, updated: int, new_containers: int) -> None:
         """Deploys the first `updated` services in version 2 and the others in version 1."""
@@ -180,7 +178,7 @@ class Run:
     def listed(self) -> Counter[str]:
         return Counter(version for engine in self.engines.values() for version in engine.listed().values())
 
-    def time_command(self, name: str, words: list[object], new_containers: int) -> None:
+    def time_command(self, name: str, words: Sequence[object], new_containers: int) -> None:
         """Records the time from the start of a command until exactly the desired containers run."""
         lab_cpu, machine_cpu, start = lab_cpu_seconds(self.lab.name), machine_cpu_seconds(), time.monotonic()
 
@@ -238,7 +236,8 @@ class Run:
 
     def rest(self) -> None:
         time.sleep(self.args.rest / 3)
-        processes = descendants([machine["pid"] for machine in self.lab.machines()])
+        self.lab.refresh()
+        processes = descendants([machine["pid"] for machine in self.lab.machines.values()])
         programs = {pid: program for pid, program in processes.items() if program not in SERVICE_PROGRAMS}
         before, machine_cpu, start = usages(programs), machine_cpu_seconds(), time.monotonic()
         time.sleep(self.args.rest)
@@ -287,7 +286,7 @@ def measure(lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str
     print(f"\n{lab.title} (load {load_average()}, {available_mb():.0f} MB free)", flush=True)
     try:
         lab.up()
-        info = get_json(engine_socket(lab.name, "a"), "/info")
+        info = get_json(lab.engine_socket("a"), "/info")
         print(f"  up after {time.monotonic() - start:.0f} s: Docker {info['ServerVersion']}, {info['Driver']}", flush=True)
         phases = Run(lab, args, figures)
         has_finished = True
@@ -308,7 +307,7 @@ def measure(lab: Fizz | Swarm, args: argparse.Namespace, figures: dict[tuple[str
         print(f"  removed; {time.monotonic() - start:.0f} s in all", flush=True)
 
 
-def remove(lab: Lab) -> None:
+def remove(lab: ServiceLab) -> None:
     """Thousands of processes may take longer to end than `fizz lab down` waits, so it is tried several times."""
     for _ in range(10):
         try:

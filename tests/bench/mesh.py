@@ -37,8 +37,10 @@ import tempfile
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
 import real
-from real import keep_data_in_memory, load_average, wait
+from lab import Lab
+from real import all_see_alive, keep_data_in_memory, load_average, wait
 
 MTU = 1420
 PORT = 51820
@@ -114,26 +116,6 @@ def stop_process(process, stop_signal=signal.SIGKILL):
     return process.wait()
 
 
-class Lab(real.Lab):
-    """A lab whose nodes have a container runtime."""
-
-    def __init__(self, options, name, nodes, runtime):
-        super().__init__(argparse.Namespace(fizz=options.fizz, name=f"{options.name}-{name}", nodes=nodes))
-        self.runtime = runtime
-
-    def boot(self, *arguments):
-        name, count = self.options.name, str(self.options.nodes)
-        self.fizz("lab", "up", "--name", name, "--nodes", count, "--runtime", self.runtime, *arguments)
-        self.update_nodes()
-        return self
-
-    def network(self, node):
-        return f"/proc/{self.nodes[node]['pid']}/ns/net"
-
-    def run_on(self, node, *command):
-        return self.fizz("lab", "exec", "--name", self.options.name, node, "--", *command)
-
-
 class Bench:
     """The labs, which are started when they are needed, and the processes of the bench."""
 
@@ -141,9 +123,9 @@ class Bench:
         self.options, self.dir, self.labs = options, Path(tempfile.mkdtemp(prefix="fizz-mesh-")), {}
         self.processes = []
 
-    def lab(self, name, set_up, *parameters):
+    def lab(self, name, set_up):
         if name not in self.labs:
-            self.labs[name] = lab = Lab(self.options, name, *parameters)
+            self.labs[name] = lab = Lab(Path(self.options.fizz), name=f"{self.options.name}-{name}")
             set_up(lab)
         return self.labs[name]
 
@@ -162,48 +144,48 @@ class Bench:
 
     def containers(self):
         """Two containers of one network, each on its own node."""
-        lab = self.lab("meshed", self.deploy, 2, "docker")
-        containers = json.loads(lab.fizz("-p", "bench", "ps", "-o", "json", host="a"))
+        lab = self.lab("meshed", self.deploy)
+        containers = json.loads(lab.client("a", "-p", "bench", "ps", "-o", "json"))
         addresses = {
             container["node_name"]: next(iter(container["addresses"].values())) for container in containers
         }
         return DataPath("containers", *(self.container_network(lab, node) for node in ("a", "b")), addresses["b"])
 
     def deploy(self, lab):
-        lab.boot()
+        lab.start(2, "docker")
         root, archive = self.dir / "image", self.dir / "image.tar"
         (root / "bin").mkdir(parents=True)
         shutil.copy(shutil.which("busybox"), root / "bin")
         (root / "bin/sleep").symlink_to("busybox")
         run("tar", "-C", str(root), "-cf", str(archive), ".")
         change = ["--change", 'CMD ["/bin/sleep", "1000000"]']
-        lab.run_on("a", "docker", "import", *change, str(archive), "mesh:1")
-        lab.run_on("a", "docker", "save", "-o", str(archive), "mesh:1")
-        lab.run_on("b", "docker", "load", "-i", str(archive))
+        lab.output("a", "docker", "import", *change, str(archive), "mesh:1")
+        lab.output("a", "docker", "save", "-o", str(archive), "mesh:1")
+        lab.output("b", "docker", "load", "-i", str(archive))
         # JSON is valid YAML.
         one_per_node = {"replicas": 2, "placement": {"max_replicas_per_node": 1}}
         service = {"image": "mesh:1", "stop_signal": "SIGKILL", "deploy": one_per_node}
         file = self.dir / "compose.yaml"
         file.write_text(json.dumps({"services": {"web": service}}))
-        lab.fizz("-p", "bench", "up", "-f", str(file), "--wait", host="a")
+        lab.client("a", "-p", "bench", "up", "-f", str(file), "--wait")
 
     def container_network(self, lab, node):
         """The path of the network namespace of the service's only container on a node."""
         process_ids = []
 
         def is_running():
-            containers = lab.run_on(node, "docker", "ps", "-q", "--filter", "label=fizz.service=web").split()
+            containers = lab.output(node, "docker", "ps", "-q", "--filter", "label=fizz.service=web").split()
             process_ids[:] = (
-                containers and lab.run_on(node, "docker", "inspect", "-f", "{{.State.Pid}}", *containers).split()
+                containers and lab.output(node, "docker", "inspect", "-f", "{{.State.Pid}}", *containers).split()
             )
             return len(process_ids) == 1
 
         wait(f"one container runs on {node}", is_running)
-        return f"/proc/{lab.nodes[node]['pid']}/root/proc/{process_ids[0]}/ns/net"
+        return f"/proc/{lab.machines[node]['pid']}/root/proc/{process_ids[0]}/ns/net"
 
     def device(self, kind):
         """Two nodes without a cluster and with paused daemons, which are connected by WireGuard devices."""
-        lab = self.lab("bare", self.boot_paused, 2, "none")
+        lab = self.lab("bare", self.boot_paused)
         name, number = {"fizz": ("bare", 1), "wireguard-go": ("gone", 2)}[kind]
         data_path = DataPath(kind, *(lab.network(node) for node in ("a", "b")), f"10.21{number}.0.2")
         if run("nsenter", f"--net={data_path.client}", "ip", "-br", "link", "show", "type", "tun").find(name) < 0:
@@ -216,24 +198,22 @@ class Bench:
 
     @staticmethod
     def boot_paused(lab):
-        lab.boot("--no-cluster")
-        lab.fizz("lab", "pause", "--name", lab.options.name, "a", "b")
+        lab.start(2, "none", "--no-cluster")
+        lab.command("pause", "a", "b")
 
     def create_device(self, lab, node, kind, name, port, private_key, peer_private_key, prefix):
         """Creates a device on a node, and configures it with WireGuard's cross-platform protocol."""
         socket_path = "/run/wireguard/" + name + ".sock"
-        lab.run_on(node, "mkdir", "-p", "/run/wireguard", "/var/run/wireguard")
+        lab.output(node, "mkdir", "-p", "/run/wireguard", "/var/run/wireguard")
         fizz_command = [self.options.fizz, "wireguard-device", "--name", name, "--control", socket_path]
         command = fizz_command if kind == "fizz" else ["env", "LOG_LEVEL=error", "wireguard-go", "-f", name]
-        lab_exec = self.start_process(
-            self.options.fizz, "lab", "exec", "--name", lab.options.name, node, "--", *command
-        )
-        host_path = f"/proc/{lab.nodes[node]['pid']}/root{socket_path}"
+        lab_exec = self.start_process(*lab.words_on(node, *command))
+        host_path = f"/proc/{lab.machines[node]['pid']}/root{socket_path}"
         wait(f"{kind} listens on {node}", lambda: os.path.exists(host_path))
         for process in run("pgrep", "-P", str(lab_exec.pid)).split():
-            join_cgroups(process, lab.nodes[node]["daemon"])
+            join_cgroups(process, lab.machines[node]["daemon"])
         host_number, peer_number = ("1", "2") if node == "a" else ("2", "1")
-        peer_address = next(peer["address"] for peer in lab.nodes.values() if peer["name"] != node)
+        peer_address = next(peer["address"] for peer in lab.machines.values() if peer["name"] != node)
         peer_public_key = run("wg", "pubkey", stdin=None, input=base64.b64encode(peer_private_key).decode())
         with socket.socket(socket.AF_UNIX) as stream:
             stream.settimeout(10)
@@ -380,16 +360,16 @@ def joining(bench):
     """New nodes join a large cluster, one after the other."""
     nodes, newcomers = bench.options.nodes, bench.options.newcomers
     print(f"joining: {newcomers} newcomers to {nodes} real daemons and more; goal: all others reached in 2 s")
-    lab = bench.lab("many", lambda lab: lab.boot("--no-cluster"), nodes + newcomers, "none")
-    first, *others = list(lab.nodes)[:nodes]
-    new_nodes = list(lab.nodes)[nodes:]
-    lab.fizz("init", host=first)
-    token = lab.fizz("token", "create", "--uses", "0", host=first).strip()
-    address = f"{lab.nodes[first]['address']}:{real.PORT}"
+    lab = bench.lab("many", lambda lab: lab.start(nodes + newcomers, "none", "--no-cluster"))
+    first, *others = list(lab.machines)[:nodes]
+    new_nodes = list(lab.machines)[nodes:]
+    lab.client(first, "init")
+    token = lab.client(first, "token", "create", "--uses", "0").strip()
+    address = f"{lab.machines[first]['address']}:{real.PORT}"
     start_time = time.monotonic()
     # The initial cluster is formed like in `lab up`. The measured joins follow.
     for node in others:
-        lab.fizz("join", address, "--token", token, host=node)
+        lab.client(node, "join", address, "--token", token)
     members = [first, *others]
     wait("all nodes see all in the mesh", lambda: all_in_mesh(lab, members), 300)
     print(
@@ -405,7 +385,7 @@ def joining(bench):
         pinger = bench.start_process(*command, stdout=subprocess.PIPE, text=True)
         pinger.stdout.readline()
         start_time = time.monotonic()
-        lab.fizz("join", address, "--token", token, host=node)
+        lab.client(node, "join", address, "--token", token)
         join_end = time.monotonic()
         reply_times = json.loads(pinger.stdout.readline())
         times = sorted(reply_time - join_end for reply_time in reply_times.values())
@@ -486,33 +466,33 @@ def restarts(bench):
 
 def mesh_process_id(lab, node):
     """The process id of a node's WireGuard device, or an empty string if the device is in the kernel."""
-    return lab.run_on(node, "sh", "-c", "cat $(find /run/fizz -name 'fizz-mesh.pid')")
+    return lab.output(node, "sh", "-c", "cat $(find /run/fizz -name 'fizz-mesh.pid')")
 
 
 def restart(bench, lab, stop_signal, binary):
     """Stops the daemons of both nodes, and starts them from a binary. Returns the downtime in seconds."""
-    lab.update_nodes()
-    daemons = {node: lab.nodes[node]["daemon"] for node in lab.nodes}
+    lab.refresh()
+    daemons = {node: lab.machines[node]["daemon"] for node in lab.machines}
     start_time = time.monotonic()
     for daemon in daemons.values():
         os.kill(daemon, stop_signal)
     wait(
         "the daemons have ended", lambda: not any(os.path.exists(f"/proc/{daemon}") for daemon in daemons.values())
     )
-    for node in lab.nodes:
+    for node in lab.machines:
         # A node always starts its daemon from the same path, so the other binary is mounted there.
-        node_binary = Path(f"/proc/{lab.nodes[node]['pid']}/root{bench.options.fizz}")
+        node_binary = Path(f"/proc/{lab.machines[node]['pid']}/root{bench.options.fizz}")
         if not node_binary.samefile(bench.options.fizz):
-            lab.run_on(node, "umount", bench.options.fizz)
+            lab.output(node, "umount", bench.options.fizz)
         if binary != bench.options.fizz:
-            lab.run_on(node, "mount", "--bind", str(binary), bench.options.fizz)
+            lab.output(node, "mount", "--bind", str(binary), bench.options.fizz)
     time.sleep(1)
-    lab.fizz("lab", "start", "--name", lab.options.name, *lab.nodes)
-    wait("the daemons respond", lambda: lab.all_see_alive(2), interval=0.1)
+    lab.command("start", *lab.machines)
+    wait("the daemons respond", lambda: all_see_alive(lab, 2), interval=0.1)
     downtime = time.monotonic() - start_time
-    lab.update_nodes()
+    lab.refresh()
     inode = Path(binary).stat().st_ino
-    for name, node in lab.nodes.items():
+    for name, node in lab.machines.items():
         if node["daemon"] == daemons[name] or os.stat(f"/proc/{node['daemon']}/exe").st_ino != inode:
             raise RuntimeError(f"{name}'s daemon was not restarted from {binary}")
     time.sleep(1)

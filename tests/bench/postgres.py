@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from lab import Lab, run, wait_until
+from service_lab import ServiceLab, run, wait_until
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"))
 VOLUME = "bank_data"
@@ -41,7 +41,7 @@ LONGEST_GAP = """SELECT extract(epoch FROM max(gap)) FROM (
     SELECT mtime - lag(mtime) OVER (ORDER BY mtime) gap FROM pgbench_history WHERE '{since}' < mtime) gaps"""
 
 
-def deploy(lab: Lab, scale: int, volume: dict) -> None:
+def deploy(lab: ServiceLab, scale: int, volume: dict) -> None:
     """Starts the server and its client, and waits for the first transactions."""
     paths = ["/usr/lib", "/usr/share", "/etc/passwd"]
     programs = [f"{shutil.which('busybox')}:/bin/sh", f"{shutil.which('setpriv')}:/bin/setpriv"]
@@ -65,15 +65,15 @@ def deploy(lab: Lab, scale: int, volume: dict) -> None:
     }
     file = lab.dir / "compose.yaml"
     file.write_text(json.dumps({"name": "bank", "services": {"db": db, "load": load}, "volumes": {"data": volume}}))
-    lab.fizz("-f", file, "up", "--wait")
+    lab.must("-f", file, "up", "--wait")
     wait_for_commits(lab)
 
 
-def query(lab: Lab, sql: str) -> str:
-    return lab.fizz("-p", "bank", "exec", "-T", "db", "psql", "-tAc", sql).strip()
+def query(lab: ServiceLab, sql: str) -> str:
+    return lab.must("-p", "bank", "exec", "-T", "db", "psql", "-tAc", sql).strip()
 
 
-def wait_for_commits(lab: Lab) -> None:
+def wait_for_commits(lab: ServiceLab) -> None:
     def has_committed() -> bool:
         try:
             return query(lab, "SELECT now() - max(mtime) < '0.5 s' FROM pgbench_history") == "t"
@@ -83,11 +83,11 @@ def wait_for_commits(lab: Lab) -> None:
     wait_until("transactions are committed", has_committed)
 
 
-def owner_of_volume(lab: Lab) -> dict:
+def owner_of_volume(lab: ServiceLab) -> dict:
     return next(volume for volume in lab.json("volume", "ls") if volume["name"] == VOLUME)
 
 
-def measure_gaps(lab: Lab, count: int, what: str, operation: Callable[[str], object]) -> None:
+def measure_gaps(lab: ServiceLab, count: int, what: str, operation: Callable[[str], object]) -> None:
     """Prints the longest time without a commit during each run of an operation, which gets the node of the data."""
     gaps = []
     for _ in range(count):
@@ -102,11 +102,11 @@ def measure_gaps(lab: Lab, count: int, what: str, operation: Callable[[str], obj
     print(f"{what} of a database of {size}: no commit for {statistics.median(gaps):.2f} s, at most {max(gaps):.2f} s")
 
 
-def measure_moves(lab: Lab, count: int) -> None:
-    measure_gaps(lab, count, "a move", lambda owner: lab.fizz("volume", "mv", VOLUME, "b" if owner == "a" else "a"))
+def measure_moves(lab: ServiceLab, count: int) -> None:
+    measure_gaps(lab, count, "a move", lambda owner: lab.must("volume", "mv", VOLUME, "b" if owner == "a" else "a"))
 
 
-def measure_drains(lab: Lab, count: int) -> None:
+def measure_drains(lab: ServiceLab, count: int) -> None:
     def wait_for_copy() -> None:
         wait_until("a standby copy is ready", lambda: bool(owner_of_volume(lab)["standby"]["copies_ms"]))
 
@@ -115,19 +115,19 @@ def measure_drains(lab: Lab, count: int) -> None:
         # On the node of the client, which stays, it exits with 3.
         result = lab.attempt("drain", owner)
         assert f"Moved {VOLUME}" in result.stderr, result.stderr
-        lab.fizz("uncordon", owner)
+        lab.must("uncordon", owner)
 
     wait_for_copy()
     measure_gaps(lab, count, "a drain", drain)
 
 
-def measure_backups(lab: Lab, count: int) -> None:
+def measure_backups(lab: ServiceLab, count: int) -> None:
     repository, password = lab.dir / "repository", lab.dir / "password"
     password.write_text("bench")
     access = ["--repo", repository, "--password-file", password]
     pauses = [lab.json("volume", "backup", VOLUME, *access)["paused_ms"] for _ in range(count)]
     snapshots = lab.json("volume", "backups", VOLUME, *access)
-    lab.fizz("-p", "bank", "stop")
+    lab.must("-p", "bank", "stop")
     lab.dir.chmod(0o755)
     transactions = []
     for snapshot in snapshots:
@@ -177,7 +177,7 @@ def main() -> None:
         "drains": (3, measure_drains, {"x-fizz": {"standby": {"every": "1h"}}}),
         "backups": (1, measure_backups, {}),
     }[args.part]
-    lab = Lab(f"bench-pg-{args.part}", nodes, args.fizz, args.fizz)
+    lab = ServiceLab(f"bench-pg-{args.part}", nodes, args.fizz, args.fizz)
     try:
         lab.up()
         deploy(lab, args.scale, volume)

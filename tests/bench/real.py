@@ -27,7 +27,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-LAB_DATA = Path("/var/lib/fizz-lab")
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from lab import DATA_DIR, RUN_DIR, Lab
+from unix_http import UnixHttp
+
 PORT = 7780
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 TIMEOUT = 30.0
@@ -49,17 +52,21 @@ for number in range(count):
 def main():
     options = parse_options()
     keep_data_in_memory()
-    lab = Lab(options)
+    lab = Lab(Path(options.fizz), name=options.name)
     tables = [form, idle, change, watch, commands, start, forged, quiet]
     unknown = set(options.tables) - {table.__name__ for table in tables}
     if unknown:
         sys.exit(f"there is no table {', '.join(sorted(unknown))}")
     try:
-        lab.up()
+        if (RUN_DIR / lab.name).exists():
+            lab.refresh()
+        # The table `form` starts the lab itself.
+        elif options.tables and "form" not in options.tables:
+            boot(lab, options.nodes)
         for table in tables:
             if not options.tables or table.__name__ in options.tables:
                 load_before = load_average()
-                table(lab)
+                table(lab, options)
                 print(f"  (load {load_before} before, {load_average()} after; {time.strftime('%T')})\n", flush=True)
     finally:
         if not options.keep:
@@ -88,12 +95,12 @@ def keep_data_in_memory():
         atexit.register(os.unlink, marker, dir_fd=int(os.environ["LAB_DATA_FD"]))
         os.set_inheritable(int(os.environ["LAB_DATA_FD"]), False)
     else:
-        LAB_DATA.mkdir(parents=True, exist_ok=True)
-        (LAB_DATA / marker).touch()
-        directory = os.open(LAB_DATA, os.O_RDONLY)
+        DATA_DIR.mkdir(parents=True, exist_ok=True)
+        (DATA_DIR / marker).touch()
+        directory = os.open(DATA_DIR, os.O_RDONLY)
         os.set_inheritable(directory, True)
         os.environ["LAB_DATA_FD"] = str(directory)
-        script = f'export IN_MEMORY=$$; mount -t tmpfs -o mode=755 fizz-real {LAB_DATA} && exec "$0" "$@"'
+        script = f'export IN_MEMORY=$$; mount -t tmpfs -o mode=755 fizz-real {DATA_DIR} && exec "$0" "$@"'
         unshare = ["unshare", "--mount", "--propagation", "private", "sh", "-c", script]
         os.execvp("unshare", [*unshare, sys.executable, *sys.argv])
 
@@ -109,140 +116,74 @@ def format_percentiles(times, factor=1e3):
     return f"p50 {percentile(0.5):8.1f}  p99 {percentile(0.99):8.1f}  max {percentile(1):8.1f}"
 
 
-class UnixHttp(http.client.HTTPConnection):
-    """HTTP on a Unix socket."""
-
-    def __init__(self, path, timeout=TIMEOUT):
-        super().__init__("fizz", timeout=timeout)
-        self.path = str(path)
-
-    def connect(self):
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self.path)
+def boot(lab: Lab, count: int, *flags: str) -> float:
+    """Returns the duration of `lab up`, which waits until all nodes of a cluster see all alive."""
+    start_time = time.monotonic()
+    lab.command("up", "--nodes", count, "--runtime", "none", *flags)
+    seconds = time.monotonic() - start_time
+    lab.refresh()
+    return seconds
 
 
-class Lab:
-    def __init__(self, options):
-        self.options, self.nodes = options, {}
-        self.run_dir = Path("/run/fizz-lab") / options.name
-
-    def up(self):
-        """Starts the lab, unless it runs already or the first table is `form`, which starts it itself."""
-        if self.run_dir.exists():
-            self.update_nodes()
-        elif self.options.tables and self.options.tables[0] != "form":
-            self.boot()
-
-    def boot(self, *arguments):
-        """Starts the lab. Returns the duration of `lab up`, which waits until all nodes of a cluster see all alive."""
-        start_time = time.monotonic()
-        self.fizz(
-            "lab",
-            "up",
-            "--name",
-            self.options.name,
-            "--nodes",
-            str(self.options.nodes),
-            "--runtime",
-            "none",
-            *arguments,
-        )
-        seconds = time.monotonic() - start_time
-        self.update_nodes()
-        return seconds
-
-    def update_nodes(self):
-        status = self.fizz("lab", "status", "--name", self.options.name, "-o", "json")
-        self.nodes = {node["name"]: node for node in json.loads(status)["nodes"]}
-
-    def down(self):
-        self.fizz("lab", "down", "--name", self.options.name)
-
-    def fizz(self, *arguments, host=None):
-        host_option = ["--host", f"unix://{self.socket(host)}"] if host else []
-        result = subprocess.run(
-            [self.options.fizz, *host_option, *arguments], capture_output=True, text=True, stdin=subprocess.DEVNULL
-        )
-        if result.returncode:
-            raise RuntimeError(f"fizz {' '.join(arguments[:3])} on {host}: {result.stderr or result.stdout}")
-        return result.stdout
-
-    def socket(self, node):
-        return self.run_dir / node / "fizz.sock"
-
-    def connection(self, node, timeout=TIMEOUT):
-        return UnixHttp(self.socket(node), timeout)
-
-    def request(self, node, path, method="GET", body=None, connection=None):
-        connection = connection or self.connection(node)
-        headers = {"Content-Type": "application/json"} if body is not None else {}
-        connection.request(method, path, json.dumps(body) if body is not None else None, headers)
-        response = connection.getresponse()
-        text = response.read()
-        if not 200 <= response.status < 300:
-            raise RuntimeError(f"{node} {method} {path}: {response.status} {text[:300]}")
-        return (
-            json.loads(text)
-            if response.getheader("content-type", "").startswith("application/json")
-            else text.decode()
-        )
-
-    def metrics(self, node):
-        """The values of a node's metrics: of each series, and the sum of each metric's series."""
-        values = {}
-        for line in self.request(node, "/metrics").splitlines():
-            if line and not line.startswith("#"):
-                series, value = line.rsplit(" ", 1)
-                for name in {series, series.split("{")[0]}:
-                    values[name] = values.get(name, 0) + float(value)
-        return values
-
-    def metric_sums(self, *names):
-        """The sums of metrics over all nodes."""
-        node_metrics = [self.metrics(node) for node in self.nodes]
-        return {name: sum(metrics.get(name, 0) for metrics in node_metrics) for name in names}
-
-    def all_see_alive(self, count):
-        """Whether each node sees this number of nodes alive."""
-        return all(
-            sum(member["state"] == "alive" for member in self.request(node, "/v1/nodes")) == count
-            for node in self.nodes
-        )
-
-    def cpu_seconds(self, node):
-        """The processor time of a node's daemon so far."""
-        fields = Path(f"/proc/{self.nodes[node]['daemon']}/stat").read_text().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
-
-    def memory_mib(self, node):
-        """RSS, PSS and anonymous memory of a node's daemon, in MiB."""
-        lines = Path(f"/proc/{self.nodes[node]['daemon']}/smaps_rollup").read_text().splitlines()[1:]
-        kibibytes = {line.split(":")[0]: int(line.split()[1]) for line in lines}
-        return kibibytes["Rss"] / 1024, kibibytes["Pss"] / 1024, kibibytes["Anonymous"] / 1024
+def metrics(lab: Lab, node: str) -> dict[str, float]:
+    """The values of a node's metrics: of each series, and the sum of each metric's series."""
+    values: dict[str, float] = {}
+    for line in lab.request(node, "/metrics").splitlines():
+        if line and not line.startswith("#"):
+            series, value = line.rsplit(" ", 1)
+            for name in {series, series.split("{")[0]}:
+                values[name] = values.get(name, 0) + float(value)
+    return values
 
 
-def form(lab):
+def metric_sums(lab: Lab, *names: str) -> dict[str, float]:
+    """The sums of metrics over all nodes."""
+    node_metrics = [metrics(lab, node) for node in lab.machines]
+    return {name: sum(values.get(name, 0) for values in node_metrics) for name in names}
+
+
+def all_see_alive(lab: Lab, count: int) -> bool:
+    """Whether each node sees this number of nodes alive."""
+    return all(
+        sum(member["state"] == "alive" for member in lab.request(node, "/v1/nodes")) == count for node in lab.machines
+    )
+
+
+def daemon_cpu_seconds(lab: Lab, node: str) -> float:
+    """The processor time of a node's daemon so far."""
+    fields = Path(f"/proc/{lab.machines[node]['daemon']}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+
+
+def memory_mib(lab: Lab, node: str) -> tuple[float, float, float]:
+    """RSS, PSS and anonymous memory of a node's daemon, in MiB."""
+    lines = Path(f"/proc/{lab.machines[node]['daemon']}/smaps_rollup").read_text().splitlines()[1:]
+    kibibytes = {line.split(":")[0]: int(line.split()[1]) for line in lines}
+    return kibibytes["Rss"] / 1024, kibibytes["Pss"] / 1024, kibibytes["Anonymous"] / 1024
+
+
+def form(lab, options):
     """Forms the cluster twice: the nodes join a few at a time, and then all at once."""
-    print(f"form: {lab.options.nodes} nodes", flush=True)
-    if lab.nodes:
-        lab.fizz("lab", "down", "--name", lab.options.name)
-    seconds = lab.boot()
+    print(f"form: {options.nodes} nodes", flush=True)
+    if lab.machines:
+        lab.down()
+    seconds = boot(lab, options.nodes)
     print(
         f"  `lab up`, a few joining at a time, until all see all alive: {seconds:.1f} s   (load {load_average()})",
         flush=True,
     )
-    lab.fizz("lab", "down", "--name", lab.options.name)
-    print(f"  the same without a cluster: {lab.boot('--no-cluster'):.1f} s   (load {load_average()})", flush=True)
-    first, *others = lab.nodes
-    lab.fizz("init", host=first)
-    token = lab.fizz("token", "create", "--uses", "0", host=first).strip()
-    address = f"{lab.nodes[first]['address']}:{PORT}"
+    lab.down()
+    seconds = boot(lab, options.nodes, "--no-cluster")
+    print(f"  the same without a cluster: {seconds:.1f} s   (load {load_average()})", flush=True)
+    first, *others = lab.machines
+    lab.client(first, "init")
+    token = lab.client(first, "token", "create", "--uses", "0").strip()
+    address = f"{lab.machines[first]['address']}:{PORT}"
     start_time = time.monotonic()
     with ThreadPoolExecutor(len(others)) as pool:
-        list(pool.map(lambda node: lab.fizz("join", address, "--token", token, host=node), others))
+        list(pool.map(lambda node: lab.client(node, "join", address, "--token", token), others))
     join_seconds = time.monotonic() - start_time
-    wait("all nodes see all alive", lambda: lab.all_see_alive(len(lab.nodes)))
+    wait("all nodes see all alive", lambda: all_see_alive(lab, len(lab.machines)))
     total_seconds = time.monotonic() - start_time
     print(
         f"  all join the first at once: commands done after {join_seconds:.2f} s, "
@@ -258,33 +199,33 @@ def wait(condition_text, condition, timeout=120.0, interval=0.05):
         time.sleep(interval)
 
 
-def idle(lab):
+def idle(lab, options):
     """The cost of each daemon in an idle cluster."""
     print("idle: each daemon, for 60 s; goal: 15 MB of anonymous memory, 0.1 % of a core")
     time.sleep(15)
-    traffic_before = lab.metric_sums("fizz_datagrams_sent_bytes_total", "fizz_datagrams_sent_total")
+    traffic_before = metric_sums(lab, "fizz_datagrams_sent_bytes_total", "fizz_datagrams_sent_total")
     start_time = time.monotonic()
-    cpu_before = {node: lab.cpu_seconds(node) for node in lab.nodes}
+    cpu_before = {node: daemon_cpu_seconds(lab, node) for node in lab.machines}
     time.sleep(60)
     seconds = time.monotonic() - start_time
-    cpu_shares = sorted((lab.cpu_seconds(node) - cpu_before[node]) / seconds * 100 for node in lab.nodes)
-    memory = [lab.memory_mib(node) for node in lab.nodes]
+    cpu_shares = sorted((daemon_cpu_seconds(lab, node) - cpu_before[node]) / seconds * 100 for node in lab.machines)
+    memory = [memory_mib(lab, node) for node in lab.machines]
     rss, pss, anonymous = map(sorted, zip(*memory))
-    traffic = lab.metric_sums(*traffic_before)
+    traffic = metric_sums(lab, *traffic_before)
     rows = [("CPU", cpu_shares, "%"), ("RSS", rss, "MiB"), ("PSS", pss, "MiB"), ("anonymous", anonymous, "MiB")]
     for name, figures, unit in rows:
         median, smallest, largest = statistics.median(figures), figures[0], figures[-1]
         print(
             f"  {name:<9} median {median:6.2f} {unit}, max {largest:6.2f}, min {smallest:6.2f}, sum {sum(figures):7.1f}"
         )
-    rates = [(traffic[metric] - traffic_before[metric]) / seconds / len(lab.nodes) for metric in traffic_before]
+    rates = [(traffic[metric] - traffic_before[metric]) / seconds / len(lab.machines) for metric in traffic_before]
     print(
         f"  sent by each: {rates[0]:.0f} bytes/s in {rates[1]:.2f} datagrams/s; with 28 of IP and UDP for each: ",
         end="",
     )
     print(f"{rates[0] + 28 * rates[1]:.0f} bytes/s")
-    largest_node = max(lab.nodes, key=lambda node: lab.memory_mib(node)[0])
-    threads = len(list(Path(f"/proc/{lab.nodes[largest_node]['daemon']}/task").iterdir()))
+    largest_node = max(lab.machines, key=lambda node: memory_mib(lab, node)[0])
+    threads = len(list(Path(f"/proc/{lab.machines[largest_node]['daemon']}/task").iterdir()))
     print(f"  most memory: {largest_node}, {threads} threads")
 
 
@@ -293,8 +234,8 @@ class EventStreams:
 
     def __init__(self, lab):
         self.selector, self.events, self.connections = selectors.DefaultSelector(), [], []
-        for node in lab.nodes:
-            connection = lab.connection(node)
+        for node in lab.machines:
+            connection = UnixHttp(lab.daemon_socket(node))
             connection.request("GET", "/v1/events", headers={"Accept": "text/event-stream"})
             connection.getresponse()
             connection.sock.setblocking(False)
@@ -326,14 +267,14 @@ class EventStreams:
             connection.close()
 
 
-def change(lab):
+def change(lab, options):
     """Deployments of a project with a new label at random nodes, until the event streams of all nodes have them."""
     print("change: a deployment, from the request at one node until each of the others says so; goal: p99 1 s")
-    names, node_times, cluster_times, response_times = list(lab.nodes), [], [], []
+    names, node_times, cluster_times, response_times = list(lab.machines), [], [], []
     version = deploy(lab, names[0], -1)
     wait("all nodes have the deployment", lambda: all(versions(lab, node) == [version] for node in names))
     streams = EventStreams(lab)
-    for number in range(lab.options.rounds):
+    for number in range(options.rounds):
         writer, version = random.choice(names), version + 1
         is_expected = lambda event: event["kind"] == "deployment.changed" and event.get("state") == str(version)
         streams.wait_for(is_expected, 1, random.uniform(0.2, 1.0))
@@ -366,36 +307,19 @@ def versions(lab, node):
     return [deployment["version"] for deployment in lab.request(node, "/v1/deployments")]
 
 
-def watch(lab):
+def watch(lab, options):
     """`fizz node label` at random nodes. All nodes are polled until each has the label."""
     print("watch: `fizz lab exec NODE -- fizz node label`, until each node shows it; goal: p99 1 s")
-    names = list(lab.nodes)
-    connections = {node: lab.connection(node) for node in names}
+    names = list(lab.machines)
+    connections = {node: UnixHttp(lab.daemon_socket(node)) for node in names}
     node_times, last_times, first_times, poll_times = [], [], [], []
-    for number in range(lab.options.rounds):
+    for number in range(options.rounds):
         writer = random.choice(names)
         paths = {node: f"/v1/nodes/{writer}" for node in names}
         time.sleep(random.uniform(0.2, 1.0))
-        arguments = [
-            "lab",
-            "exec",
-            "--name",
-            lab.options.name,
-            writer,
-            "--",
-            lab.options.fizz,
-            "node",
-            "label",
-            writer,
-            f"round={number}",
-        ]
+        words = lab.words_on(writer, lab.fizz, "node", "label", writer, f"round={number}")
         start_time = time.monotonic()
-        command = subprocess.Popen(
-            [lab.options.fizz, *arguments],
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-        )
+        command = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         times, waiting = {}, set(names)
         while waiting and time.monotonic() < start_time + TIMEOUT:
             poll_start = time.monotonic()
@@ -425,10 +349,10 @@ def watch(lab):
     )
 
 
-def commands(lab):
+def commands(lab, options):
     """The duration of commands at random nodes."""
     print("commands: each 40 times, at some node each time")
-    names = list(lab.nodes)
+    names = list(lab.machines)
     deploy(lab, names[0], -2)
     time.sleep(1)
     for arguments in [
@@ -441,7 +365,7 @@ def commands(lab):
         times = []
         for _ in range(40):
             start_time = time.monotonic()
-            lab.fizz(*arguments, host=random.choice(names))
+            lab.client(random.choice(names), *arguments)
             times.append(time.monotonic() - start_time)
         print(f"  fizz {' '.join(arguments):<16} ms {format_percentiles(times)}")
     for path in ["/v1/nodes", "/v1/containers", "/v1/cluster"]:
@@ -454,17 +378,17 @@ def commands(lab):
         print(f"  GET {path:<17} ms {format_percentiles(times)}")
 
 
-def start(lab):
+def start(lab, options):
     """A daemon is killed and started again."""
     print(
         "start: a killed daemon is started, until it answers, is ready (its state compared), and all see all alive"
     )
-    names = list(lab.nodes)
+    names = list(lab.machines)
     for downtime, rounds in [(0.0, 10), (15.0, 3)]:
         response_times, ready_times, alive_times = [], [], []
         for _ in range(rounds):
             node, other = random.sample(names, 2)
-            machine, daemon = lab.nodes[node]["pid"], lab.nodes[node]["daemon"]
+            machine, daemon = lab.machines[node]["pid"], lab.machines[node]["daemon"]
             os.kill(daemon, 9)
             wait("the daemon ended", lambda: not Path(f"/proc/{daemon}").exists(), interval=0.001)
             time.sleep(downtime)
@@ -473,9 +397,9 @@ def start(lab):
             for times, path in [(response_times, "/healthz"), (ready_times, "/readyz")]:
                 wait(f"{node} answers {path}", lambda: succeeds(lab, node, path), interval=0.002)
                 times.append(time.monotonic() - start_time)
-            wait(f"all nodes see {node}", lambda: lab.all_see_alive(len(names)))
+            wait(f"all nodes see {node}", lambda: all_see_alive(lab, len(names)))
             alive_times.append(time.monotonic() - start_time)
-            lab.update_nodes()
+            lab.refresh()
         print(f"  away for {downtime:.0f} s, {rounds} times: answers ms      {format_percentiles(response_times)}")
         print(f"                         /readyz is 200 ms  {format_percentiles(ready_times)}")
         print(f"                         all see all ms     {format_percentiles(alive_times)}", flush=True)
@@ -493,7 +417,7 @@ class NodeNetwork:
     """Runs functions in the network namespace of a node, each on a separate thread."""
 
     def __init__(self, lab, node):
-        self.namespace = open(f"/proc/{lab.nodes[node]['pid']}/ns/net")
+        self.namespace = open(lab.network(node))
 
     def __call__(self, function):
         with ThreadPoolExecutor(1) as pool:
@@ -518,22 +442,22 @@ def capture_datagrams(count, port=PORT):
     return datagrams
 
 
-def forged(lab):
+def forged(lab, options):
     """The cost of 100,000 datagrams that no member has sent, and the packets that the daemon sends back."""
     print(
         f"forged: {FORGED_DATAGRAMS:,} datagrams of no member, {FORGED_PER_SECOND:,} a second; "
         "processor time of the daemon"
     )
-    names = list(lab.nodes)
+    names = list(lab.machines)
     target = names[0]
-    address = (lab.nodes[target]["address"], PORT)
+    address = (lab.machines[target]["address"], PORT)
     run_in_target = NodeNetwork(lab, target)
     captured = run_in_target(lambda: capture_datagrams(20))[0]
     with_unused_counter = lambda number: (
         captured[:12] + (2**32 + number).to_bytes(5, "big") + os.urandom(len(captured) - 17)
     )
     suspicions_metric = "fizz_suspicions_total"
-    suspicions = lab.metric_sums(suspicions_metric)[suspicions_metric]
+    suspicions = metric_sums(lab, suspicions_metric)[suspicions_metric]
     with OutsideHost(lab) as sender:
         for name, make_datagram, rate in [
             ("random, 100 bytes", lambda _: os.urandom(100), FORGED_PER_SECOND),
@@ -550,14 +474,14 @@ def forged(lab):
         ]:
             datagrams = [make_datagram(number) for number in range(2000)]
             idle_share = cpu_share(lab, target, 5)
-            cpu_before, metrics_before, start_time = lab.cpu_seconds(target), lab.metrics(target), time.monotonic()
+            cpu_before, metrics_before, start_time = daemon_cpu_seconds(lab, target), metrics(lab, target), time.monotonic()
             sender.send(datagrams, address, FORGED_DATAGRAMS, rate)
             send_seconds = time.monotonic() - start_time
             time.sleep(2)
-            cpu_seconds = lab.cpu_seconds(target) - cpu_before - idle_share * (time.monotonic() - start_time)
+            cpu_seconds = daemon_cpu_seconds(lab, target) - cpu_before - idle_share * (time.monotonic() - start_time)
             rejections = {
                 series: value - metrics_before.get(series, 0)
-                for series, value in lab.metrics(target).items()
+                for series, value in metrics(lab, target).items()
                 if REJECTED_METRIC in series
             }
             reasons = {series.split('"')[1]: round(value) for series, value in rejections.items() if value}
@@ -569,14 +493,14 @@ def forged(lab):
                 flush=True,
             )
         print(f"  what came back to that machine: {sender.received()}")
-        suspicions = lab.metric_sums(suspicions_metric)[suspicions_metric] - suspicions
-        print(f"  suspicions at all nodes: {suspicions:.0f}; all see all alive: {lab.all_see_alive(len(names))}")
+        suspicions = metric_sums(lab, suspicions_metric)[suspicions_metric] - suspicions
+        print(f"  suspicions at all nodes: {suspicions:.0f}; all see all alive: {all_see_alive(lab, len(names))}")
 
 
 def cpu_share(lab, node, seconds):
-    cpu_before = lab.cpu_seconds(node)
+    cpu_before = daemon_cpu_seconds(lab, node)
     time.sleep(seconds)
-    return (lab.cpu_seconds(node) - cpu_before) / seconds
+    return (daemon_cpu_seconds(lab, node) - cpu_before) / seconds
 
 
 class OutsideHost:
@@ -585,10 +509,10 @@ class OutsideHost:
 
     def __init__(self, lab):
         status = subprocess.run(
-            ["pgrep", "-f", f"^fizz lab machine {lab.options.name} switch$"], capture_output=True, text=True
+            ["pgrep", "-f", f"^fizz lab machine {lab.name} switch$"], capture_output=True, text=True
         )
         self.switch = status.stdout.split()[0]
-        self.address = lab.nodes[next(iter(lab.nodes))]["address"].rsplit(".", 1)[0] + ".254"
+        self.address = lab.machines[next(iter(lab.machines))]["address"].rsplit(".", 1)[0] + ".254"
 
     def __enter__(self):
         process = subprocess.Popen(["unshare", "--net", "sleep", "3600"])
@@ -638,9 +562,9 @@ class OutsideHost:
         return next(line.strip() for line in text.splitlines() if "counter" in line)
 
 
-def quiet(lab):
+def quiet(lab, options):
     """False suspicions in an idle cluster."""
-    seconds = lab.options.quiet
+    seconds = options.quiet
     print(f"quiet: {seconds} s in which nothing happens; goal: nobody is suspected")
     names = (
         "fizz_suspicions_total",
@@ -649,12 +573,12 @@ def quiet(lab):
         "fizz_datagrams_rejected_total",
     )
     streams = EventStreams(lab)
-    sums_before, start_time, loads = lab.metric_sums(*names), time.monotonic(), []
-    cpu_before = {node: lab.cpu_seconds(node) for node in lab.nodes}
+    sums_before, start_time, loads = metric_sums(lab, *names), time.monotonic(), []
+    cpu_before = {node: daemon_cpu_seconds(lab, node) for node in lab.machines}
     while time.monotonic() < start_time + seconds:
         streams.wait_for(lambda _: False, 1, min(30, start_time + seconds - time.monotonic()))
         loads.append(float(load_average().split()[0]))
-    sums = lab.metric_sums(*names)
+    sums = metric_sums(lab, *names)
     event_counts = {}
     for node, event in streams.events:
         key = f"{event['kind']} {event.get('state', '')}"
@@ -665,8 +589,8 @@ def quiet(lab):
     for name in names:
         print(f"  {name}, all nodes: {sums[name] - sums_before[name]:.0f}")
     elapsed = time.monotonic() - start_time
-    cpu_shares = sorted((lab.cpu_seconds(node) - cpu_before[node]) / elapsed * 100 for node in lab.nodes)
-    rss = sorted(lab.memory_mib(node)[0] for node in lab.nodes)
+    cpu_shares = sorted((daemon_cpu_seconds(lab, node) - cpu_before[node]) / elapsed * 100 for node in lab.machines)
+    rss = sorted(memory_mib(lab, node)[0] for node in lab.machines)
     print(f"  events: {event_counts or 'none'}; load {min(loads)} to {max(loads)}")
     print(f"  CPU median {statistics.median(cpu_shares):.2f} %, max {cpu_shares[-1]:.2f} %")
     print(f"  RSS median {statistics.median(rss):.1f} MiB, max {rss[-1]:.1f}")

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Lab
+from service_lab import ServiceLab
 
 CHANNEL = "bench"
 PORT = 9000
@@ -41,7 +41,7 @@ class Message:
 class Receiver:
     """Adds the channel to a lab, and collects its messages."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: ServiceLab) -> None:
         self.file = lab.dir / "messages.jsonl"
         self.file.touch()
         self.processes = [self.listen_on(lab, node) for node in lab.names]
@@ -49,14 +49,14 @@ class Receiver:
         if added.returncode:
             raise RuntimeError(f"can't add the channel: {added.stderr}")
         # A count of zero messages means something only if messages can arrive.
-        lab.fizz("notify", "test", CHANNEL)
+        lab.must("notify", "test", CHANNEL)
         if not self.file.read_text():
             raise RuntimeError("the test message did not arrive")
         self.file.write_text("")
 
-    def listen_on(self, lab: Lab, node: str) -> subprocess.Popen[bytes]:
-        words = [lab.daemon, "lab", "exec", "--name", lab.name, node, "--", sys.executable, Path(__file__).resolve()]
-        process = subprocess.Popen([*map(str, words), self.file], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    def listen_on(self, lab: ServiceLab, node: str) -> subprocess.Popen[bytes]:
+        words = lab.words_on(node, sys.executable, Path(__file__).resolve(), self.file)
+        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
         if process.stdout is None or not process.stdout.readline():
             raise RuntimeError(f"the receiver on node {node} did not start")
         return process

@@ -27,7 +27,11 @@ import threading
 import time
 from pathlib import Path
 
-from real import UnixHttp, load_average
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from lab import Lab
+from programs import execute
+from real import load_average
+from unix_http import UnixHttp
 
 REPLICAS = 10
 POLL_INTERVAL = 0.05
@@ -46,13 +50,18 @@ def main():
     unknown = set(options.tables) - set(TABLES)
     if unknown:
         sys.exit(f"there is no table {', '.join(sorted(unknown))}")
-    lab = Lab(options)
+    lab = Lab(Path(options.fizz).resolve(), name=options.name)
+    lab.dir = Path(tempfile.mkdtemp(prefix="fizz-rollout-"))
     try:
-        lab.up()
+        lab.start(1, "docker")
+        for version in (1, 2):
+            import_image(lab, version)
+        lab.on("a", "docker", "swarm", "init", "--advertise-addr", "127.0.0.1")
         for name in options.tables or TABLES:
-            compare(lab, name)
+            compare(lab, name, options)
     finally:
         lab.down()
+        shutil.rmtree(lab.dir)
 
 
 def parse_options():
@@ -66,80 +75,53 @@ def parse_options():
     return parser.parse_args()
 
 
-class Lab:
-    """A node with a container engine, on which Fizz and a swarm run."""
+def import_image(lab: Lab, version: int) -> None:
+    """Imports an image with busybox and the version, as the lab has no registry. Its command ends on SIGTERM."""
+    root = lab.dir / f"image-{version}"
+    (root / "bin").mkdir(parents=True)
+    (root / "tmp").mkdir()
+    shutil.copy(shutil.which("busybox"), root / "bin")
+    for name in ("sh", "sleep", "true"):
+        (root / "bin" / name).symlink_to("busybox")
+    (root / "version").write_text(f"{version}\n")
+    archive = root.with_suffix(".tar")
+    execute("tar", "-C", root, "-cf", archive, ".")
+    command = json.dumps(["sh", "-c", "trap 'exit 0' TERM; sleep 100000 & wait"])
+    changes = ["--change", "ENV PATH=/bin", "--change", f"CMD {command}"]
+    lab.on("a", "docker", "import", *changes, archive, f"rollout:{version}")
 
-    def __init__(self, options):
-        self.options, self.dir = options, Path(tempfile.mkdtemp(prefix="fizz-rollout-"))
-        run_dir = Path("/run/fizz-lab") / options.name / "a"
-        self.engine_socket, self.daemon_socket = run_dir / "runtime.sock", run_dir / "fizz.sock"
 
-    def up(self):
-        self.run([self.options.fizz, "lab", "up", "--name", self.options.name, "--nodes", "1", "--runtime", "docker"])
-        for version in (1, 2):
-            self.import_image(version)
-        self.run_on_node("docker", "swarm", "init", "--advertise-addr", "127.0.0.1")
+def write_compose_file(lab: Lab, version: int, update: dict) -> str:
+    """Writes the Compose file as JSON, which is valid YAML. Returns its path."""
+    update = {"parallelism": 2, "order": "start-first", "monitor": "1s", **update}
+    service = {
+        "image": f"rollout:{version}",
+        "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
+        "deploy": {"replicas": REPLICAS, "update_config": update},
+    }
+    path = lab.dir / f"compose-{version}.yaml"
+    # Only `docker stack deploy` needs the version.
+    path.write_text(json.dumps({"version": "3.8", "services": {"web": service}}))
+    return str(path)
 
-    def down(self):
-        self.run([self.options.fizz, "lab", "down", "--name", self.options.name])
-        shutil.rmtree(self.dir)
 
-    def import_image(self, version):
-        """Imports an image with busybox and the version, as the lab has no registry. Its command ends on SIGTERM."""
-        root = self.dir / f"image-{version}"
-        (root / "bin").mkdir(parents=True)
-        (root / "tmp").mkdir()
-        shutil.copy(shutil.which("busybox"), root / "bin")
-        for name in ("sh", "sleep", "true"):
-            (root / "bin" / name).symlink_to("busybox")
-        (root / "version").write_text(f"{version}\n")
-        archive = root.with_suffix(".tar")
-        self.run(["tar", "-C", str(root), "-cf", str(archive), "."])
-        command = json.dumps(["sh", "-c", "trap 'exit 0' TERM; sleep 100000 & wait"])
-        changes = ["--change", "ENV PATH=/bin", "--change", f"CMD {command}"]
-        self.run_on_node("docker", "import", *changes, str(archive), f"rollout:{version}")
+def get(socket: Path, path: str) -> list[dict]:
+    connection = UnixHttp(socket)
+    try:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return json.loads(response.read()) if response.status == 200 else []
+    finally:
+        connection.close()
 
-    def write_compose_file(self, version, update):
-        """Writes the Compose file as JSON, which is valid YAML. Returns its path."""
-        update = {"parallelism": 2, "order": "start-first", "monitor": "1s", **update}
-        service = {
-            "image": f"rollout:{version}",
-            "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
-            "deploy": {"replicas": REPLICAS, "update_config": update},
-        }
-        path = self.dir / f"compose-{version}.yaml"
-        # Only `docker stack deploy` needs the version.
-        path.write_text(json.dumps({"version": "3.8", "services": {"web": service}}))
-        return str(path)
 
-    def run_on_node(self, *command):
-        return self.run(self.node_command(*command))
-
-    def node_command(self, *command):
-        return [self.options.fizz, "lab", "exec", "--name", self.options.name, "a", "--", *command]
-
-    def run(self, command):
-        result = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
-        if result.returncode:
-            raise RuntimeError(f"{' '.join(command)}: {result.stderr or result.stdout}")
-        return result.stdout
-
-    def get(self, socket, path):
-        connection = UnixHttp(socket)
-        try:
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return json.loads(response.read()) if response.status == 200 else []
-        finally:
-            connection.close()
-
-    def running_containers(self):
-        """The running containers, without Fizz's sandbox containers."""
-        return [
-            container
-            for container in self.get(self.engine_socket, "/containers/json")
-            if "fizz.sandbox-of" not in container["Labels"]
-        ]
+def running_containers(lab: Lab) -> list[dict]:
+    """The running containers, without Fizz's sandbox containers."""
+    return [
+        container
+        for container in get(lab.engine_socket("a"), "/containers/json")
+        if "fizz.sandbox-of" not in container["Labels"]
+    ]
 
 
 class Fizz:
@@ -149,21 +131,21 @@ class Fizz:
         self.lab = lab
 
     def deploy_command(self, file):
-        return self.lab.node_command(self.lab.options.fizz, "-p", PROJECT, "up", "-f", file, "--wait")
+        return self.lab.words_on("a", self.lab.fizz, "-p", PROJECT, "up", "-f", file, "--wait")
 
     def containers(self):
         """The image of each running container, and whether the container is healthy according to the daemon."""
         states = {
             container["runtime_id"]: container["state"]
-            for container in self.lab.get(self.lab.daemon_socket, "/v1/containers")
+            for container in get(self.lab.daemon_socket("a"), "/v1/containers")
         }
         return [
             (container["Image"], states.get(container["Id"]) == "healthy")
-            for container in self.lab.running_containers()
+            for container in running_containers(self.lab)
         ]
 
     def remove(self):
-        self.lab.run_on_node(self.lab.options.fizz, "-p", PROJECT, "down")
+        self.lab.on("a", self.lab.fizz, "-p", PROJECT, "down")
 
 
 class Swarm:
@@ -171,27 +153,27 @@ class Swarm:
 
     def __init__(self, lab):
         self.lab = lab
-        has_detach = "--detach" in lab.run_on_node("docker", "stack", "deploy", "--help")
+        has_detach = "--detach" in lab.output("a", "docker", "stack", "deploy", "--help")
         self.flags = ["--detach=false"] if has_detach else []
 
     def deploy_command(self, file):
         command = ["docker", "stack", "deploy", *self.flags, "--resolve-image", "never", "-c", file, PROJECT]
-        return self.lab.node_command(*command)
+        return self.lab.words_on("a", *command)
 
     def containers(self):
         """The image of each running container, and whether the container is healthy according to the engine."""
         return [
-            (container["Image"], "(healthy)" in container["Status"]) for container in self.lab.running_containers()
+            (container["Image"], "(healthy)" in container["Status"]) for container in running_containers(self.lab)
         ]
 
     def remove(self):
-        self.lab.run_on_node("docker", "stack", "rm", PROJECT)
+        self.lab.on("a", "docker", "stack", "rm", PROJECT)
 
 
 class Deployment:
     """Runs a command that deploys a version, and observes the containers until both are done."""
 
-    def __init__(self, tool, file, version):
+    def __init__(self, tool, file, version, prints_log):
         image, start_time, previous_poll = f"rollout:{version}", time.monotonic(), None
         command = subprocess.Popen(
             tool.deploy_command(file), stdin=subprocess.DEVNULL, text=True, **output_options()
@@ -235,7 +217,7 @@ class Deployment:
         reader.join()
         if command.returncode:
             raise RuntimeError(f"{tool.name}: {format_log(output)}")
-        if tool.lab.options.log:
+        if prints_log:
             print(format_log(output), flush=True)
 
     @staticmethod
@@ -251,18 +233,18 @@ def format_log(output):
     return "\n".join(f"    {seconds:7.3f} {line}" for seconds, line in output)
 
 
-def compare(lab, name):
+def compare(lab, name, options):
     title, fizz_update, swarm_update = TABLES[name]
     tools = [(Fizz(lab), fizz_update), (Swarm(lab), swarm_update)]
-    print(f"{name}: {REPLICAS} replicas, two at a time, start-first, {title}; {lab.options.rounds} rounds")
+    print(f"{name}: {REPLICAS} replicas, two at a time, start-first, {title}; {options.rounds} rounds")
     deployments = {tool.name: [] for tool, _ in tools}
-    for number in range(lab.options.rounds):
+    for number in range(options.rounds):
         load_before = load_average()
         # The order of the tools alternates, too.
         for tool, update in tools if number % 2 == 0 else tools[::-1]:
-            first = Deployment(tool, lab.write_compose_file(1, update), 1)
+            first = Deployment(tool, write_compose_file(lab, 1, update), 1, options.log)
             time.sleep(2)
-            second = Deployment(tool, lab.write_compose_file(2, update), 2)
+            second = Deployment(tool, write_compose_file(lab, 2, update), 2, options.log)
             deployments[tool.name].append((first, second))
             remove_and_wait(lab, tool)
         pairs = [deployments[tool.name][-1] for tool, _ in tools]
@@ -324,8 +306,8 @@ def remove_and_wait(lab, tool):
 
 
 def remaining_resources(lab):
-    containers = [container["Names"][0] for container in lab.get(lab.engine_socket, "/containers/json?all=1")]
-    networks = [network for network in lab.get(lab.engine_socket, "/networks") if PROJECT in network["Name"]]
+    containers = [container["Names"][0] for container in get(lab.engine_socket("a"), "/containers/json?all=1")]
+    networks = [network for network in get(lab.engine_socket("a"), "/networks") if PROJECT in network["Name"]]
     return containers + [f"{network['Name']}, {network['Driver']} of {network['Labels']}" for network in networks]
 
 

@@ -22,7 +22,7 @@ from collections import Counter
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import PROJECT, Clients, Lab, wait_until
+from service_lab import PROJECT, Clients, ServiceLab, wait_until
 
 PORT = 80
 NODES = 4
@@ -37,7 +37,7 @@ def main() -> None:
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("run it as root: it boots machines")
-    lab = Lab(options.name, NODES, options.program, options.program)
+    lab = ServiceLab(options.name, NODES, options.program, options.program)
     try:
         lab.up()
         update_replicas(lab)
@@ -46,7 +46,7 @@ def main() -> None:
         lab.down()
 
 
-def measure(lab: Lab, requests: int, keep_alive: bool) -> None:
+def measure(lab: ServiceLab, requests: int, keep_alive: bool) -> None:
     wait_until("all nodes have a proxy", lambda: all(proxies(lab, node) for node in lab.names))
     clients = Clients(lab, PORT, lab.addresses()[:-1], keep_alive)
     during_faults = run_faults(lab, clients)
@@ -63,7 +63,7 @@ def measure(lab: Lab, requests: int, keep_alive: bool) -> None:
         sys.exit("\n".join(counts["reasons"]))
 
 
-def run_faults(lab: Lab, clients: Clients) -> Counter[str]:
+def run_faults(lab: ServiceLab, clients: Clients) -> Counter[str]:
     """Causes each fault once, and returns the `requests` and `failures` during them."""
     total = Counter(rounds=1)
     for fault in (update_replicas, restart_daemons, replace_proxies, kill_node):
@@ -76,7 +76,7 @@ def run_faults(lab: Lab, clients: Clients) -> Counter[str]:
     return total
 
 
-def update_replicas(lab: Lab) -> None:
+def update_replicas(lab: ServiceLab) -> None:
     """Deploys a new version of the service, and waits until it has replaced all replicas."""
     old = running_containers(lab)
     route = {"host": "busy.test", "port": PORT, "tls": False}
@@ -84,20 +84,20 @@ def update_replicas(lab: Lab) -> None:
     wait_until("the old replicas have stopped", lambda: running_containers(lab).isdisjoint(old))
 
 
-def restart_daemons(lab: Lab) -> None:
+def restart_daemons(lab: ServiceLab) -> None:
     for node in lab.names[:3]:
-        old = lab_status(lab, node)
+        old = lab.machine(node)
         os.kill(old["daemon"], signal.SIGKILL)
 
         def has_restarted() -> bool:
             # A lab node's first process starts the daemon at this signal, unless it runs.
             os.kill(old["pid"], signal.SIGHUP)
-            return lab_status(lab, node)["daemon"] not in (None, old["daemon"]) and is_ready(lab, node)
+            return lab.machine(node)["daemon"] not in (None, old["daemon"]) and is_ready(lab, node)
 
         wait_until(f"the daemon of {node} has restarted", has_restarted)
 
 
-def replace_proxies(lab: Lab) -> None:
+def replace_proxies(lab: ServiceLab) -> None:
     """Upgrades the cluster to a program with another digest, whose daemons start proxies of their own."""
     old = {node: proxies(lab, node) for node in lab.names}
     program = lab.dir / "fizz"
@@ -107,38 +107,34 @@ def replace_proxies(lab: Lab) -> None:
     wait_until("the old proxies have ended", lambda: all(proxies(lab, node).isdisjoint(old[node]) for node in old))
 
 
-def kill_node(lab: Lab) -> None:
-    lab.lab("kill", lab.names[-1])
+def kill_node(lab: ServiceLab) -> None:
+    lab.command("kill", lab.names[-1])
     wait_until("the node is dead", lambda: any(node["state"] == "dead" for node in lab.json("nodes", "-a")))
 
 
-def start_node(lab: Lab) -> None:
+def start_node(lab: ServiceLab) -> None:
     """Boots the dead node, and waits until it has a proxy and a healthy replica again."""
     node = lab.names[-1]
-    lab.lab("start", node)
+    lab.command("start", node)
     wait_until(f"{node} is back", lambda: is_ready(lab, "a") and is_ready(lab, node) and bool(proxies(lab, node)))
-    lab.fizz("-p", PROJECT, "up", "-f", lab.dir / "compose.yaml", "--wait")
+    lab.must("-p", PROJECT, "up", "-f", lab.dir / "compose.yaml", "--wait")
 
 
-def running_containers(lab: Lab) -> set[str]:
-    return {container for node in lab.names for container in lab.on(node, "docker", "ps", "-q").split()}
+def running_containers(lab: ServiceLab) -> set[str]:
+    return {container for node in lab.names for container in lab.output(node, "docker", "ps", "-q").split()}
 
 
-def lab_status(lab: Lab, node: str) -> dict:
-    return next(status for status in json.loads(lab.lab("status", "-o", "json"))["nodes"] if status["name"] == node)
-
-
-def is_ready(lab: Lab, node: str) -> bool:
+def is_ready(lab: ServiceLab, node: str) -> bool:
     """Whether a node's daemon answers, and has found all nodes alive."""
     try:
-        return all(member["state"] == "alive" for member in json.loads(lab.on(node, lab.cli, "nodes", "-o", "json")))
+        return all(member["state"] == "alive" for member in json.loads(lab.output(node, lab.cli, "nodes", "-o", "json")))
     except RuntimeError:
         return False
 
 
-def proxies(lab: Lab, node: str) -> set[str]:
+def proxies(lab: ServiceLab, node: str) -> set[str]:
     """The PIDs of a node's proxies, as that node sees them."""
-    return set(lab.on(node, "sh", "-c", "pgrep -f '^fizz http-proxy'; true").split())
+    return set(lab.output(node, "sh", "-c", "pgrep -f '^fizz http-proxy'; true").split())
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ import statistics
 import time
 from pathlib import Path
 
-from lab import Lab, running_lab
+from service_lab import ServiceLab, running_lab
 from usage import anonymous_mb, cpu_seconds, status_field
 
 # The mesh checks new peers more often for a minute.
@@ -20,9 +20,9 @@ MEASURE_SECONDS = 60
 
 
 def seconds_to_boot(fizz: Path, nodes: int) -> float:
-    lab, start = Lab("bench-scale", nodes, fizz, fizz), time.monotonic()
+    lab, start = ServiceLab("bench-scale", nodes, fizz, fizz), time.monotonic()
     try:
-        lab.lab("up", "--nodes", nodes, "--runtime", "none", "--no-cluster")
+        lab.command("up", "--nodes", nodes, "--runtime", "none", "--no-cluster")
         return time.monotonic() - start
     finally:
         lab.down()
@@ -65,7 +65,7 @@ def main() -> None:
         with running_lab("bench-scale", nodes, args.fizz, "none") as lab:
             up = time.monotonic() - start
             time.sleep(SETTLE_SECONDS)
-            cpu, wakes, memory = at_rest([machine["daemon"] for machine in lab.machines()])
+            cpu, wakes, memory = at_rest([machine["daemon"] for machine in lab.machines.values()])
         print(f"| {nodes} | {boot:.1f} | {up:.1f} | {cpu:.2f} | {wakes:.0f} | {memory:.1f} |", flush=True)
 
 

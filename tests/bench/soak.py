@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
-from lab import Lab, running_lab, wait_until
+from service_lab import ServiceLab, running_lab, wait_until
 from usage import anonymous_mb
 
 # The life of a project. Each deployment and rollback replaces its container.
@@ -28,7 +28,7 @@ SETTINGS = "history:\n  max_size: 32MiB\nimages:\n  keep: 5s\n"
 DAY_MS = 86_400_000
 
 
-def live(lab: Lab, number: int) -> None:
+def live(lab: ServiceLab, number: int) -> None:
     """Runs the operations of one project. Every fifth project builds an image."""
     project, folder = f"soak-{number}", lab.dir / f"soak-{number}"
     folder.mkdir()
@@ -46,14 +46,14 @@ def live(lab: Lab, number: int) -> None:
             service |= {"image": f"{project}:1", "build": "."}
         (folder / "compose.yaml").write_text(json.dumps({"services": {"web": service}}))
         words = {"rollback": ["rollback", project], "down": ["down"]}.get(operation, ["up", "--wait"])
-        lab.fizz("-p", project, "-f", folder / "compose.yaml", *words)
+        lab.must("-p", project, "-f", folder / "compose.yaml", *words)
 
 
-def data_dir(lab: Lab, node: str) -> Path:
+def data_dir(lab: ServiceLab, node: str) -> Path:
     return Path("/var/lib/fizz-lab") / lab.name / node / "fizz"
 
 
-def restart_daemon(lab: Lab, node: str) -> None:
+def restart_daemon(lab: ServiceLab, node: str) -> None:
     os.kill(lab.machine(node)["daemon"], signal.SIGTERM)
     wait_until("the daemon has stopped", lambda: not lab.machine(node).get("daemon"))
     for file in data_dir(lab, node).glob("images/images.json"):
@@ -61,10 +61,10 @@ def restart_daemon(lab: Lab, node: str) -> None:
         for image in catalog["images"].values():
             image["used"] -= DAY_MS
         file.write_text(json.dumps(catalog))
-    lab.lab("start", node)
+    lab.command("start", node)
 
 
-def report(lab: Lab, operations: int, seconds: float) -> None:
+def report(lab: ServiceLab, operations: int, seconds: float) -> None:
     daemon = lab.machine("a")["daemon"]
     descriptors = len(os.listdir(f"/proc/{daemon}/fd"))
     megabytes = lambda node, files: sum(file.stat().st_size for file in data_dir(lab, node).glob(files)) / 1e6
@@ -76,7 +76,7 @@ def report(lab: Lab, operations: int, seconds: float) -> None:
     )
 
 
-def soak(lab: Lab, operations: int) -> None:
+def soak(lab: ServiceLab, operations: int) -> None:
     for node in "ab":
         with open(Path("/run/fizz-lab") / lab.name / node / "config.yaml", "a") as config:
             config.write(SETTINGS)
@@ -92,8 +92,8 @@ def soak(lab: Lab, operations: int) -> None:
             restart_daemon(lab, "b")
         else:
             report(lab, done, time.monotonic() - started)
-            lab.lab("kill", "c")
-            lab.lab("start", "c")
+            lab.command("kill", "c")
+            lab.command("start", "c")
 
 
 def main() -> None:

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import Lab, running_lab
+from service_lab import ServiceLab, running_lab
 
 SECONDS_MAX = 300
 POLL_SECONDS = 1
@@ -48,7 +48,7 @@ def services() -> dict[str, dict]:
     }
 
 
-def seconds_until_reported(lab: Lab, subject: str, inject: Callable[[], object]) -> float:
+def seconds_until_reported(lab: ServiceLab, subject: str, inject: Callable[[], object]) -> float:
     """The time from the start of `inject` until the subject has a problem."""
 
     def has_problem() -> bool:
@@ -66,34 +66,34 @@ def seconds_until_reported(lab: Lab, subject: str, inject: Callable[[], object])
     return time.monotonic() - started
 
 
-def measure(lab: Lab) -> None:
+def measure(lab: ServiceLab) -> None:
     def run_in(service: str, script: str) -> None:
-        lab.fizz("-p", "app", "exec", "-T", service, "sh", "-c", script)
+        lab.must("-p", "app", "exec", "-T", service, "sh", "-c", script)
 
     def request_errors() -> None:
         run_in("errors", ": >/tmp/bad")
-        lab.on("a", "curl", "--silent", "--header", "Host: errors.test", f"http://127.0.0.1/cgi-bin/page?[1-{REQUESTS}]")
+        lab.output("a", "curl", "--silent", "--header", "Host: errors.test", f"http://127.0.0.1/cgi-bin/page?[1-{REQUESTS}]")
 
     def deploy_hanging_schedule() -> None:
         job = {"image": "busy:1", "command": ["sleep", "1000000"], "x-fizz": on_node("b", cron={"schedule": "* * * * *"})}
-        lab.fizz("-p", "cron", "up", "-d", "-f", lab.compose_file("cron", {"job": job}))
+        lab.must("-p", "cron", "up", "-d", "-f", lab.compose_file("cron", {"job": job}))
 
     def report(name: str, subject: str, inject: Callable[[], object]) -> None:
         print(f"{name}: {seconds_until_reported(lab, subject, inject):.0f} s", flush=True)
 
-    lab.fizz("-p", "app", "up", "--wait", "-f", lab.compose_file("app", services(), volumes={"data": {}}))
+    lab.must("-p", "app", "up", "--wait", "-f", lab.compose_file("app", services(), volumes={"data": {}}))
     with ThreadPoolExecutor() as pool:
         schedule = pool.submit(report, "a run of each minute hangs", "cron/job", deploy_hanging_schedule)
         report("a routed service exits with status 0", "app/exited", lambda: run_in("exited", ": >/tmp/end"))
         report("it no longer listens", "app/closed", lambda: run_in("closed", "busybox killall httpd"))
         report("it answers only errors", "app/errors", request_errors)
-        report("a container is paused", "app/paused", lambda: lab.on("b", "docker", "pause", "app-paused-1"))
+        report("a container is paused", "app/paused", lambda: lab.output("b", "docker", "pause", "app-paused-1"))
         report("a worker is killed for lack of memory", "app/worker", lambda: run_in("worker", "tail /dev/zero; true"))
         report("a health check fails three times in 6 s", "app/unhealthy", lambda: run_in("unhealthy", ": >/tmp/bad"))
         report("a drain can't end", "node:c", lambda: lab.attempt("drain", "--timeout", 1, "c"))
-        lab.fizz("uncordon", "c")
+        lab.must("uncordon", "c")
         schedule.result()
-    report("a node loses power", "node:c", lambda: lab.lab("kill", "c"))
+    report("a node loses power", "node:c", lambda: lab.command("kill", "c"))
 
 
 if __name__ == "__main__":

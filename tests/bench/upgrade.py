@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from lab import PROJECT, Clients, Lab
+from service_lab import PROJECT, Clients, ServiceLab
 
 PORT = 8080
 HANGS = "#!/bin/sh\n[ \"$1\" = --version ] && exec echo fizz 9.0.0\nexec sleep 1000000\n"
@@ -35,7 +35,7 @@ def main() -> None:
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("run it as root: it boots machines")
-    lab = Lab(options.name, options.nodes, options.old, options.new)
+    lab = ServiceLab(options.name, options.nodes, options.old, options.new)
     try:
         lab.up()
         lab.deploy({"ports": [f"{PORT}:80"]})
@@ -45,12 +45,12 @@ def main() -> None:
         lab.down()
 
 
-def containers(lab: Lab) -> dict[str, tuple[str, int]]:
+def containers(lab: ServiceLab) -> dict[str, tuple[str, int]]:
     listed = lab.json("-p", PROJECT, "ps")
     return {container["id"]: (container["runtime_id"], container["restarts"]) for container in listed}
 
 
-def upgrade(lab: Lab, requests: int) -> None:
+def upgrade(lab: ServiceLab, requests: int) -> None:
     before = containers(lab)
     clients = Clients(lab, PORT, lab.addresses())
     started = time.monotonic()
@@ -70,7 +70,7 @@ def upgrade(lab: Lab, requests: int) -> None:
         sys.exit(f"clients noticed the upgrade: {counts['reasons']}")
 
 
-def refuse_what_hangs(lab: Lab) -> None:
+def refuse_what_hangs(lab: ServiceLab) -> None:
     program = lab.dir / "hangs"
     program.write_text(HANGS)
     program.chmod(0o755)

@@ -77,7 +77,7 @@ def compare_case(machine: Machine, name: str, files: dict[str, str]) -> list[str
     (folder / "compose.yaml").write_text(json.dumps({"services": {"app": service}}))
     options = [f"--build-arg={key}={value}" for key, value in build.get("args", {}).items()]
     options += [f"--target={build.get('target', '')}", f"--file=context/{build.get('dockerfile', 'Dockerfile')}"]
-    built = machine.run(folder, machine.fizz, "build", check=False)
+    built = machine.run(folder, machine.lab.fizz, "build", check=False)
     if built.returncode:
         return [built.stderr]
     machine.run(folder, "docker", "buildx", "build", "--no-cache", "--load", f"--tag=buildx/{name}", *options, "context")

@@ -1,17 +1,18 @@
 """A lab of one node, on whose engine both Fizz and Docker's own tools run."""
 
 import contextlib
-import http.client
-import itertools
 import json
-import os
-import shlex
 import shutil
-import socket
 import subprocess
+import sys
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from lab import Lab, temporary_name
+from programs import execute
+from unix_http import UnixHttp
 
 IMAGE = "busybox:1"
 COMMAND_SECONDS_MAX = 300
@@ -19,28 +20,23 @@ ACCOUNTS = {
     "etc/passwd": "root:x:0:0::/root:/bin/sh\napp:x:1000:1000::/home/app:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n",
     "etc/group": "root:x:0:\napp:x:1000:\nnogroup:x:65534:\n",
 }
-NUMBERS = itertools.count()
 
 
 class Machine:
-    def __init__(self, fizz: Path, name: str) -> None:
-        self.fizz = fizz
-        self.name = name
+    def __init__(self, fizz: Path) -> None:
+        self.lab = Lab(fizz, name=temporary_name("differential"))
+        self.lab.command_seconds_max = COMMAND_SECONDS_MAX
         # On the node's disk, so that it is deleted with the lab.
-        self.dir = Path("/var/lib/fizz-lab", name, "a", "projects")
-        self.socket = f"/run/fizz-lab/{name}/a/runtime.sock"
+        self.dir = self.lab.disk("a") / "projects"
 
     def run(self, folder: Path, *words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs a command on the node. It may begin with variables."""
-        env = ["env", "-C", folder, f"DOCKER_CONFIG={self.dir}/docker"]
-        return execute(self.fizz, "lab", "exec", "--name", self.name, "a", "--", *env, *words, check=check)
+        return self.lab.on("a", "env", "-C", folder, f"DOCKER_CONFIG={self.dir}/docker", *words, check=check)
 
     def request(self, path: str) -> bytes:
         """Reads from Docker's API. The result is empty if the object is gone."""
-        connection = http.client.HTTPConnection("docker")
-        connection.sock = socket.socket(socket.AF_UNIX)
+        connection = UnixHttp(self.lab.engine_socket("a"), COMMAND_SECONDS_MAX)
         with contextlib.closing(connection):
-            connection.sock.connect(self.socket)
             connection.request("GET", path)
             response = connection.getresponse()
             return b"" if response.status == 404 else response.read()
@@ -67,21 +63,11 @@ class Machine:
 
 @contextlib.contextmanager
 def start_machine(fizz: Path, in_cluster: bool) -> Iterator[Machine]:
-    # tests/run.sh removes labs with such a name once their process is gone.
-    machine = Machine(fizz, f"e2e-differential-{os.getpid()}-{next(NUMBERS)}")
-    lab = lambda command, *words: execute(fizz, "lab", command, "--name", machine.name, *words)
+    machine = Machine(fizz)
     try:
-        lab("up", "--nodes", 1, "--runtime", "docker", *([] if in_cluster else ["--no-cluster"]))
+        machine.lab.start(1, "docker", *([] if in_cluster else ["--no-cluster"]))
         machine.dir.mkdir()
         machine.import_busybox()
         yield machine
     finally:
-        lab("down")
-
-
-def execute(*words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
-    command = [str(word) for word in words]
-    done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=COMMAND_SECONDS_MAX)
-    if check and done.returncode:
-        raise RuntimeError(f"{shlex.join(command)}: {done.stderr}{done.stdout}")
-    return done
+        machine.lab.down()

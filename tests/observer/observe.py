@@ -22,6 +22,7 @@ from collections import Counter
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
 from catalogue import APPLICATIONS
 from failure import script, shorten
 from gaps import REASONS, table_errors

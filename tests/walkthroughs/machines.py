@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from journal import Journal
-from lab import NUMBERS, RUN_DIR, Lab, execute
+from lab import RUN_DIR, Lab, execute, temporary_name
 from terminal import run_in_terminal
 from tools import Tools
 
@@ -27,9 +27,7 @@ MOUNTS = 'mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/certs" /etc/ssl
 
 class Machines(Lab):
     def __init__(self, fizz: Path, work: Path, page: str, tools: Tools) -> None:
-        super().__init__(fizz, Journal(work / page / "transcript.log", page))
-        # tests/run.sh removes labs with such a name once their process is gone.
-        self.name = f"e2e-guide-{os.getpid()}-{next(NUMBERS)}"
+        super().__init__(fizz, Journal(work / page / "transcript.log", page), temporary_name("guide"))
         self.work = work
         self.dir = work / page
         self.tools = tools
@@ -49,7 +47,7 @@ class Machines(Lab):
         (self.dir / "bin/sudo").write_text('#!/bin/sh\nexec "$@"\n')
         (self.dir / "bin/sudo").chmod(0o755)
 
-    def start(self, count: int) -> None:
+    def start_with_internet(self, count: int) -> None:
         """Boots so many nodes, from `a` on, and the machine for the stand-ins."""
         self.internet = string.ascii_lowercase[count]
         (self.dir / "hosts").write_text("127.0.0.1 localhost\n")
@@ -61,7 +59,7 @@ class Machines(Lab):
     def boot_with_mounts(self, command: str, *words: object) -> None:
         """Nodes inherit the mounts of the command that boots them. The rest of this machine does not see those."""
         private = ("unshare", "--mount", "--propagation", "private", "sh", "-c", MOUNTS, self.dir)
-        execute(*private, self.fizz, "lab", command, "--name", self.name, *words)
+        execute(*private, *self.words(command, *words))
         self.refresh()
 
     def create_certificate(self) -> None:

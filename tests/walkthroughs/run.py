@@ -17,7 +17,7 @@ import traceback
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parent.parent / "observer"))
+sys.path += [str(Path(__file__).resolve().parent.parent / folder) for folder in ("lab", "observer")]
 
 from machines import Machines
 from page import GUIDE, Page

@@ -7,7 +7,7 @@ from shop import SECRETS, Database, earlier_copies
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "postgres:17")
     serve_bucket(machines)
     database = Database(machines, "a")

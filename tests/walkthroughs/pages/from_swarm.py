@@ -22,7 +22,7 @@ secrets:
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "nginx:alpine")
     machines.write("a", "stack.yaml", STACK)
     machines.shell("a", f"docker swarm init --advertise-addr {machines.address('a')}")

@@ -9,7 +9,7 @@ INSTALLATION = "it changes the machine; tests/packages.sh and tests/systems.sh i
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "nginx:alpine")
     reader.skip_section("Install", INSTALLATION)
     reader.skip("sudo usermod", "it changes the machine's groups")

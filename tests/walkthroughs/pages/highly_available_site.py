@@ -15,7 +15,7 @@ PSQL = 'PGPASSWORD=$(cat /run/secrets/password) PGCONNECT_TIMEOUT=5 psql -h prim
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(len(NODES) + 1)
+    machines.start_with_internet(len(NODES) + 1)
     serve_images(machines, "nginx:alpine")
     serve_debian(machines, CHECKOUT / "examples/postgres/Dockerfile")
     reader.note("debian:13-slim is replaced with a minimal Debian 13 from mmdebstrap")

@@ -8,7 +8,7 @@ from reader import Reader
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "nginx:alpine")
     machines.shell("a", "docker pull nginx:alpine")
     # The node gets a directory of its own for the data of labs, in which its disk stays where it is.

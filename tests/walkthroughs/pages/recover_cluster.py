@@ -16,7 +16,7 @@ NAME = "the name of an image, a token or a context"
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(2)
+    machines.start_with_internet(2)
     serve_images(machines, "postgres:17", "nginx:alpine")
     serve_bucket(machines)
     safe = machines.dir / "safe"

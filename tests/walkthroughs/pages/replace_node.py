@@ -13,7 +13,7 @@ VOLUME = "docker/volumes/shop_data/_data"
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(3)
+    machines.start_with_internet(3)
     serve_images(machines, "postgres:17", "nginx:alpine")
     serve_bucket(machines)
     machines.rename("b", "cellar")

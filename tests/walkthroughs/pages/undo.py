@@ -7,7 +7,7 @@ from shop import Database, earlier_copies
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "postgres:17", "postgres:18", "shop/app:1", "shop/app:2")
     database = Database(machines, "a")
     roll_back_a_migration(reader, machines, database)

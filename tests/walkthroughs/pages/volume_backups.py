@@ -9,7 +9,7 @@ from shop import Database
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "postgres:17")
     # Only the node sees these mounts.
     machines.shell("a", "mount -t tmpfs mnt /mnt; mount -t tmpfs srv /srv; mkdir /mnt/backups")

@@ -6,7 +6,7 @@ from reader import Reader
 
 
 def follow(reader: Reader, machines: Machines) -> None:
-    machines.start(1)
+    machines.start_with_internet(1)
     serve_images(machines, "nginx:alpine")
     reader.note("steps 1 and 2: the lab has no DNS provider and no firewall")
     serve_certificates(machines, "www.example.com", machines.address("a"))

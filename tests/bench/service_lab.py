@@ -1,6 +1,6 @@
 """A lab that runs a web service, and clients that count the requests that fail: what several benches share.
 
-Run as a program, this is the clients' side: `lab.py PORT close|keep-alive ADDRESS...`.
+Run as a program, this is the clients' side: `service_lab.py PORT close|keep-alive ADDRESS...`.
 """
 
 import http.client
@@ -16,36 +16,45 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from lab import Lab
+from programs import execute
+
 CLIENTS = 4
 REQUEST_TIMEOUT = 10.0
 WAIT_TIMEOUT = 1800.0
 PROJECT = "busy"
 
 
-class Lab:
-    """Nodes with Docker and the service's image. It boots with one program and runs commands with another."""
+class ServiceLab(Lab):
+    """A cluster with Docker and the service's image. It boots with one program and runs commands with another."""
+
+    # A bench measures how long a command takes.
+    command_seconds_max = None
 
     def __init__(self, name: str, nodes: int, daemon: Path, cli: Path) -> None:
-        self.name, self.nodes, self.daemon, self.cli = name, nodes, daemon.resolve(), cli.resolve()
+        super().__init__(daemon.resolve(), name=name)
+        self.nodes = nodes
+        self.cli = cli.resolve()
         self.dir = Path(tempfile.mkdtemp(prefix=f"fizz-{name}-"))
         self.names: list[str] = []
 
-    def boot(self, runtime: str) -> None:
-        self.lab("up", "--nodes", self.nodes, "--runtime", runtime)
+    def boot_cluster(self, runtime: str) -> None:
+        self.start(self.nodes, runtime)
         self.names = [node["name"] for node in self.json("nodes")]
 
     def up(self) -> None:
-        self.boot("docker")
+        self.boot_cluster("docker")
         # Each import would give the image another id, so the other nodes load a copy.
         saved = self.dir / "saved.tar"
-        self.on("a", "docker", "import", "--change", "ENV PATH=/bin", self.image(), "busy:1")
-        self.on("a", "docker", "save", "--output", saved, "busy:1")
+        self.output("a", "docker", "import", "--change", "ENV PATH=/bin", self.image(), "busy:1")
+        self.output("a", "docker", "save", "--output", saved, "busy:1")
         for node in self.names:
             if node != "a":
-                self.on(node, "docker", "load", "--input", saved)
+                self.output(node, "docker", "load", "--input", saved)
 
     def down(self) -> None:
-        self.lab("down")
+        super().down()
         shutil.rmtree(self.dir)
 
     def deploy(self, keys: dict) -> None:
@@ -57,7 +66,7 @@ class Lab:
             "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
             "deploy": {"replicas": self.nodes, "placement": {"max_replicas_per_node": 1}},
         }
-        self.fizz("-p", PROJECT, "up", "-f", self.compose_file(PROJECT, {"web": service | keys}), "--wait")
+        self.must("-p", PROJECT, "up", "-f", self.compose_file(PROJECT, {"web": service | keys}), "--wait")
 
     def compose_file(self, project: str, services: dict, **sections: dict) -> Path:
         file = self.dir / f"{project}.yaml"
@@ -79,29 +88,17 @@ class Lab:
         run(["tar", "-C", root, "-cf", archive, "."])
         return archive
 
-    def lab(self, command: str, *words: object) -> str:
-        return run([self.daemon, "lab", command, "--name", self.name, *words])
-
-    def on(self, node: str, *words: object) -> str:
-        return self.lab("exec", node, "--", *words)
-
-    def fizz(self, *words: object) -> str:
-        return self.on("a", self.cli, *words)
+    def must(self, *words: object) -> str:
+        """Runs `fizz` on node a, and returns its output."""
+        return self.output("a", self.cli, *words)
 
     def attempt(self, *words: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Like `fizz`, but a failure is a result."""
-        command = [self.daemon, "lab", "exec", "--name", self.name, "a", "--", self.cli, *words]
-        return subprocess.run([str(word) for word in command], capture_output=True, text=True, input=stdin, check=False)
-
-    def machines(self) -> list[dict]:
-        """The nodes in `fizz lab status`, each with its socket (`host`) and the process id of its `daemon`."""
-        return json.loads(self.lab("status", "-o", "json"))["nodes"]
-
-    def machine(self, node: str) -> dict:
-        return next(it for it in self.machines() if it["name"] == node)
+        """Like `must`, but a failure is a result."""
+        command = self.words_on("a", self.cli, *words)
+        return subprocess.run(command, capture_output=True, text=True, input=stdin, check=False)
 
     def json(self, *words: object) -> list[dict]:
-        return json.loads(self.fizz(*words, "-o", "json"))
+        return json.loads(self.must(*words, "-o", "json"))
 
     def addresses(self) -> list[str]:
         return [node["address"].rsplit(":", 1)[0] for node in self.json("nodes")]
@@ -110,27 +107,27 @@ class Lab:
         """From the first node that answers; one may be between two programs."""
         for node in self.names[:3]:
             try:
-                return json.loads(self.on(node, self.cli, "cluster", "upgrade", "status", "-o", "json"))
+                return json.loads(self.output(node, self.cli, "cluster", "upgrade", "status", "-o", "json"))
             except RuntimeError:
                 pass
         return {"state": "unknown", "nodes": []}
 
     def upgrade(self, program: Path, expected: str) -> dict:
         """Starts an upgrade, and returns its status once it is in the expected state."""
-        self.fizz("cluster", "upgrade", "--file", program)
+        self.must("cluster", "upgrade", "--file", program)
         wait_until(f"the upgrade is {expected}", lambda: self.upgrade_status()["state"] == expected)
         return self.upgrade_status()
 
 
 @contextmanager
-def running_lab(name: str, nodes: int, binary: Path, runtime: str = "docker") -> Iterator[Lab]:
+def running_lab(name: str, nodes: int, binary: Path, runtime: str = "docker") -> Iterator[ServiceLab]:
     """A lab that is removed at the end. With Docker, its nodes have the image."""
-    lab = Lab(name, nodes, binary, binary)
+    lab = ServiceLab(name, nodes, binary, binary)
     try:
         if runtime == "docker":
             lab.up()
         else:
-            lab.boot(runtime)
+            lab.boot_cluster(runtime)
         yield lab
     finally:
         lab.down()
@@ -151,12 +148,10 @@ def report_figure(figure: str, goal: str, is_met: bool) -> bool:
 class Clients:
     """Clients on node a that request the addresses in turn, with a new connection each time unless `keep_alive`."""
 
-    def __init__(self, lab: Lab, port: int, addresses: list[str], keep_alive: bool = False) -> None:
-        words = [lab.daemon, "lab", "exec", "--name", lab.name, "a", "--", sys.executable, Path(__file__).resolve()]
-        words += [port, "keep-alive" if keep_alive else "close"]
-        self.process = subprocess.Popen(
-            [*map(str, words), *addresses], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-        )
+    def __init__(self, lab: ServiceLab, port: int, addresses: list[str], keep_alive: bool = False) -> None:
+        mode = "keep-alive" if keep_alive else "close"
+        words = lab.words_on("a", sys.executable, Path(__file__).resolve(), port, mode, *addresses)
+        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def counts(self) -> dict:
         """`requests`, `connections`, `failures`, the first `reasons` of those, and the `slowest` request in seconds."""
@@ -252,11 +247,7 @@ def wait_until(state: str, is_reached: Callable[[], bool]) -> None:
 
 
 def run(words: list[object]) -> str:
-    command = [str(word) for word in words]
-    done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(command)}: {done.stderr or done.stdout}")
-    return done.stdout
+    return execute(*words, timeout=None).stdout
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""The machines: three nodes, and a fourth machine outside the cluster for the customer, the pager, backups and Git."""
+"""The machines of a `fizz lab`, for the observer, the walk-throughs, the comparisons and the benches.
+
+A script adds this folder to `sys.path` before it imports from it.
+"""
 
 import ctypes
 import itertools
@@ -11,11 +14,14 @@ import subprocess
 import threading
 import time
 from pathlib import Path
+from typing import Any
 
 from disks import Disk
 from journal import Journal
-from programs import execute
+from programs import COMMAND_SECONDS_MAX, LabError, execute
+from unix_http import UnixHttp
 
+# The machines that `Lab.up` boots. The one outside the cluster is for customers, pagers, backups and Git.
 NODES = ("a", "b", "c")
 OUTSIDE = "d"
 RUN_DIR = Path("/run/fizz-lab")
@@ -27,13 +33,16 @@ NUMBERS = itertools.count()
 
 
 class Lab:
-    def __init__(self, fizz: Path, journal: Journal) -> None:
+    command_seconds_max: float | None = COMMAND_SECONDS_MAX
+
+    def __init__(self, fizz: Path, journal: Journal | None = None, name: str | None = None) -> None:
+        """The journal gets the faults and the other actions that belong in the script of a failure."""
         self.fizz = fizz
-        self.journal = journal
-        # tests/run.sh removes labs with such a name once their process is gone.
-        self.name = f"e2e-observer-{os.getpid()}-{next(NUMBERS)}"
+        self.journal = journal or Journal(Path(os.devnull), "lab")
+        self.name = name or temporary_name("lab")
         # On the outside machine's disk, so that it is deleted with the lab.
-        self.dir = self.disk(OUTSIDE) / "observer"
+        self.dir = self.disk(OUTSIDE) / "files"
+        # The entries of `fizz lab status` at the last `refresh`.
         self.machines: dict[str, dict] = {}
         self.off: set[str] = set()
         # A node without its cable runs, but is on no network.
@@ -43,15 +52,20 @@ class Lab:
         self.power_switch = threading.RLock()
         self.last_act = 0.0
 
-    def up(self) -> None:
-        self.command("up", "--nodes", len(NODES) + 1, "--runtime", "docker", "--no-cluster")
-        self.dir.mkdir()
+    def start(self, count: int, runtime: str, *flags: object) -> None:
+        """Boots so many nodes, from `a` on. They form a cluster, unless the flags have `--no-cluster`."""
+        self.command("up", "--nodes", count, "--runtime", runtime, *flags)
         self.refresh()
+
+    def up(self) -> None:
+        """Boots `NODES` and `OUTSIDE` with Docker, and without a cluster."""
+        self.start(len(NODES) + 1, "docker", "--no-cluster")
+        self.dir.mkdir()
 
     def down(self) -> None:
         for disk in self.own_disks.values():
             disk.detach()
-        if not execute(self.fizz, "lab", "down", "--name", self.name, check=False).returncode:
+        if not self.execute(*self.words("down"), check=False).returncode:
             return
         # A machine under load may need longer to end all processes than one command waits.
         if (RUN_DIR / self.name).exists():
@@ -125,6 +139,11 @@ class Lab:
     def refresh(self) -> None:
         self.machines = {it["name"]: it for it in json.loads(self.command("status", "-o", "json"))["nodes"]}
 
+    def machine(self, node: str) -> dict:
+        """A node's current entry in `fizz lab status`."""
+        self.refresh()
+        return self.machines[node]
+
     def disk(self, node: str) -> Path:
         return DATA_DIR / self.name / node
 
@@ -134,6 +153,16 @@ class Lab:
     def root(self, node: str) -> Path:
         """The node's own view of the files, including its /proc."""
         return Path(f"/proc/{self.machines[node]['pid']}/root")
+
+    def network(self, node: str) -> str:
+        """The path of the node's network namespace."""
+        return f"/proc/{self.machines[node]['pid']}/ns/net"
+
+    def daemon_socket(self, node: str) -> Path:
+        return RUN_DIR / self.name / node / "fizz.sock"
+
+    def engine_socket(self, node: str) -> Path:
+        return RUN_DIR / self.name / node / "runtime.sock"
 
     def boot_time(self, node: str) -> int | None:
         """When the node's first process started, in clock ticks, or `None` if the node is off."""
@@ -148,14 +177,37 @@ class Lab:
 
     def enter_outside_network(self) -> None:
         """Moves the calling thread, and the threads that it starts, to the outside machine's network."""
-        with open(f"/proc/{self.machines[OUTSIDE]['pid']}/ns/net") as namespace:
+        with open(self.network(OUTSIDE)) as namespace:
             check_call(LIBC.setns(namespace.fileno(), CLONE_NEWNET))
 
+    def request(
+        self, node: str, path: str, method: str = "GET", body: object = None, connection: UnixHttp | None = None
+    ) -> Any:
+        """Sends a request to a node's daemon. Returns the response's JSON document, or else its text."""
+        connection = connection or UnixHttp(self.daemon_socket(node))
+        if body is None:
+            connection.request(method, path)
+        else:
+            connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        text = response.read().decode()
+        if not 200 <= response.status < 300:
+            raise LabError(f"{node} {method} {path}: {response.status} {text[:300]}")
+        is_json = response.getheader("content-type", "").startswith("application/json")
+        return json.loads(text) if is_json else text
+
+    def client(self, node: str, *words: object) -> str:
+        """Runs `fizz` outside the lab, connected to a node's daemon. Returns its output."""
+        return self.execute(self.fizz, "--host", f"unix://{self.daemon_socket(node)}", *words).stdout
+
     def words_on(self, node: str, *words: object) -> list[str]:
-        return [str(word) for word in (self.fizz, "lab", "exec", "--name", self.name, node, "--", *words)]
+        return self.words("exec", node, "--", *words)
 
     def on(self, node: str, *words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
-        return execute(*self.words_on(node, *words), check=check)
+        return self.execute(*self.words_on(node, *words), check=check)
+
+    def output(self, node: str, *words: object) -> str:
+        return self.on(node, *words).stdout
 
     def act_on(self, node: str, *words: object) -> bool:
         return self.act("exec", node, "--", *words)
@@ -164,19 +216,31 @@ class Lab:
         """Runs a lab command that belongs in the script of a failure. Returns whether it succeeded."""
         self.journal.action(shlex.join(["fizz", "lab", command, *map(str, words)]))
         self.last_act = time.time()
-        done = execute(self.fizz, "lab", command, "--name", self.name, *words, check=False)
+        done = self.execute(*self.words(command, *words), check=False)
         if done.returncode:
             self.journal.log(f"`fizz lab {command}` exited with {done.returncode}", done.stderr)
         return done.returncode == 0
 
     def command(self, command: str, *words: object) -> str:
-        return execute(self.fizz, "lab", command, "--name", self.name, *words).stdout
+        """Runs a command of `fizz lab`, and returns its output."""
+        return self.execute(*self.words(command, *words)).stdout
+
+    def words(self, command: str, *words: object) -> list[str]:
+        return [str(word) for word in (self.fizz, "lab", command, "--name", self.name, *words)]
+
+    def execute(self, *words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
+        return execute(*words, check=check, timeout=self.command_seconds_max)
+
+
+def temporary_name(kind: str) -> str:
+    """tests/run.sh removes labs with such a name once their process is gone."""
+    return f"e2e-{kind}-{os.getpid()}-{next(NUMBERS)}"
 
 
 def remove_abandoned_labs(fizz: Path) -> None:
-    """Removes the labs of observers that were killed."""
-    for lab in RUN_DIR.glob("e2e-observer-*"):
-        owner = re.fullmatch(r"e2e-observer-(\d+)-\d+", lab.name)
+    """Removes the labs that have the default name, if their process was killed."""
+    for lab in RUN_DIR.glob("e2e-lab-*"):
+        owner = re.fullmatch(r"e2e-lab-(\d+)-\d+", lab.name)
         if owner and not Path("/proc", owner[1]).exists():
             execute(fizz, "lab", "down", "--name", lab.name, check=False)
 
