@@ -1,7 +1,7 @@
 //! Acknowledged writes survive: a process that writes to a daemon's store is killed repeatedly.
 //!
 //! This test has its own `main` (`harness = false`). With the argument `write` it is the process that writes. Without
-//! it, it starts and kills that process.
+//! it, it starts and kills that process. It answers `--list` as the usual test runner does.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(clippy::print_stdout, reason = "without a harness, the test prints its own result")]
@@ -33,12 +33,15 @@ const KEYS: u64 = 17;
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
-    if arguments.next().as_deref() == Some("write") {
-        write_forever(&PathBuf::from(arguments.next().unwrap()));
+    match arguments.next().as_deref() {
+        Some("write") => write_forever(&PathBuf::from(arguments.next().unwrap())),
+        Some("--list") => println!("acknowledged_writes_survive_sigkill: test"),
+        _ => {
+            acknowledged_writes_survive_sigkill();
+            println!("test acknowledged_writes_survive_sigkill ... ok\n");
+            println!("test result: ok. 1 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out");
+        }
     }
-    acknowledged_writes_survive_sigkill();
-    println!("test acknowledged_writes_survive_sigkill ... ok\n");
-    println!("test result: ok. 1 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out");
 }
 
 fn acknowledged_writes_survive_sigkill() {

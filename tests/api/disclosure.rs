@@ -1,4 +1,4 @@
-//! What tokens may learn and take. `tests/e2e/cluster/meshed/markers.rs` walks all routes of a real cluster.
+//! What tokens may learn and take. `tests/e2e/meshed/deep/markers.rs` walks all routes of a real cluster.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! HTTP routes and certificates. `tests/e2e/cluster/http` tests them with a proxy and an authority.
+//! HTTP routes and certificates. `tests/e2e/http` tests them with a proxy and an authority.
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::{Value, json};

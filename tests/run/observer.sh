@@ -1,0 +1,47 @@
+# shellcheck shell=bash
+# The suites of the observer. Sourced by tests/run.sh.
+
+OBSERVE=(tests/observer/observe.py target/debug/fizz --replays 2)
+OBSERVE_SITE=("${OBSERVE[@]}" --application site)
+PLAIN_SITE=(--setup 'disks=own migration=job snapshot=no backups=manual')
+
+# The short seed drains the database's node, cuts the power of its next one, and undoes a failed migration with its data.
+# On a busy machine, it leaves out the steps that it has no time for. `deep-observer` has more steps of the same seed.
+suite_observer() {
+    if ! is_chosen deep-observer; then
+        tests "observer" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=host migration=job' --steps 3 --seconds 100
+    fi
+}
+
+# These seeds are chosen for their commands and the faults of machines. `deep-observer-machines` has the rest.
+suite_deep_observer() {
+    local drawn=(--setup migration=job --without cluster-upgrade unplug prune reload-firewall reload-sysctls
+        block-mesh-port wide-route crashing-service failed-update)
+    tests "observer" "${OBSERVE[@]}" --seeds 9865 6247 --steps 10 --labs 2 "${drawn[@]}"
+    tests "observer on postgres" "${OBSERVE[@]}" --seeds 155717 --steps 10 --database postgres "${drawn[@]}"
+}
+
+suite_deep_observer_machines() {
+    tests "observer on small disks" "${OBSERVE[@]}" --setup 'start=cluster migration=job' \
+        --step 'full-disk node=standby' --step 'node-reboot node=owner count=1'
+    tests "observer with a neighbour" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
+        --step reload-sysctls --step block-mesh-port --step wide-route --step damage-repository --step up \
+        --step 'rollback-with-data migration=succeeds while crashing-service'
+}
+
+suite_deep_site() {
+    tests "observer on a site" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step drain --step rotate-secret \
+        --step restart-program --step power-cut --step power-cut-primary-holder --step drain
+    # The partition ends right after the failover, while the former primary may not know of it yet.
+    tests "observer on a split site" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" \
+        --step 'partition node=primary length=long direction=both'
+}
+
+suite_deep_site_recovery() {
+    # The first primary dies right after `up --wait`. The updates need members that find each other's new addresses.
+    tests "observer on a new site" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step 'replace-node node=primary' \
+        --step 'up change=db,etcd' --step 'up change=db,etcd'
+    # The first `up` creates the repository for all three members.
+    tests "observer on a rebuilt site" "${OBSERVE_SITE[@]}" --setup 'disks=own migration=job snapshot=no backups=scheduled' \
+        --step revert --step 'stale-standby then=stop' --step 'scale-members replicas=1' --step rebuild
+}

@@ -1,0 +1,107 @@
+# shellcheck shell=bash disable=SC2154 # tests/machine.sh sets $work.
+# The packages, programs and files that tests need. Sourced by tests/run.sh.
+
+# With `--sparse` and `--inplace` this version writes wrong bytes, and reports success.
+OLD_RSYNC=3.2.7
+PACKAGES=(
+    cc:gcc clang:clang ld:binutils /usr/include/stdio.h:libc6-dev git:git python3:python3 curl:curl
+    shellcheck:shellcheck flake8:flake8 mypy:mypy npm:npm chromium:chromium
+    protoc:protobuf-compiler /usr/include/google/protobuf/any.proto:libprotobuf-dev
+    dockerd:docker.io docker:docker.io docker-compose:docker-compose docker-registry:docker-registry skopeo:skopeo
+    podman:podman /usr/lib/podman/netavark:netavark /usr/lib/podman/aardvark-dns:aardvark-dns
+    catatonit:catatonit runc:runc containerd:containerd ps:procps
+    busybox:busybox-static openssl:openssl
+    ip:iproute2 nft:nftables iptables:iptables
+    dig:bind9-dnsutils named:bind9 dnsmasq:dnsmasq-base age:age pebble:pebble
+    rsync:rsync restic:restic rclone:rclone sqlite3:sqlite3 /usr/lib/postgresql:postgresql etcd:etcd-server
+    ssh:openssh-client /usr/sbin/sshd:openssh-server
+    ganesha.nfsd:nfs-ganesha rpcbind:rpcbind smbd:samba /usr/lib/python3/dist-packages/aiosmtpd:python3-aiosmtpd
+)
+# Only the deep suites need these.
+DEEP_PACKAGES=(
+    etcdctl:etcd-client patroni:patroni /usr/lib/python3/dist-packages/etcd:python3-etcd
+    redis-server:redis-server redis-sentinel:redis-sentinel mmdebstrap:mmdebstrap dpkg-scanpackages:dpkg-dev
+    /usr/lib/python3/dist-packages/pip:python3-pip
+)
+
+# Parts of the names of the tests that can't run, because something that they need is missing.
+unavailable=()
+
+need_test_packages() {
+    need_packages "${PACKAGES[@]}"
+    if has_deep_suites; then need_packages "${DEEP_PACKAGES[@]}"; fi
+}
+
+find_prerequisites() {
+    if is_chosen copies; then old_rsync; fi
+    if is_chosen default || is_chosen deep-examples; then find_corpus; fi
+    if is_chosen deep-proxy; then
+        find_program traefik 'traefik>=3,<4' traefik::deep:: "labels compared with Traefik 3"
+    fi
+    if is_chosen deep-delivery; then
+        find_program gitea gitea delivery::deep::gitea:: "repositories and webhooks of Gitea"
+        find_program sops go-sops delivery::deep::sops:: "files encrypted with SOPS, and the search for their values"
+    fi
+}
+
+has_prerequisites() {
+    local part
+    for part in "${unavailable[@]}"; do
+        [[ $1 != *"$part"* ]] || return 1
+    done
+}
+
+# Says what is not tested, now and at the end of the run.
+not_tested() {
+    echo "$1" >>"$work/untested"
+    echo "not tested: $1"
+}
+
+# Unpacks the distribution's package of the old rsync beside the installed one, for the tests of copies.
+old_rsync() {
+    [[ -z ${FIZZ_E2E_OLD_RSYNC:-} ]] || return 0
+    if [[ $(rsync --version) == *"version $OLD_RSYNC "* ]]; then
+        not_tested "an rsync newer than $OLD_RSYNC; set FIZZ_E2E_OLD_RSYNC to the path of one"
+    elif download_old_rsync >"$work/old-rsync" 2>&1 || { apt-get -q update && download_old_rsync; } >"$work/old-rsync" 2>&1; then
+        export FIZZ_E2E_OLD_RSYNC=$work/rsync/usr/bin/rsync
+    else
+        not_tested "rsync $OLD_RSYNC, which apt-get can't download here; set FIZZ_E2E_OLD_RSYNC to its path"
+    fi
+}
+
+download_old_rsync() (
+    cd "$work" &&
+        version=$(apt-cache madison rsync | awk -v old="$OLD_RSYNC-" '!found && index($3, old) == 1 { print $3; found = 1 }') &&
+        [[ -n $version ]] && apt-get -q download "rsync=$version" && dpkg -x rsync_*.deb rsync && rsync/usr/bin/rsync --version
+)
+
+# The conformance corpus for Compose files is not part of the project.
+find_corpus() {
+    [[ -z ${FIZZ_TEST_CORPUS:-} ]] || return 0
+    unavailable+=(the_conformance_corpus)
+    not_tested "the Compose corpus; set FIZZ_TEST_CORPUS to the folder with its check.py"
+}
+
+# find_program NAME PACKAGE TESTS SUBJECT: sets FIZZ_TEST_NAME to the path of a program, or skips the tests that need it.
+# If micromamba is installed, it gets the package from conda-forge.
+find_program() {
+    local variable=FIZZ_TEST_${1^^}
+    export "$variable=${!variable:-$(command -v "$1" || true)}"
+    [[ -z ${!variable} ]] || return 0
+    if micromamba create -y -q -r "$work/mamba" -p "$work/$1" -c conda-forge "$2" >"$work/micromamba" 2>&1; then
+        export "$variable=$work/$1/bin/$1"
+    else
+        unavailable+=("$3")
+        not_tested "$4; set $variable to the path of its binary"
+    fi
+}
+
+# Copies Docker Compose 5 to target/docker-compose. If micromamba is installed, it gets the one from conda-forge.
+find_compose() {
+    if [[ -z ${FIZZ_TEST_COMPOSE:-} && ! -x $work/compose/bin/docker-compose ]] &&
+        ! micromamba create -y -q -r "$work/mamba" -p "$work/compose" -c conda-forge 'docker-compose>=5,<6' >"$work/micromamba" 2>&1; then
+        echo "commands compared with Docker Compose 5; set FIZZ_TEST_COMPOSE to the path of its binary" >>"$work/untested"
+        return 1
+    fi
+    as_user cp "${FIZZ_TEST_COMPOSE:-$work/compose/bin/docker-compose}" target/docker-compose
+}

@@ -1,0 +1,128 @@
+# shellcheck shell=bash disable=SC2154 # tests/machine.sh sets $work.
+# Which suites run, and in which order. Sourced by tests/run.sh.
+#
+# The suite of a Rust test follows from its module (rust_tests.sh). Each other suite is in one of these lists, and has a
+# function: `suite_deep_site` runs `deep-site`.
+
+SUITES_THAT_BUILD=(docs-and-benches deep-library)
+# These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
+SUITES_BESIDE=(
+    observer deep-portability deep-packaging deep-walkthroughs deep-examples
+    deep-observer deep-observer-machines deep-site deep-site-recovery deep-sim
+)
+# These need most of the machine, so they follow the end-to-end tests.
+SUITES_AFTER=(
+    engines deep-podman deep-containerd deep-debian-13 deep-debian-unstable
+    deep-like-buildx deep-like-compose-1 deep-like-compose-2 deep-console
+)
+
+# What the options ask for: `named` for the suites in $named_suites, or `ci`, `all` or `list`.
+scope=''
+named_suites=()
+
+is_chosen() {
+    case $scope in
+        named) [[ " ${named_suites[*]} " == *" $1 "* ]] ;;
+        ci) [[ $1 != deep-* ]] ;;
+        all) true ;;
+        list) false ;;
+    esac
+}
+
+has_deep_suites() {
+    [[ $scope == all || " ${named_suites[*]}" == *" deep-"* ]]
+}
+
+# Prints a line for each Rust test, and one for each other suite. Each begins with the name of the suite.
+list_suites() {
+    printf '%s\n' "${SUITES_THAT_BUILD[@]}" "${SUITES_BESIDE[@]}" "${SUITES_AFTER[@]}" | sort - "$work/rust-tests"
+}
+
+check_suite_names() {
+    local known suite
+    known=$(list_suites | cut -d ' ' -f 1 | sort -u | paste -sd ' ')
+    for suite in "${named_suites[@]}"; do
+        [[ " $known " == *" $suite "* ]] || die "there is no suite '$suite'; choose from: $known"
+    done
+}
+
+# End-to-end tests spend much of their time waiting for engines and containers, so other tests run at the same time.
+run_suites() {
+    if is_chosen deep-library || is_chosen deep-sim; then
+        # Their builds replace target/debug/fizz, so they must end before the first daemon starts.
+        begin_beside other_rust_tests
+        suites_that_build
+        end_beside
+        begin_beside suites_beside
+    else
+        begin_beside other_rust_tests suites_that_build suites_beside
+    fi
+    end_to_end
+    run_chosen "${SUITES_AFTER[@]}"
+    if is_chosen default; then check "console" tests/console.sh; fi
+    end_beside
+}
+
+# The optimised build is last, so that the daemons of the end-to-end tests are optimised, too.
+suites_that_build() {
+    run_chosen "${SUITES_THAT_BUILD[@]}"
+    if is_chosen deep-sim; then required "optimised build" optimised_simulator --no-run; fi
+}
+
+suites_beside() {
+    run_chosen "${SUITES_BESIDE[@]}"
+}
+
+run_chosen() {
+    local suite
+    for suite in "$@"; do
+        if is_chosen "$suite"; then "suite_${suite//-/_}"; fi
+    done
+}
+
+suite_docs_and_benches() {
+    tests "docs and doctests" compiled env RUSTDOC="$PWD/tests/rustdoc.sh" cargo test --locked --doc
+    check "benches" measures
+}
+
+suite_deep_library() {
+    tests "library" compiled tests/library.sh
+}
+
+suite_deep_portability() {
+    check "bans and sources" cargo_deny
+    check "other systems" other_systems
+    check "vagrant" vagrantfile
+}
+
+suite_deep_packaging() {
+    check "packages" tests/packages.sh
+    check "systems" tests/systems.sh
+    check "release" tests/release.sh
+}
+
+suite_deep_walkthroughs() {
+    tests "walk-throughs" tests/walkthroughs/run.py target/debug/fizz
+}
+
+suite_deep_examples() {
+    check "dashboard and alerts" tests/prometheus.sh
+    if [[ -n ${FIZZ_TEST_CORPUS:-} ]]; then
+        tests "compose corpus" as_user python3 "$FIZZ_TEST_CORPUS/check.py" --messages require \
+            "$PWD/target/debug/fizz config --format json {args}"
+    fi
+}
+
+suite_deep_console() {
+    check "console delivery" tests/console.sh --delivery
+}
+
+# All tests of the simulator. With this many seeds, an optimised build saves time.
+suite_deep_sim() {
+    export FIZZ_SIM_SEEDS="${FIZZ_SIM_SEEDS:-0..1000}" FIZZ_SIM_WORKLOAD_SEEDS="${FIZZ_SIM_WORKLOAD_SEEDS:-0..200}"
+    export FIZZ_SIM_VOLUME_SEEDS="${FIZZ_SIM_VOLUME_SEEDS:-0..200}" FIZZ_SIM_DATA_SEEDS="${FIZZ_SIM_DATA_SEEDS:-0..1000}"
+    export FIZZ_SIM_MIGRATION_SEEDS="${FIZZ_SIM_MIGRATION_SEEDS:-0..200}" FIZZ_SIM_OPERATOR_SEEDS="${FIZZ_SIM_OPERATOR_SEEDS:-0..1000}"
+    export FIZZ_SIM_REPLICA_SEEDS="${FIZZ_SIM_REPLICA_SEEDS:-0..200}" FIZZ_SIM_GROUP_SEEDS="${FIZZ_SIM_GROUP_SEEDS:-0..200}"
+    export FIZZ_SIM_FLOATING_SEEDS="${FIZZ_SIM_FLOATING_SEEDS:-0..1000}"
+    tests "sim" optimised_simulator
+}
