@@ -47,6 +47,8 @@ mod locks;
 mod machine;
 #[path = "sim/migrations.rs"]
 mod migrations;
+#[path = "sim/missing_replicas.rs"]
+mod missing_replicas;
 #[path = "sim/network.rs"]
 mod network;
 #[path = "sim/workload.rs"]

@@ -10,7 +10,7 @@ use fizz::{
         ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
         spec::{HealthTest, PrimaryCheck},
     },
-    node::{NodeView, Spreading},
+    node::{Activity, NodeView, Spreading},
     state::{Availability, Change, ContainerRecord, NodeRecord, Rollout, ServiceRecord, Stage},
 };
 use serde_json::{Value, json};
@@ -298,6 +298,26 @@ async fn a_route_fails_if_half_of_ten_or_more_requests_in_a_minute_do() {
         record(&mut shop, 62, counts);
         shop.expect(0, "shop/web", SubjectState::Ok, &[]);
     }
+}
+
+#[tokio::test]
+async fn the_status_has_the_reason_that_the_node_gives_for_a_wait() {
+    let mut shop = Shop::deploy(json!({"db": {"image": "db"}})).await;
+    let id = shop.container("db").id;
+    shop.view.ready.remove_mut(&key("db"));
+    shop.change("db", |container| {
+        container.state = ContainerState::Stopped;
+        container.withdraw();
+    });
+    shop.view.activities.insert(id, Activity::Waiting("shop_data to be reverted".into()));
+    let reason = "shop-db-1 on here waits for shop_data to be reverted";
+    shop.expect(0, "shop/db", SubjectState::Changing, &[reason]);
+
+    shop.write(Change::Container(id, None));
+    let reason = "db-1 waits for shop_data to be reverted";
+    shop.evidence.record_missing_replicas([(key("db"), reason.into())].into());
+    shop.expect(0, "shop/db", SubjectState::Changing, &[reason]);
+    shop.expect(10, "shop/db", SubjectState::Problem, &["it has no containers", reason]);
 }
 
 #[tokio::test]

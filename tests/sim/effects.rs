@@ -28,7 +28,9 @@ impl Simulation {
         let Some(run) = self.machines[index].run.as_mut() else { return false };
         let run_id = run.id;
         let is_deployment = matches!(event, Event::Requested(_, Request::Deploy(_)));
+        run.missing_replicas.record_event(&event);
         let effects = run.node.handle(event, time);
+        run.missing_replicas.record_effects(&effects);
         self.check_starts(index, &effects);
         let Some(run) = self.machines[index].run.as_mut() else { return false };
         let (mut deferred, mut immediate_sends, mut writes, mut has_sent) =

@@ -23,7 +23,7 @@ use fizz::{
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 
-use crate::events::SimEvent;
+use crate::{events::SimEvent, missing_replicas::MissingReplicas};
 
 /// The time at which all wall clocks start: a time in 2026, in milliseconds.
 const WALL_CLOCK_START: u64 = 1_780_000_000_000;
@@ -103,6 +103,7 @@ pub(crate) struct Run {
     pub(crate) request_count: u64,
     /// The version vector at the last check.
     pub(crate) checked_vector: VersionVector,
+    pub(crate) missing_replicas: MissingReplicas,
 }
 
 /// Updates that are committed together, as rows, with their writes.
@@ -285,6 +286,7 @@ impl Machine {
             wake_at: Micros::MAX,
             request_count: 0,
             checked_vector,
+            missing_replicas: MissingReplicas::default(),
         });
     }
 

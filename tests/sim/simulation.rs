@@ -61,6 +61,8 @@ pub(crate) struct Simulation {
     pub(crate) data_disks: Option<Box<DataDisks>>,
     /// The members, in the scenario with a group.
     pub(crate) group: Option<Box<GroupHistory>>,
+    /// When missing replicas are checked next.
+    pub(crate) next_replica_check: Micros,
     /// The first check that failed.
     pub(crate) failure: Option<String>,
     /// A hash of everything that happened.
@@ -98,6 +100,7 @@ impl Simulation {
             volumes: None,
             data_disks: None,
             group: None,
+            next_replica_check: 0,
             failure: None,
             trace: 0,
             log: false,
@@ -133,6 +136,7 @@ impl Simulation {
             && let Some(event) = self.queue.next(until)
         {
             self.dispatch(event);
+            self.check_missing_replicas();
         }
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
+    sync::Arc,
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
@@ -44,6 +45,7 @@ pub struct Evidence {
     pub(crate) gateway: Option<Gateway>,
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
     pub(crate) failures: Vec<Failure>,
+    pub(crate) missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
 }
 
 /// One run of a container: its id, and the number of its restarts.
@@ -256,6 +258,12 @@ impl Evidence {
     /// Records the states of the daemon's background tasks.
     pub fn record_tasks(&mut self, tasks: BTreeMap<&'static str, TaskState>) {
         self.tasks = tasks;
+    }
+
+    /// Records why replicas have no container, from [`fizz_node::Node::missing_replicas`].
+    #[doc(hidden)]
+    pub fn record_missing_replicas(&mut self, reasons: BTreeMap<ServiceKey, Arc<str>>) {
+        self.missing_replicas = reasons;
     }
 
     /// Records all failures of this node's last examination.

@@ -59,10 +59,11 @@ pub(super) async fn assemble(
     let mesh = open_mesh(config, data, &state).await?;
     let node = create_node(config, data, state, mesh.as_ref(), clock.now())?;
     let (view_sender, views) = watch::channel(Arc::new(node.view()));
+    let (missing_sender, missing_replicas) = watch::channel(node.missing_replicas());
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (job_sender, backup_jobs) = mpsc::channel(volume_backups::JOBS_MAX);
-    let handle = NodeHandle { views, requests, events };
+    let handle = NodeHandle { views, missing_replicas, requests, events };
     let (services, http_loop, start_checks) =
         shared_services(config, data, handle, mesh, clock, tasks)?;
     let Services { mesh, federation, log, metrics, .. } = &services;
@@ -93,6 +94,7 @@ pub(super) async fn assemble(
         executor: executor.clone(),
         prober: Prober::new(&services, tasks),
         view: view_sender,
+        missing_replicas: missing_sender,
         log: Arc::clone(log),
         metrics: Arc::clone(metrics),
         clock,

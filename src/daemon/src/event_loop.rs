@@ -38,6 +38,7 @@ use crate::{
         prober::{ProbeTarget, Prober},
     },
     host::{priority, systemd},
+    node_handle::MissingReplicas,
     persistence::commits::{Commits, FailedWrite},
     view_schedule::{ViewSchedule, ViewUpdate},
 };
@@ -74,6 +75,8 @@ pub(super) struct EventLoop {
     pub(super) prober: Prober,
     /// Publishes snapshots of the node.
     pub(super) view: watch::Sender<Arc<NodeView>>,
+    /// Publishes with each snapshot why replicas have no container.
+    pub(super) missing_replicas: watch::Sender<MissingReplicas>,
     /// The events for the API's clients.
     pub(super) log: Arc<EventLog>,
     /// The daemon's metrics.
@@ -96,6 +99,8 @@ pub(super) enum DeferredAction {
     PublishView(Arc<NodeView>),
     /// Publish this view. If only its measurements are new, no task is woken.
     RefreshView(Arc<NodeView>),
+    /// Publish these reasons.
+    PublishMissingReplicas(MissingReplicas),
     /// Carry out this effect.
     Effect(Effect),
 }
@@ -326,6 +331,9 @@ impl EventLoop {
             ViewUpdate::Refresh => vec![DeferredAction::RefreshView(Arc::new(self.node.view()))],
             ViewUpdate::Publish => vec![DeferredAction::PublishView(Arc::new(self.node.view()))],
         };
+        if !actions.is_empty() {
+            actions.push(DeferredAction::PublishMissingReplicas(self.node.missing_replicas()));
+        }
         actions.extend(deferred.into_iter().map(DeferredAction::Effect));
         let mut stop_reason = None;
         for action in actions {
@@ -358,6 +366,9 @@ impl EventLoop {
                 self.view.send_if_modified(|current| {
                     !std::mem::replace(current, view).has_same_decisions(current)
                 });
+            }
+            DeferredAction::PublishMissingReplicas(reasons) => {
+                self.missing_replicas.send_replace(reasons);
             }
             DeferredAction::Effect(effect) => return self.carry_out_effect(effect, replies),
         }

@@ -196,12 +196,12 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     loop {
         let (data, state) = DataDirectory::open(config)?;
         // After a failed write, and in the trial of an upgrade, this machine was the node a moment ago.
-        let hold = match outage.is_none() && !upgrade::is_trial() {
+        let quarantine = match outage.is_none() && !upgrade::is_trial() {
             true => members::duplicate::find(config, &data, &state).await,
             false => None,
         };
-        let stop_reason = match hold {
-            Some(hold) => run_hold(config, hold, &socket).await?,
+        let stop_reason = match quarantine {
+            Some(quarantine) => run_quarantine(config, quarantine, &socket).await?,
             None => {
                 let disk = (data, state);
                 let outage = outage.take();
@@ -235,15 +235,15 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
 }
 
 /// Keeps a daemon from running its node, because another machine does.
-async fn run_hold(
+async fn run_quarantine(
     config: &Config,
-    hold: members::duplicate::Hold,
+    quarantine: members::duplicate::Quarantine,
     socket: &ApiSocket,
 ) -> Result<StopReason, DaemonError> {
     let tasks = Tasks::new(LASTING_TASKS_MAX);
     listen_for_signals(&tasks)?;
     let doctor = Arc::new(doctor::Doctor::without_daemon(config.clone()));
-    hold.run(config, socket, doctor, &tasks).await;
+    quarantine.run(config, socket, doctor, &tasks).await;
     let is_stopping = tasks.stopping().is_cancelled();
     tasks.stop(STOP_TIMEOUT).await;
     Ok(if is_stopping { StopReason::Stopped } else { StopReason::Restart })

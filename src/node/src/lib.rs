@@ -48,7 +48,7 @@ mod volumes;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 pub use certificates::{
     needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
@@ -124,7 +124,7 @@ use fizz_cluster::{
     gossip::Input,
     state::{ClusterState, NodeRecord},
 };
-use fizz_model::{MonotonicTime, NodeId, ProjectName};
+use fizz_model::{MonotonicTime, NodeId, ProjectName, ServiceKey};
 
 use agent::{
     ContainerAgent, Outage,
@@ -367,7 +367,7 @@ impl Node {
                 .iter()
                 .flat_map(|(_, parsed)| parsed.old_specs_with_routes())
                 .collect(),
-            activities: agent.activities(),
+            activities: agent.activities(store),
             checks: agent.checks(),
             stuck: store.last_published_status.stuck().clone(),
             ready: store.last_published_status.ready().clone(),
@@ -379,6 +379,15 @@ impl Node {
             services_on_one_node: self.spreader.services_on_one_node().clone(),
             groups: agent.group_statuses(store),
         }
+    }
+
+    /// The services with a replica that waits and has no container, with the reasons. What a container waits for is in
+    /// [`NodeView::activities`].
+    #[must_use]
+    #[doc(hidden)]
+    pub fn missing_replicas(&self) -> BTreeMap<ServiceKey, Arc<str>> {
+        let missing = self.store.last_published_status.missing_replicas();
+        missing.map(|(key, reason)| (key.clone(), reason.clone())).collect()
     }
 
     /// Ends the handling of an event and returns its effects, the writes first.

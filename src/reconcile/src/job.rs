@@ -131,6 +131,20 @@ pub(super) fn progress(
     progress
 }
 
+/// What a job's replica waits for, if other replicas keep it from getting a container.
+pub(super) fn awaited_replicas(
+    view: &ServiceView<'_>,
+    assignment: Assignment,
+    progress: &Progress,
+) -> Option<String> {
+    let update = progress.updates.get(&view.replica(assignment.slot, assignment.node))?;
+    if !update.may_surge {
+        let parallelism = view.spec.deploy.update.parallelism;
+        return Some(format!("its turn, as `update_config.parallelism` is {parallelism}"));
+    }
+    cron::waits_for_replaced_run(view, assignment).then(|| "the previous run to stop".to_owned())
+}
+
 /// This node's steps for a job's replica.
 pub(super) fn job_steps(
     assignment: Assignment,

@@ -32,7 +32,7 @@ pub use order::{
 };
 pub use restarts::plan_restarts;
 pub use rollout::{RolloutOutcome, begin_rollout, roll_back};
-pub use service::{Plan, plan};
+pub use service::{Plan, plan, queued_replicas};
 pub use singleton_gate::SingletonGate;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -9,8 +9,8 @@ use fizz_cluster::state::{DesiredState, Stage};
 use fizz_model::{ContainerId, ContainerState, Millis, NodeId, ServiceName};
 
 use super::{
-    ContainerView, ContainersByReplica, Project, RolloutOutcome, ServiceView, StartReason, Step,
-    Unplaced,
+    Assignment, ContainerView, ContainersByReplica, Project, RolloutOutcome, ServiceView,
+    StartReason, Step, Unplaced,
     container_step::{self, ReplicaContext},
     container_view, job,
     order::{self, Blocked, JobRequirement},
@@ -83,6 +83,23 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
         }
     }
     plan
+}
+
+/// The replicas of a job that [`plan`] gives no container because of its other replicas, each with what it waits for.
+#[must_use]
+#[doc(hidden)]
+pub fn queued_replicas(view: &ServiceView<'_>) -> Vec<(Assignment, String)> {
+    if !view.spec.deploy.mode.is_job() || view.record.desired_state != DesiredState::Run {
+        return vec![];
+    }
+    let progress = job::progress(view, &group_by_replica(view));
+    let mut queued = vec![];
+    for &assignment in &view.assignments {
+        if let Some(awaited) = job::awaited_replicas(view, assignment, &progress) {
+            queued.push((assignment, awaited));
+        }
+    }
+    queued
 }
 
 /// Whether containers that start now must wait for the service's pre-deploy jobs and init containers.

@@ -14,7 +14,7 @@ use super::{
     engine_id, find_or_empty, init_container_service, is_running, operation,
 };
 use crate::{
-    deployment::data_plan,
+    deployment::{data_plan, pending_reasons},
     error::CliError,
     invocation::Invocation,
     output::{
@@ -146,8 +146,7 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
         .print(output, &container_row::FIELDS, &rows, |rows| containers_table(rows, show_node))
 }
 
-/// Says why replicas have no row and will not get one without help, such as that no node can run them, and that
-/// the data of a service is lost.
+/// Says why replicas have no row, such as that no node can run them, and that the data of a service is lost.
 async fn warn_of_missing_replicas(
     invocation: &Invocation,
     project: &str,
@@ -155,15 +154,18 @@ async fn warn_of_missing_replicas(
     listed: &[Container],
 ) -> Result<(), CliError> {
     let deployment = invocation.client.deployment(project).await?;
-    for service in deployment.into_iter().flat_map(|deployment| deployment.services) {
+    let mut services = deployment.map(|deployment| deployment.services).unwrap_or_default();
+    services.retain(|service| selected.is_empty() || selected.contains(&service.name));
+    for (service, reason) in pending_reasons::read_missing(invocation, &services).await {
+        invocation.output.warn(&format!("service {service}: {reason}"));
+    }
+    for service in services {
         let Some(reason) = &service.stuck else { continue };
         let rows = listed.iter().filter(|container| container.service == service.name).count();
-        let is_selected = selected.is_empty() || selected.contains(&service.name);
         let is_lost =
             |data: &Data| data.state == DataState::Lost && data.services.contains(&service.name);
-        if is_selected
-            && (rows < service.replicas as usize
-                || data_plan::list_data(invocation, Some(project)).await?.iter().any(is_lost))
+        if rows < service.replicas as usize
+            || data_plan::list_data(invocation, Some(project)).await?.iter().any(is_lost)
         {
             invocation.output.warn(&format!("service {}: {reason}", service.name));
         }

@@ -1,11 +1,17 @@
 //! The reasons why services are not ready yet, as text for users who have waited long.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use fizz_wire::{Container, ContainerState, RolloutStage, Service, ServiceIntent};
+use fizz_client::Route;
+use fizz_wire::{
+    Container, ContainerState, RolloutStage, Service, ServiceIntent, Status, SubjectState,
+};
 
 use super::readiness::{ServiceFilter, Snapshot};
-use crate::containers::{is_running, operation};
+use crate::{
+    containers::{is_running, operation},
+    invocation::Invocation,
+};
 
 /// How long a command waits before it prints what it waits for, and before it prints that again if it has changed.
 pub(crate) const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
@@ -24,7 +30,8 @@ pub(crate) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
             service_reasons = container_reasons(service, &snapshot.lost);
         }
         if service_reasons.is_empty() {
-            let reason = service.stuck.clone().unwrap_or_else(|| match service.intent {
+            let known = service.stuck.as_ref().or(snapshot.missing_reasons.get(&service.name));
+            let reason = known.cloned().unwrap_or_else(|| match service.intent {
                 ServiceIntent::Remove => "being removed".into(),
                 ServiceIntent::Run | ServiceIntent::Stop | ServiceIntent::Other(_) => {
                     format!("{} of {} up", service.running, service.replicas)
@@ -44,6 +51,42 @@ pub(crate) fn text(snapshot: &Snapshot, filter: &ServiceFilter) -> String {
     reasons.truncate(NAMED_MAX);
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     reasons.join(", ") + &more
+}
+
+/// Why services lack containers although they are not stuck, by their names. Only the status has these reasons, so it is
+/// read if there is such a service.
+pub(crate) async fn read_missing(
+    invocation: &Invocation,
+    services: &[Service],
+) -> BTreeMap<String, String> {
+    if !services.iter().any(lacks_containers) {
+        return BTreeMap::new();
+    }
+    // A daemon before 0.3 has no status, and the command is useful without it.
+    let status: Status = invocation.client.get(&Route::new(&["status"])).await.unwrap_or_default();
+    missing_reasons(&status, services)
+}
+
+fn missing_reasons(status: &Status, services: &[Service]) -> BTreeMap<String, String> {
+    let mut reasons = BTreeMap::new();
+    for service in services.iter().filter(|service| lacks_containers(service)) {
+        let name = format!("{}/{}", service.project, service.name);
+        let problem = status.problems.iter().find(|alert| alert.subject == name);
+        let change = status.subjects_in(SubjectState::Changing).find(|it| it.name == name);
+        if let Some(reason) = problem.map(|it| &it.cause).or(change.map(|it| &it.summary)) {
+            reasons.insert(service.name.clone(), reason.replace(char::is_control, " "));
+        }
+    }
+    reasons
+}
+
+fn lacks_containers(service: &Service) -> bool {
+    let containers: u32 = service.nodes.iter().map(|node| node.containers).sum();
+    service.intent == ServiceIntent::Run
+        && !service.mode.is_global()
+        && !service.ready
+        && service.stuck.is_none()
+        && containers < service.replicas
 }
 
 /// What a command can wait for although its services are ready: the monitor period of an update, or else a change of
@@ -162,6 +205,25 @@ mod tests {
         assert_eq!(text(&snapshot(removed, vec![]), &all), "service web (being removed)");
         let gone = Snapshot { deployed: true, ..Snapshot::default() };
         assert_eq!(text(&gone, &all), "its networks and volumes to be removed");
+    }
+
+    #[test]
+    fn the_status_says_why_a_service_lacks_containers() {
+        let mut waiting = snapshot(json!({}), vec![]);
+        let subject = |service: &Service| fizz_wire::Subject {
+            name: format!("{}/{}", service.project, service.name),
+            state: SubjectState::Changing,
+            summary: "starting: web-1 waits for shop_data to be reverted".to_owned(),
+            ..fizz_wire::Subject::default()
+        };
+        let subjects = waiting.services.iter().map(subject).collect();
+        let status = Status { subjects, ..Status::default() };
+        waiting.missing_reasons = missing_reasons(&status, &waiting.services);
+        assert_eq!(Vec::from_iter(waiting.missing_reasons.keys()), ["web"]);
+        assert_eq!(
+            text(&waiting, &ServiceFilter::new()),
+            "service web (starting: web-1 waits for shop_data to be reverted)"
+        );
     }
 
     #[test]

@@ -1,10 +1,7 @@
 //! Watches a project until a condition is met. Events only show the progress: the condition is checked against a
 //! snapshot of the whole project. So a missed event delays the result, but cannot make it wrong.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use fizz_client::{Events, Route};
 use fizz_wire::{Container, EventKind, LogLine};
@@ -148,7 +145,7 @@ impl<'a> ProjectWatcher<'a> {
             self.show_changes(&snapshot);
             let status = condition(&snapshot);
             match self.delay_failure(&snapshot, status) {
-                ConditionStatus::Waiting => self.report_pending(&snapshot),
+                ConditionStatus::Waiting => self.report_pending(&mut snapshot).await,
                 ConditionStatus::Done => {
                     self.show_missed_changes(&snapshot);
                     self.display.finish();
@@ -178,10 +175,12 @@ impl<'a> ProjectWatcher<'a> {
     }
 
     /// Prints what the command waits for, if that takes long.
-    fn report_pending(&mut self, snapshot: &Snapshot) {
+    async fn report_pending(&mut self, snapshot: &mut Snapshot) {
         if self.last_notice.0.elapsed() < pending_reasons::NOTICE_INTERVAL {
             return;
         }
+        snapshot.missing_reasons =
+            pending_reasons::read_missing(self.invocation, &snapshot.services).await;
         let reasons = pending_reasons::text(snapshot, &self.filter);
         if reasons != self.last_notice.1 && !reasons.is_empty() {
             let status = format!("Waiting for {reasons}");
@@ -287,7 +286,7 @@ pub(crate) async fn read_snapshot(
     let deployed = deployment.is_some();
     let services = deployment.map(|deployment| deployment.services).unwrap_or_default();
     let taken_at = format::now();
-    Ok(Snapshot { taken_at, deployed, services, containers, lost, ended_before: BTreeSet::new() })
+    Ok(Snapshot { taken_at, deployed, services, containers, lost, ..Snapshot::default() })
 }
 
 /// Shows the last log lines and health checks of a service's failing containers.

@@ -1,8 +1,8 @@
-//! Holds a daemon back whose data directory is a copy of that of a running node, as on a cloned machine.
+//! Quarantines a daemon whose data directory is a copy of that of a running node, as on a cloned machine.
 //!
-//! A *held* daemon runs no node: it sends no datagram, and touches no container, volume or record. It answers every
-//! request with the cause. The cause is stored in the data directory, so that the copy does not take the node's place
-//! when the original is restarted. Only a person ends the hold, by removing that file or the whole directory.
+//! A daemon in *quarantine* runs no node: it sends no datagram, and touches no container, volume or record. It answers
+//! every request with the cause. The cause is stored in the data directory, so that the copy does not take the node's
+//! place when the original is restarted. Only a person ends the quarantine, by removing that file or the whole directory.
 
 use std::{future::pending, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -26,30 +26,30 @@ use crate::{
     tasks::Tasks,
 };
 
-/// The file in the data directory whose existence holds the daemon. Its content is the cause, for people.
+/// The file in the data directory whose existence quarantines the daemon. Its content is the cause, for people.
 const MARKER_FILE: &str = "duplicate";
 
-/// How often a held daemon checks whether the file was removed.
+/// How often a quarantined daemon checks whether the file was removed.
 const MARKER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a held daemon lets the members know that it exists.
+/// How often a quarantined daemon lets the members know that it exists.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// How often a running daemon checks whether it is cut off because of another one.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A daemon that must be held.
-pub(crate) struct Hold {
+/// A daemon that must be quarantined.
+pub(crate) struct Quarantine {
     copy: HeldCopy,
     check: PresenceCheck,
 }
 
-/// Whether the daemon must be held: it was before, or another daemon runs as its node now.
+/// Whether the daemon must be quarantined: it was before, or another daemon runs as its node now.
 pub(crate) async fn find(
     config: &Config,
     data: &DataDirectory,
     state: &ClusterState,
-) -> Option<Hold> {
+) -> Option<Quarantine> {
     let credentials = data.credentials.as_ref()?;
     let (identity, keys) = (Arc::clone(&data.identity), credentials.keys.clone());
     let check = PresenceCheck::new(identity, credentials.id, keys, state);
@@ -61,10 +61,10 @@ pub(crate) async fn find(
             mark(config, record.map_or(&config.node.name, |node| &node.name).as_str(), running_at)
         }
     };
-    Some(Hold { copy, check })
+    Some(Quarantine { copy, check })
 }
 
-/// The stored cause of a hold, if there is one.
+/// The stored cause of a quarantine, if there is one.
 pub(crate) fn held_copy(config: &Config) -> Option<HeldCopy> {
     let cause = disk::read_optional(&marker_path(config)).ok()??;
     Some(describe(config, String::from_utf8_lossy(&cause).trim().to_owned()))
@@ -90,8 +90,8 @@ fn mark(config: &Config, name: &str, running_at: IpAddr) -> HeldCopy {
     describe(config, cause)
 }
 
-impl Hold {
-    /// Holds the daemon until it must stop, or the stored cause is removed.
+impl Quarantine {
+    /// Lasts until the daemon must stop, or the stored cause is removed.
     pub(crate) async fn run(
         self,
         config: &Config,
@@ -140,8 +140,8 @@ impl Hold {
     }
 }
 
-/// Restarts a running daemon into a hold if the members ignore it because another daemon runs as its node. That happens
-/// if it could reach none of them at its start.
+/// Restarts a running daemon into quarantine if the members ignore it because another daemon runs as its node. That
+/// happens if it could reach none of them at its start.
 pub(crate) async fn watch(admin: Arc<ClusterAdmin>, activity: Activity) {
     // A copy soon writes its own host name into the node's record.
     let name = admin.view().name_of(admin.view().me);

@@ -10,13 +10,14 @@ use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 use fizz_reconcile::{
     self as reconcile, Assignment, ContainerView, Plan, Project, ServiceView, SharedNamespaces,
-    StartReason, Step,
 };
 use fizz_scheduler::PlacementRules;
 
 use super::{
-    ContainerAgent, bootstrap_gate::hold_back_empty_members, replica_gate::is_held,
-    undo_gate::hold_back_for_snapshots,
+    ContainerAgent,
+    hold::{Forbidden, Hold},
+    single_replicas::is_of_stopped_replica,
+    waits::waits_of,
 };
 use crate::{
     Now, Placements,
@@ -39,8 +40,16 @@ pub(super) struct Batch {
     pub(crate) is_last: bool,
 }
 
+/// This node's next actions on the containers of a batch, with the status of its services.
+#[derive(Debug, Default)]
+pub(super) struct BatchPlan {
+    pub(super) plan: Plan,
+    /// Why steps are missing from it.
+    holds: Vec<Hold>,
+}
+
 impl ContainerAgent {
-    /// This node's next actions on the containers of a batch, and the status of its services.
+    /// The plan for a batch, after it has passed the gates.
     pub(super) fn plan_batch(
         &mut self,
         store: &mut Store,
@@ -48,17 +57,30 @@ impl ContainerAgent {
         batch: &Batch,
         (pass, is_first): (&mut Pass, bool),
         now: Now,
-    ) -> Plan {
+    ) -> BatchPlan {
+        let BatchPlan { mut plan, mut holds } =
+            self.place_and_plan(store, name, batch, (pass, is_first), now);
+        holds.extend(self.apply_gates(store, name, &batch.services, &mut plan, now));
+        BatchPlan { plan, holds }
+    }
+
+    /// Places the replicas of a batch, and returns the steps that would bring its containers there.
+    fn place_and_plan(
+        &self,
+        store: &mut Store,
+        name: &ProjectName,
+        batch: &Batch,
+        (pass, is_first): (&mut Pass, bool),
+        now: Now,
+    ) -> BatchPlan {
         if batch.is_whole {
             let placements = place(store, name, now);
-            let mut plan =
+            let plan =
                 self.plan_services(store, name, &batch.services, &batch.services, &placements, now);
             store.projects.set_placements(name, placements);
-            hold_back_empty_members(store, name, &batch.services, &mut plan, now);
-            self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
             return plan;
         }
-        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+        let Some(parsed) = store.projects.get(name) else { return BatchPlan::default() };
         // The dependents stop before the services of the batch.
         let dependents = batch.services.iter().flat_map(|service| parsed.dependents_of(service));
         let context: BTreeSet<ServiceName> =
@@ -76,10 +98,8 @@ impl ContainerAgent {
             &mut placements,
             now,
         );
-        let mut plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
+        let plan = self.plan_services(store, name, &batch.services, &context, &placements, now);
         store.projects.set_placements(name, placements);
-        hold_back_empty_members(store, name, &batch.services, &mut plan, now);
-        self.hold_back_for_groups(store, name, &batch.services, &mut plan, now);
         plan
     }
 
@@ -93,8 +113,8 @@ impl ContainerAgent {
         context: &BTreeSet<ServiceName>,
         placements: &Placements,
         now: Now,
-    ) -> Plan {
-        let Some(parsed) = store.projects.get(name) else { return Plan::default() };
+    ) -> BatchPlan {
+        let Some(parsed) = store.projects.get(name) else { return BatchPlan::default() };
         let uses_overlay = store.state.uses_overlay(name);
         let mut service_views = BTreeMap::new();
         for service in context {
@@ -115,7 +135,7 @@ impl ContainerAgent {
             let containers = store
                 .containers
                 .of_service(&key)
-                .filter(|it| is_relevant(it) && !is_held(store, it));
+                .filter(|it| is_relevant(it) && !is_of_stopped_replica(store, it));
             let runs = |slot| !is_stopped_replica(store, &key, slot);
             let service_view = ServiceView {
                 record,
@@ -143,13 +163,7 @@ impl ContainerAgent {
         let project = Project { me: store.me, services: service_views };
         let mut plan = reconcile::plan(&project, |service| services.contains(service));
         self.plan_replica_requests(store, (name, &project), services, &mut plan, now);
-        hold_back_for_unreadable_dependencies(store, name, &project, &mut plan);
-        hold_back_for_snapshots(store, name, services, &mut plan);
-        self.hold_back_for_reverts(store, name, services, &mut plan, now);
-        self.hold_back_for_volumes(store, name, services, &mut plan.steps, now);
-        self.hold_back_second_writers(store, name, services, &mut plan);
-        self.hold_back_for_reboot(store, name, services, &mut plan, now);
-        plan
+        BatchPlan { plan, holds: holds_of_jobs(&project, services) }
     }
 
     fn container_view<'a>(
@@ -186,6 +200,18 @@ impl ContainerAgent {
     }
 }
 
+/// The holds that explain why `reconcile` has planned no container for some replicas of jobs.
+fn holds_of_jobs(project: &Project<'_>, services: &BTreeSet<ServiceName>) -> Vec<Hold> {
+    let mut holds = vec![];
+    for (service, view) in project.services.iter().filter(|(name, _)| services.contains(*name)) {
+        for (Assignment { slot, node }, awaited) in reconcile::queued_replicas(view) {
+            let hold = Hold::of_service(service, Forbidden::Record, awaited);
+            holds.push(Hold { node: Some(node), replica: Some(slot), ..hold });
+        }
+    }
+    holds
+}
+
 /// The next services of a pass, until they and their containers number `BATCH_MAX`.
 pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> Batch {
     let (mut services, mut size, mut is_last) = (BTreeSet::new(), 0, true);
@@ -209,40 +235,19 @@ pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> B
     Batch { services, services_needed_to_plan, size, is_whole, is_last }
 }
 
-/// Reports the services whose status has changed.
+/// Reports the services whose status has changed, and what their replicas wait for.
 pub(super) fn report_services(
     store: &mut Store,
     project: &ProjectName,
     batch: &Batch,
-    plan: &Plan,
+    BatchPlan { plan, holds }: &BatchPlan,
 ) {
     let api_events =
         store.last_published_status.services_reconciled(project, &batch.services, plan);
     store.pending_output.report(api_events);
-}
-
-/// Drops the starts of services that depend on one whose definition this node cannot read. The plan takes that for a
-/// service that is not deployed.
-fn hold_back_for_unreadable_dependencies(
-    store: &Store,
-    name: &ProjectName,
-    project: &Project<'_>,
-    plan: &mut Plan,
-) {
-    let is_unreadable = |service: &ServiceName| {
-        let key = ServiceKey { project: name.clone(), service: service.clone() };
-        store.state.services().get(&key).is_some() && store.projects.spec_of(&key).is_none()
-    };
-    plan.steps.retain(|(service, step)| {
-        let is_start = matches!(
-            step,
-            Step::Start(_, StartReason::Wanted)
-                | Step::Launch { start: true, cause: StartReason::Wanted, .. }
-        );
-        !is_start
-            || project
-                .services
-                .get(service)
-                .is_none_or(|it| !it.spec.depends_on.keys().any(is_unreadable))
-    });
+    for service in &batch.services {
+        let key = ServiceKey { project: project.clone(), service: service.clone() };
+        let waits = waits_of(store, &key, holds);
+        store.last_published_status.set_waits(key, waits);
+    }
 }

@@ -7,6 +7,7 @@ use fizz_cluster::state::{ContainerRecord, GroupKey};
 use fizz_model::{ProjectName, ServiceName};
 use fizz_reconcile::{Plan, Step};
 
+use super::hold::{Forbidden, Hold};
 use crate::{
     Now,
     groups::{
@@ -16,19 +17,22 @@ use crate::{
     store::Store,
 };
 
-/// Replaces the starts of such members by waits, and records when a group begins and ends its bootstrap.
-pub(super) fn hold_back_empty_members(
+/// The holds on such members. It also records when a group begins and ends its bootstrap.
+pub(super) fn empty_members(
     store: &mut Store,
     project: &ProjectName,
     services: &BTreeSet<ServiceName>,
-    plan: &mut Plan,
+    plan: &Plan,
     now: Now,
-) {
-    let Some(groups) = store.projects.get(project).map(|it| Arc::clone(&it.groups)) else { return };
+) -> Vec<Hold> {
+    let Some(groups) = store.projects.get(project).map(|it| Arc::clone(&it.groups)) else {
+        return vec![];
+    };
     // Without the record, a new group can't be told from one that has a database.
     if groups.is_empty() || !store.can_write(GROUP_VOLUMES) {
-        return;
+        return vec![];
     }
+    let mut holds = vec![];
     for (group, members) in groups.iter().filter(|(_, it)| !it.is_disjoint(services)) {
         let key = GroupKey { project: project.clone(), group: group.clone() };
         let stopped = store
@@ -39,26 +43,22 @@ pub(super) fn hold_back_empty_members(
         if stopped.is_empty() && store.state.bootstraps().get(&key).is_none() {
             continue;
         }
-        let is_launching = stopped.iter().any(|container| launch_of(plan, container).is_some());
+        let is_launching = stopped.iter().any(|container| is_launched(plan, container));
         let data = MemberData::of(store, &key);
         for container in stopped.iter().filter(|it| is_wanted(store, &it.service, it.slot)) {
             let Some(wait) = data.wait_of(container, now) else { continue };
-            if let Some(step) = launch_of(plan, container) {
-                *step = Step::Wait(container.id, wait.awaited.into());
-            }
-            let service = &container.service.service;
-            if let Some(reason) = wait.stuck.filter(|_| services.contains(service)) {
-                plan.stuck.entry(service.clone()).or_insert_with(|| reason.into());
-            }
+            let hold = Hold::of_container(container, Forbidden::Launch, wait.awaited);
+            holds.push(Hold { stuck: wait.stuck.map(Into::into), ..hold });
         }
         let targets = data.next_bootstrap(is_launching);
         write_bootstrap(store, &key, targets, now);
     }
+    holds
 }
 
-/// The step that creates or starts a container. Both record its data as new.
-fn launch_of<'a>(plan: &'a mut Plan, container: &ContainerRecord) -> Option<&'a mut Step> {
-    plan.steps.iter_mut().map(|(_, step)| step).find(|step| {
+/// Whether a plan creates or starts a container. Both record its data as new.
+fn is_launched(plan: &Plan, container: &ContainerRecord) -> bool {
+    plan.steps.iter().any(|(_, step)| {
         matches!(step, Step::Launch { .. } | Step::Start(..))
             && step.container() == Some(container.id)
     })

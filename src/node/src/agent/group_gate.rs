@@ -12,7 +12,12 @@ use fizz_cluster::state::{Change, ContainerRecord, Disruption, MemberId, TurnKey
 use fizz_model::{GroupName, Millis, ProjectName, RuntimeId, ServiceName};
 use fizz_reconcile::{Group, Obstacle, Plan, Step, Taking};
 
-use super::{ContainerAgent, group_memory::PauseRequest};
+use super::{
+    ContainerAgent,
+    group_memory::{GroupGate, PauseRequest},
+    hold::{Forbidden, Hold, Impact},
+    local_containers::LocalContainers,
+};
 use crate::{
     GroupStatus, GroupWait, Now, Refusal, Response,
     data::replica_volumes::volumes_of_replica,
@@ -34,6 +39,14 @@ const PAUSE_REQUEST_TIME: Millis = Millis::from_secs(5);
 
 /// How long the turn for a pause lasts if the container is never seen paused.
 const PAUSE_TURN_TIME: Millis = Millis::from_secs(30);
+
+/// The result of the gate.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    pub(super) holds: Vec<Hold>,
+    /// The time until the gate must be asked again.
+    pub(super) wake: Option<Millis>,
+}
 
 impl ContainerAgent {
     /// The status of each group, from the last reconcile pass.
@@ -70,52 +83,57 @@ impl ContainerAgent {
         }
         awaited.map_or(Ok(Response::Done), |reason| Err(Refusal::Conflict(reason)))
     }
+}
 
-    /// Replaces the stops of members that must wait, and writes this node's part in the turns of their groups.
-    pub(super) fn hold_back_for_groups(
+impl GroupGate {
+    /// Writes this node's part in the turns of the groups, and returns the holds on the members that must wait.
+    pub(super) fn take_turns(
         &mut self,
         store: &mut Store,
-        project: &ProjectName,
-        services: &BTreeSet<ServiceName>,
-        plan: &mut Plan,
+        local: &LocalContainers,
+        (project, services): (&ProjectName, &BTreeSet<ServiceName>),
+        plan: &Plan,
         now: Now,
-    ) {
-        self.groups.statuses.retain(|_, status| exists(store, status));
+    ) -> Turns {
+        self.statuses.retain(|_, status| exists(store, status));
         // A paused member counts as missing, so it needs the turn no longer.
-        self.groups.pauses.retain(|id, request| {
+        self.pauses.retain(|id, request| {
             let container = store.state.container(*id);
             now.monotonic < request.expires && container.is_some_and(|it| !it.is_paused())
         });
+        let mut turns = Turns::default();
         let Some(groups) = store.projects.get(project).map(|it| Arc::clone(&it.groups)) else {
-            return;
+            return turns;
         };
         for (name, members) in groups.iter().filter(|(_, it)| !it.is_disjoint(services)) {
             let key = TurnKey { project: project.clone(), group: name.clone(), node: store.me };
             let mut group = group_of(store, project, name, now);
             if store.host.runtime.is_up() && store.can_write(GROUPS) {
-                let turn = self.next_turn(store, &key, &group, services, plan);
+                let turn = self.next_turn(store, local, &key, &group, services, plan);
                 if group.turns.get(&store.me).cloned().unwrap_or_default() != turn {
                     store.write(Change::Turn(key.clone(), Some(Arc::new(turn.clone()))), now);
                     group.turns.insert(store.me, turn);
                 }
             }
-            self.apply_rule(store, &key, &group, plan);
-            let status = report(store, &key, &group, plan);
-            self.groups.statuses.insert((project.clone(), name.clone()), status);
+            turns.holds.extend(self.ask_rule(store, &key, &group, plan));
+            let status = report(store, &key, &group, &mut turns.holds);
+            self.statuses.insert((project.clone(), name.clone()), status);
             let own = group.turns.get(&store.me);
             let is_active = own.is_some_and(|it| it.ticket.is_some() || !it.waiting.is_empty());
             let settling = store.containers.of_services(project, members);
             let settling =
                 settling.map(|it| settling_time(store, it, now)).filter(|it| *it != Millis(0));
-            plan.wake =
-                settling.chain(is_active.then_some(RECHECK_INTERVAL)).chain(plan.wake).min();
+            turns.wake =
+                settling.chain(is_active.then_some(RECHECK_INTERVAL)).chain(turns.wake).min();
         }
+        turns
     }
 
     /// This node's next record for a group. `services` are those that the plan covers.
     fn next_turn(
         &self,
         store: &Store,
+        local: &LocalContainers,
         key: &TurnKey,
         group: &Group,
         services: &BTreeSet<ServiceName>,
@@ -129,7 +147,7 @@ impl ContainerAgent {
             let id = container.id;
             let step =
                 plan.steps.iter().map(|(_, step)| step).find(|it| it.container() == Some(id));
-            let pause = self.groups.pauses.get(&id);
+            let pause = self.pauses.get(&id);
             let is_stopped = match services.contains(&container.service.service) {
                 true => matches!(step, Some(Step::Stop(_))) && !must_stop_now(store, container),
                 false => {
@@ -142,7 +160,7 @@ impl ContainerAgent {
                 waiting.entry(id).or_insert(cause);
                 takings.push(taking_of(store, container, cause));
             }
-            if self.containers.get(&id).is_some_and(|local| local.operation.is_some())
+            if local.get(&id).is_some_and(|it| it.operation.is_some())
                 || pause.is_some_and(|pause| pause.is_granted)
                 || matches!(step, Some(Step::Start(..) | Step::Launch { .. } | Step::Remove { .. }))
             {
@@ -152,52 +170,57 @@ impl ContainerAgent {
         TurnRecord { waiting, ..group.next_turn(store.me, &takings, &busy) }
     }
 
-    /// Asks the rule for each stop and each pause of this node's members.
-    fn apply_rule(&mut self, store: &Store, key: &TurnKey, group: &Group, plan: &mut Plan) {
+    /// Asks the rule for each stop and each pause of this node's members. Returns the holds on the stops.
+    fn ask_rule(&mut self, store: &Store, key: &TurnKey, group: &Group, plan: &Plan) -> Vec<Hold> {
+        let mut holds = vec![];
         for container in own_members(store, key) {
             let id = container.id;
             let awaited = |cause| -> Option<Arc<str>> {
                 let obstacle = group.may_take(&taking_of(store, container, cause)).err()?;
                 Some(describe_obstacle(store, &obstacle).into())
             };
-            let pause = self.groups.pauses.get_mut(&id);
+            let pause = self.pauses.get_mut(&id);
             if let Some(pause) = pause {
                 pause.awaited = awaited(Disruption::Pause);
             }
-            let stop = plan.steps.iter_mut().find(|(_, step)| *step == Step::Stop(id));
-            if let Some((_, step)) = stop.filter(|_| !must_stop_now(store, container))
+            if plan.steps.iter().any(|(_, step)| *step == Step::Stop(id))
+                && !must_stop_now(store, container)
                 && let Some(awaited) = awaited(cause_of(store, container))
             {
-                *step = Step::Wait(id, awaited);
+                holds.push(Hold::of_container(container, Forbidden::Stop, awaited));
             }
         }
+        holds
     }
 }
 
-/// The status of a group. The services of members that wait for a user's help are stuck. Every node reports the same,
-/// as the records of the turns list the containers that wait.
-fn report(store: &Store, key: &TurnKey, group: &Group, plan: &mut Plan) -> GroupStatus {
+/// The status of a group. It adds holds that report the services of waiting members as not ready, or as stuck if they wait
+/// for a user's help. Every node reports the same, as the records of the turns list the containers that wait.
+fn report(store: &Store, key: &TurnKey, group: &Group, holds: &mut Vec<Hold>) -> GroupStatus {
     let project = &key.project;
     let mut waits = vec![];
-    let mut stuck = BTreeMap::new();
+    let mut stuck_services = BTreeSet::new();
     for (id, cause) in group.turns.values().flat_map(|turn| &turn.waiting) {
         let Some(container) = store.state.container(*id) else { continue };
         let Err(obstacle) = group.may_take(&taking_of(store, container, *cause)) else { continue };
         let awaited = describe_obstacle(store, &obstacle);
         let service = container.service.service.clone();
         if *cause != Disruption::Pause {
-            plan.ready.retain(|ready| *ready != service);
-            if matches!(obstacle, Obstacle::Missing(_, absence) if needs_help(absence)) {
+            let mut hold = Hold::of_container(container, Forbidden::Nothing, awaited.as_str());
+            hold.impact = Impact::NotReady;
+            if matches!(obstacle, Obstacle::Missing(_, absence) if needs_help(absence))
+                && stuck_services.insert(service.clone())
+            {
                 let text = format!(
                     "{} waits for {awaited}; to continue without it, run `fizz -p {project} rollout force {service}`",
                     member_of(container)
                 );
-                stuck.entry(service.clone()).or_insert(text);
+                hold.stuck = Some(text.into());
             }
+            holds.push(hold);
         }
         waits.push(GroupWait { container: *id, service, awaited: awaited.into() });
     }
-    plan.stuck.extend(stuck.into_iter().map(|(service, text)| (service, text.into())));
     let placed = store.projects.get(project).zip(store.projects.placements(project));
     let shared_fate = placed.and_then(|(parsed, placements)| {
         shared_fate(

@@ -1,7 +1,7 @@
 //! Runs the containers that are assigned to this node, as the kubelet does: it applies the steps of `reconcile`, and
 //! records what the runtime and the health checks report.
 //!
-//! The [`Store`] has the replicated state. A *gate* holds back the start of containers until its conditions are met.
+//! The [`Store`] has the replicated state. [`gates`] lists the rules that make containers wait.
 
 pub(super) mod addresses;
 mod apply_steps;
@@ -9,9 +9,12 @@ mod batch;
 mod bootstrap_gate;
 mod container_links;
 mod container_removal;
+mod dependency_gate;
+mod gates;
 mod group_gate;
 mod group_memory;
 mod health_checks;
+mod hold;
 mod interruptions;
 mod job;
 mod local_container;
@@ -21,18 +24,20 @@ mod network_connection;
 mod observation;
 mod one_off;
 mod operations;
+mod partition_gate;
 mod primary_checks;
 mod primary_monitor;
 mod project_removal;
 mod reboot_gate;
 mod reconciliation;
 mod records;
-mod replica_gate;
 mod runtime_outage;
+mod single_replicas;
 mod singleton;
 mod teardown;
 mod undo_gate;
 mod volume_gate;
+mod waits;
 mod writer_gate;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -130,10 +135,13 @@ impl ContainerAgent {
     }
 
     /// What is being done with each container, if anything: pulling, starting, waiting.
-    pub(super) fn activities(&self) -> BTreeMap<ContainerId, Activity> {
+    pub(super) fn activities(&self, store: &Store) -> BTreeMap<ContainerId, Activity> {
         let mut activities = self.containers.activities();
         for wait in self.groups.waits() {
             activities.entry(wait.container).or_insert(Activity::Waiting(wait.awaited.clone()));
+        }
+        for (id, awaited) in store.last_published_status.waiting_containers() {
+            activities.entry(*id).or_insert(Activity::Waiting(awaited.clone()));
         }
         activities
     }

@@ -12,7 +12,7 @@ use fizz_model::{ContainerId, ContainerState, Millis};
 use super::{
     ContainerAgent,
     local_container::{LocalContainer, Operation},
-    replica_gate::is_held,
+    single_replicas::is_of_stopped_replica,
 };
 use crate::{
     Activity, Effect, Launch, Now,
@@ -82,7 +82,8 @@ impl ContainerAgent {
             .projects
             .spec_of_template(&record.service, record.template_hash)
             .map(|service| &service.container);
-        let is_requested = is_held(store, record) || is_restart_requested(store, record);
+        let is_requested =
+            is_of_stopped_replica(store, record) || is_restart_requested(store, record);
         let requests = store.state.replica_requests().get(&record.service).filter(|_| is_requested);
         let grace = requests
             .and_then(|requests| requests.grace)

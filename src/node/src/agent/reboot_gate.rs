@@ -1,39 +1,46 @@
-//! Stops this node's containers before a planned reboot, and lets none start until it is over.
+//! Stops a node's containers before a planned reboot, and lets none start until it is over.
 
 use std::collections::BTreeSet;
 
-use fizz_model::{ProjectName, ServiceName};
-use fizz_reconcile::{Plan, Step};
+use fizz_model::ServiceName;
+use fizz_reconcile::Plan;
 
-use super::ContainerAgent;
-use crate::{Now, store::Store};
+use super::hold::{Forbidden, Hold, Scope};
 
-impl ContainerAgent {
-    /// Replaces the planned steps of `services` with stops. Dependents stop first, and the gate of groups comes later.
-    pub(super) fn hold_back_for_reboot(
-        &self,
-        store: &Store,
-        project: &ProjectName,
-        services: &BTreeSet<ServiceName>,
-        plan: &mut Plan,
-        now: Now,
-    ) {
-        let progress = store.state.node_reboots().get(&store.me);
-        let parsed = store.projects.get(project);
-        let Some(parsed) =
-            parsed.filter(|_| progress.is_some_and(|it| it.stage.stops_containers()))
-        else {
-            return;
-        };
-        self.stop_services(store, (project, services, None), |_| false, &mut plan.steps, now);
-        let own = store
-            .containers
-            .of_project(project)
-            .filter(|it| it.node == store.me && it.state.is_up());
-        let running: BTreeSet<&ServiceName> = own.map(|it| &it.service.service).collect();
-        plan.steps.retain(|(service, step)| {
-            !matches!(step, Step::Stop(_))
-                || !parsed.dependents_of(service).iter().any(|it| running.contains(it))
-        });
+/// The holds on all containers of the nodes that reboot.
+pub(super) fn reboots(scope: &Scope<'_>, _: &Plan) -> Vec<Hold> {
+    let state = &scope.store.state;
+    let mut holds = vec![];
+    for (node, _) in state.node_reboots().iter().filter(|(_, it)| it.stage.stops_containers()) {
+        let awaited = format!("the reboot of node {}", state.node_name(*node));
+        for service in scope.services {
+            let forbidden = Forbidden::Running { obsolete: BTreeSet::new() };
+            let hold = Hold::of_service(service, forbidden, awaited.as_str());
+            holds.push(Hold { node: Some(*node), ..hold });
+        }
     }
+    holds
+}
+
+/// The holds that let dependents stop first, if this node reboots.
+pub(super) fn running_dependents(scope: &Scope<'_>, _: &Plan) -> Vec<Hold> {
+    let store = scope.store;
+    let progress = store.state.node_reboots().get(&store.me);
+    if !progress.is_some_and(|it| it.stage.stops_containers()) {
+        return vec![];
+    }
+    let Some(parsed) = store.projects.get(scope.project) else { return vec![] };
+    let containers = store.containers.of_project(scope.project);
+    let running = containers.filter(|it| it.node == store.me && it.state.is_up());
+    let running: BTreeSet<&ServiceName> = running.map(|it| &it.service.service).collect();
+    let mut holds = vec![];
+    for service in scope.services {
+        let dependents = parsed.dependents_of(service);
+        if let Some(dependent) = dependents.iter().find(|it| running.contains(it)) {
+            let awaited = format!("{dependent} to stop before the reboot");
+            let hold = Hold::of_service(service, Forbidden::Stop, awaited);
+            holds.push(Hold { node: Some(store.me), ..hold });
+        }
+    }
+    holds
 }

@@ -1,21 +1,18 @@
 //! Reconciles projects: places the replicas, asks `reconcile` for this node's steps, and applies them. A pass over a
 //! large project handles its services in batches.
-//!
-//! A node is *settling* shortly after a partition heals. It then records no new containers, as the records of existing
-//! ones may not have arrived yet.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use fizz_cluster::state::{ClusterState, ContainerRecord, DesiredState, Rollout, Stage};
 use fizz_model::{ContainerId, ContainerState, Millis, ProjectName, ServiceKey, ServiceName};
-use fizz_reconcile::{self as reconcile, Plan, RolloutOutcome, Step};
+use fizz_reconcile::{self as reconcile, RolloutOutcome, Step};
 
 use super::{
     ContainerAgent,
     apply_steps::mark_starts_applied,
-    batch::{Batch, next_batch, report_services},
+    batch::{Batch, BatchPlan, next_batch, report_services},
     local_container::LocalContainer,
-    replica_gate::withdraw_for_restart,
+    single_replicas::withdraw_for_restart,
 };
 use crate::{
     Activity, EventSubject, Now, RuntimeStatus,
@@ -140,12 +137,10 @@ impl ContainerAgent {
         withdraw_for_restart(store, project, &batch.services, now);
         self.stop_timed_out_jobs(store, project, &batch.services, now);
         self.reconnect_networks(store, project, &batch.services, now);
-        let (plan, held_back, all_applied) = self.apply_steps(store, project, batch, pass, now);
-        report_services(store, project, batch, &plan);
-        let wake = plan.wake.map(|millis| now.monotonic + millis.max(Millis(1)));
-        let settled_at =
-            store.cluster.partition_recovery_until(now.monotonic).filter(|_| held_back);
-        match wake.into_iter().chain(settled_at).min() {
+        let (batch_plan, all_applied) = self.apply_steps(store, project, batch, pass, now);
+        report_services(store, project, batch, &batch_plan);
+        let plan = batch_plan.plan;
+        match plan.wake.map(|millis| now.monotonic + millis.max(Millis(1))) {
             Some(wake) if pass.only.is_some() || store.has_partial_passes(project) => {
                 store.work_queue.schedule_services(project, batch.services.clone(), wake);
             }
@@ -180,8 +175,7 @@ impl ContainerAgent {
         }
     }
 
-    /// Plans and applies the steps for a batch. Returns the last plan, whether new containers were held back because
-    /// this node is settling, and whether all steps were applied.
+    /// Plans and applies the steps for a batch. Returns the last plan, and whether all steps were applied.
     fn apply_steps(
         &mut self,
         store: &mut Store,
@@ -189,13 +183,11 @@ impl ContainerAgent {
         batch: &Batch,
         pass: &mut Pass,
         now: Now,
-    ) -> (Plan, bool, bool) {
-        let mut plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
-        let is_settling = store.cluster.partition_recovery_until(now.monotonic).is_some();
-        let mut held_back = false;
+    ) -> (BatchPlan, bool) {
+        let mut batch_plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
         let mut budget = STEPS_MAX;
         for _ in 0..ROUNDS_MAX {
-            let steps = std::mem::take(&mut plan.steps);
+            let steps = std::mem::take(&mut batch_plan.plan.steps);
             self.clear_waiting_activities(store, project, batch, &steps);
             if steps.is_empty() {
                 break;
@@ -204,15 +196,6 @@ impl ContainerAgent {
             for (service, step) in steps {
                 let key = ServiceKey { project: project.clone(), service };
                 let is_new = matches!(step, Step::CreateRecord(..));
-                // A member that is back may not have reported yet that a dependency no longer runs there.
-                let starts_dependent = || {
-                    matches!(step, Step::Start(..) | Step::Launch { start: true, .. })
-                        && store.projects.spec_of(&key).is_some_and(|it| !it.depends_on.is_empty())
-                };
-                if is_settling && (is_new || starts_dependent()) {
-                    held_back = true;
-                    continue;
-                }
                 // A `Wait` step costs nothing, and is returned again in each pass.
                 if !matches!(step, Step::Wait(..)) {
                     if budget == 0 {
@@ -228,12 +211,12 @@ impl ContainerAgent {
                 break;
             }
             // The batch is planned again, as a restarted container no longer counts as failed.
-            plan = self.plan_batch(store, project, batch, (&mut *pass, false), now);
+            batch_plan = self.plan_batch(store, project, batch, (&mut *pass, false), now);
             if !has_recorded || budget == 0 {
                 break;
             }
         }
-        (plan, held_back, budget != 0)
+        (batch_plan, budget != 0)
     }
 
     /// Marks all start requests (`fizz start`, `fizz up`) so far as applied for running containers, as an old request

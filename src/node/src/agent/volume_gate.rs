@@ -3,14 +3,17 @@
 //! A volume's record names its owner. The gate blocks the services that use the volume on all other nodes, and during
 //! the last phases of a move.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeRecord};
-use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName, Slot, WallTime};
-use fizz_reconcile::Step;
+use fizz_cluster::state::{MovePhase, VolumeRecord};
+use fizz_model::{ContainerId, ServiceKey, ServiceName, Slot, WallTime};
+use fizz_reconcile::Plan;
 
 use super::{
-    ContainerAgent, job::save_completed_job_slots, missing_containers::is_meant_to_complete,
+    ContainerAgent,
+    hold::{Forbidden, Hold, Scope},
+    job::save_completed_job_slots,
+    missing_containers::is_meant_to_complete,
 };
 use crate::{
     Now,
@@ -23,107 +26,81 @@ use crate::{
     volumes::group::{own_containers_of, volume_group},
 };
 
-impl ContainerAgent {
-    /// Replaces the planned steps of those `services` that may not use their data on this node. Their containers stop
-    /// and none starts. They are removed only once the data has moved away: after a failed move they start again.
-    pub(super) fn hold_back_for_volumes(
-        &self,
-        store: &Store,
-        project: &ProjectName,
-        services: &BTreeSet<ServiceName>,
-        steps: &mut Vec<(ServiceName, Step)>,
-        now: Now,
-    ) {
-        let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
-        let Some(parsed) = parsed else { return };
-        for group in colocation_groups(store, project, parsed).iter() {
-            let volumes = node_bound_volumes(store, project, group);
-            if volumes.iter().all(|volume| volume.is_usable_on(store.me)) {
-                continue;
-            }
-            let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
-            let gated: BTreeSet<ServiceName> =
-                group.iter().filter(|service| services.contains(*service)).cloned().collect();
-            self.stop_services(store, (project, &gated, None), |_| has_moved, steps, now);
-        }
-        for service in services {
-            let key = ServiceKey { project: project.clone(), service: service.clone() };
-            self.hold_back_replicas(store, &key, steps, now);
-        }
+/// The holds on the services and the replicas that may not use their data on this node.
+pub(super) fn unusable_volumes(scope: &Scope<'_>, _: &Plan) -> Vec<Hold> {
+    let store = scope.store;
+    if store.state.volumes().next().is_none() {
+        return vec![];
     }
-
-    /// Does the same for the single replicas of a service that may not use their own volumes on this node.
-    fn hold_back_replicas(
-        &self,
-        store: &Store,
-        key: &ServiceKey,
-        steps: &mut Vec<(ServiceName, Step)>,
-        now: Now,
-    ) {
-        let Some(parsed) = store.projects.get(&key.project) else { return };
-        let Some(rules) = parsed.rules.get(&key.service) else { return };
-        let is_available = parsed.prefers_availability(&key.service);
-        let is_blocking = |volume: &VolumeRecord| {
-            !volume.is_usable_on(store.me) && (!is_available || is_owner_alive(store, volume))
+    let Some(parsed) = store.projects.get(scope.project) else { return vec![] };
+    let mut holds = vec![];
+    for group in colocation_groups(store, scope.project, parsed).iter() {
+        let volumes = node_bound_volumes(store, scope.project, group);
+        let Some(unusable) = volumes.iter().find(|volume| !volume.is_usable_on(store.me)) else {
+            continue;
         };
-        let blocking = store.state.volumes().filter(|(_, volume)| is_blocking(volume));
-        let slots: BTreeSet<Slot> =
-            blocking.filter_map(|(name, _)| rules.replica_of(name)).collect();
-        for slot in slots {
-            let names = volumes_of_replica(store, key, slot);
-            let mut volumes = names.iter().filter_map(|name| store.state.volume(name));
-            let has_moved = volumes.all(|volume| has_moved_away(store, volume));
-            let service = [key.service.clone()].into();
-            self.stop_services(
-                store,
-                (&key.project, &service, Some(slot)),
-                |_| has_moved,
-                steps,
-                now,
-            );
+        let has_moved = volumes.iter().all(|volume| has_moved_away(store, volume));
+        for service in group.iter().filter(|service| scope.services.contains(*service)) {
+            holds.push(hold_for(scope, service, unusable, has_moved));
         }
     }
+    for service in scope.services {
+        holds.extend(holds_of_replicas(scope, service));
+    }
+    holds
+}
 
-    /// Replaces the planned steps of some services with those that stop their containers on this node, and then remove
-    /// the obsolete ones. With a slot, only that replica is stopped.
-    pub(super) fn stop_services(
-        &self,
-        store: &Store,
-        (project, services, replica): (&ProjectName, &BTreeSet<ServiceName>, Option<Slot>),
-        is_obsolete: impl Fn(&ContainerRecord) -> bool,
-        steps: &mut Vec<(ServiceName, Step)>,
-        now: Now,
-    ) {
-        let mut removals = BTreeSet::new();
-        // A container of `fizz run` has the volumes of the first replica.
-        let is_stopped = |slot: Slot| replica.is_none_or(|replica| replica == slot.max(Slot(1)));
-        steps.retain(|(service, step)| match *step {
-            _ if !services.contains(service) => true,
-            Step::Remove { container, .. } => removals.insert(container),
-            Step::CreateRecord(slot, _) => !is_stopped(slot),
-            Step::Launch { container: id, .. }
-            | Step::Start(id, _)
-            | Step::Stop(id)
-            | Step::Wait(id, _) => {
-                store.state.container(id).is_some_and(|container| !is_stopped(container.slot))
-            }
-        });
-        let containers = store.containers.of_services(project, services);
-        for container in containers.filter(|it| it.node == store.me && is_stopped(it.slot)) {
-            let id = container.id;
-            let step = match self.containers.get(&id) {
-                _ if removals.contains(&id) => continue,
-                Some(local) if local.is_busy(now.monotonic) || local.is_removed => continue,
-                Some(local) if local.alive => Step::Stop(id),
-                Some(_) | None if is_obsolete(container) => {
-                    Step::Remove { container: id, volumes: false }
-                }
-                Some(_) | None => continue,
-            };
-            steps.push((container.service.service.clone(), step));
+/// The holds on the single replicas of a service that may not use their own volumes on this node.
+fn holds_of_replicas(scope: &Scope<'_>, service: &ServiceName) -> Vec<Hold> {
+    let store = scope.store;
+    let Some(parsed) = store.projects.get(scope.project) else { return vec![] };
+    let Some(rules) = parsed.rules.get(service) else { return vec![] };
+    let is_available = parsed.prefers_availability(service);
+    let mut unusable: BTreeMap<Slot, &VolumeRecord> = BTreeMap::new();
+    for (name, volume) in store.state.volumes() {
+        if !volume.is_usable_on(store.me)
+            && (!is_available || is_owner_alive(store, volume))
+            && let Some(slot) = rules.replica_of(name)
+        {
+            unusable.entry(slot).or_insert(volume);
         }
     }
+    let mut holds = vec![];
+    for (slot, volume) in unusable {
+        let names = volumes_of_replica(store, &scope.key(service), slot);
+        let mut volumes = names.iter().filter_map(|name| store.state.volume(name));
+        let has_moved = volumes.all(|volume| has_moved_away(store, volume));
+        holds.push(Hold { replica: Some(slot), ..hold_for(scope, service, volume, has_moved) });
+    }
+    holds
+}
 
+/// The hold on a service for a volume that this node may not use. Its containers are removed only once all their data
+/// has moved away: after a failed move they start again.
+fn hold_for(
+    scope: &Scope<'_>,
+    service: &ServiceName,
+    volume: &VolumeRecord,
+    has_moved: bool,
+) -> Hold {
+    let store = scope.store;
+    let mut obsolete = BTreeSet::new();
+    if has_moved {
+        obsolete.extend(store.containers.of_service(&scope.key(service)).map(|it| it.id));
+    }
+    let forbidden = Forbidden::Running { obsolete };
+    let data = volume.group.join(", ");
+    if volume.is_usable_on(volume.owner) {
+        let awaited =
+            format!("its data {data}, which is on {}", store.state.node_name(volume.owner));
+        return Hold { node: Some(store.me), ..Hold::of_service(service, forbidden, awaited) };
+    }
+    let target = volume.outgoing_move().map_or(volume.owner, |moving| moving.to);
+    let awaited = format!("its data {data} to arrive on {}", store.state.node_name(target));
+    Hold::of_service(service, forbidden, awaited)
+}
+
+impl ContainerAgent {
     /// The last start on this node of a container whose service uses a volume, or must share a node with one that does.
     /// `None` if one of them is running or has an operation in progress.
     pub(crate) fn last_start_if_all_stopped(

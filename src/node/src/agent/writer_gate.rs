@@ -4,10 +4,14 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_model::{ContainerId, ProjectName, ServiceKey, ServiceName};
-use fizz_reconcile::{Plan, Step};
+use fizz_model::{ContainerId, ServiceKey};
+use fizz_reconcile::Plan;
 
-use super::{ContainerAgent, local_container::Operation};
+use super::{
+    hold::{Forbidden, Hold, Impact, Scope, start_reason},
+    local_container::Operation,
+    local_containers::LocalContainers,
+};
 use crate::{
     data::writers::{
         Access, accesses_of_container, accesses_of_service, or_all_of, second_writer_reason,
@@ -17,47 +21,50 @@ use crate::{
     store::Store,
 };
 
-impl ContainerAgent {
-    /// Replaces the starts that would add such a writer by waits, and reports the `services` that will wait until a
-    /// person acts as stuck.
-    pub(super) fn hold_back_second_writers(
-        &self,
-        store: &Store,
-        project: &ProjectName,
-        services: &BTreeSet<ServiceName>,
-        plan: &mut Plan,
-    ) {
-        let Some(parsed) = store.projects.get(project) else { return };
-        let mut gate = Gate { agent: self, store, renames: &parsed.renames, starting: vec![] };
-        for (_, step) in &mut plan.steps {
-            let (Step::Launch { container: id, start: true, .. } | Step::Start(id, _)) = *step
-            else {
-                continue;
-            };
-            match store.state.container(id).and_then(|container| gate.wait_of(container)) {
-                Some(reason) => *step = Step::Wait(id, reason.into()),
-                None => gate.starting.push(id),
-            }
-        }
-        for service in services.iter().filter(|_| !parsed.renames.is_empty()) {
-            let key = ServiceKey { project: project.clone(), service: service.clone() };
-            if let Some(reason) = gate.stuck_reason(&key) {
-                plan.ready.retain(|ready| ready != service);
-                plan.stuck.insert(service.clone(), reason.into());
-            }
+/// The holds on the starts that would add such a writer, and on the services that will wait until a person acts.
+pub(super) fn second_writers(scope: &Scope<'_>, plan: &Plan) -> Vec<Hold> {
+    let Scope { store, local, .. } = *scope;
+    let Some(parsed) = store.projects.get(scope.project) else { return vec![] };
+    let mut writers = Writers { local, store, renames: &parsed.renames, starting: vec![] };
+    let mut holds = vec![];
+    for (_, step) in plan.steps.iter().filter(|(_, step)| start_reason(step).is_some()) {
+        let Some(container) = step.container().and_then(|id| store.state.container(id)) else {
+            continue;
+        };
+        match writers.wait_of(container) {
+            Some(awaited) => holds.push(Hold::of_container(container, Forbidden::Start, awaited)),
+            None => writers.starting.push(container.id),
         }
     }
+    if parsed.renames.is_empty() {
+        return holds;
+    }
+    for service in scope.services {
+        if let Some(reason) = writers.stuck_reason(&scope.key(service)) {
+            holds.push(Hold {
+                impact: Impact::NotReady,
+                stuck: Some(reason.into()),
+                ..Hold::of_service(
+                    service,
+                    Forbidden::Nothing,
+                    "another writer of its data to stop",
+                )
+            });
+        }
+    }
+    holds
 }
 
-struct Gate<'a> {
-    agent: &'a ContainerAgent,
+/// The containers and services of a project that may write to data.
+struct Writers<'a> {
+    local: &'a LocalContainers,
     store: &'a Store,
     renames: &'a BTreeSet<Rename>,
     /// The containers that the same plan starts.
     starting: Vec<ContainerId>,
 }
 
-impl Gate<'_> {
+impl Writers<'_> {
     /// What a container must wait for before it starts.
     fn wait_of(&self, container: &ContainerRecord) -> Option<String> {
         let Some(own) = accesses_of_container(self.store, container) else {
@@ -148,7 +155,7 @@ impl Gate<'_> {
             return container.state.is_up() && self.store.cluster.is_alive(container.node);
         }
         self.starting.contains(&container.id)
-            || self.agent.containers.get(&container.id).is_some_and(|local| {
+            || self.local.get(&container.id).is_some_and(|local| {
                 local.alive || matches!(local.operation, Some(Operation::Launch | Operation::Start))
             })
     }

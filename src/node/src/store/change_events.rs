@@ -9,7 +9,7 @@ use fizz_cluster::state::{
     Availability, CertificateId, CertificateRecord, ChangedRecord, ClusterState, DeploymentRecord,
     NodeRecord, ServiceRecord, StateUpdate,
 };
-use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName};
+use fizz_model::{ContainerId, NodeId, ProjectName, ServiceKey, ServiceName};
 use fizz_reconcile::Plan;
 use rpds::RedBlackTreeSetSync;
 
@@ -29,6 +29,17 @@ pub(crate) struct ReportedState {
     /// The services that were last reported as stuck, with the reasons. They will not become ready without a user's
     /// help.
     stuck: BTreeMap<ServiceKey, Arc<str>>,
+    /// The services whose replicas waited when they were last reconciled.
+    waits: BTreeMap<ServiceKey, ServiceWaits>,
+}
+
+/// What the replicas of a service wait for.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceWaits {
+    /// What each container waits for, as it follows "waiting for".
+    pub(crate) containers: BTreeMap<ContainerId, Arc<str>>,
+    /// Why a replica has no container: `db-1 waits for shop_data to be reverted`.
+    pub(crate) missing_replica: Option<Arc<str>>,
 }
 
 /// The settings of a node whose changes are reported.
@@ -60,6 +71,7 @@ impl ReportedState {
             data: ReportedData::from_state(state),
             ready: RedBlackTreeSetSync::new_sync(),
             stuck: BTreeMap::new(),
+            waits: BTreeMap::new(),
         }
     }
 
@@ -240,18 +252,30 @@ impl ReportedState {
         api_events
     }
 
+    /// Replaces what the replicas of a service wait for. This emits no event.
+    pub(crate) fn set_waits(&mut self, key: ServiceKey, waits: ServiceWaits) {
+        if waits.containers.is_empty() && waits.missing_replica.is_none() {
+            self.waits.remove(&key);
+        } else {
+            self.waits.insert(key, waits);
+        }
+    }
+
     /// Marks a service as stuck because its definition cannot be read. This emits no event.
     pub(super) fn service_unreadable(&mut self, key: &ServiceKey, reason: &Arc<str>) {
+        self.waits.remove(key);
         self.stuck.insert(key.clone(), reason.clone());
     }
 
     /// Forgets a service's last status. Returns whether it was ready or stuck.
     pub(super) fn forget_service(&mut self, key: &ServiceKey) -> bool {
+        self.waits.remove(key);
         self.ready.remove_mut(key) | self.stuck.remove(key).is_some()
     }
 
     /// Forgets the last status of a project's services.
     pub(crate) fn forget_services_of(&mut self, project: &ProjectName) {
+        self.waits.retain(|key, _| key.project != *project);
         self.stuck.retain(|key, _| key.project != *project);
         self.ready = self.ready.iter().filter(|key| key.project != *project).cloned().collect();
     }
@@ -269,6 +293,16 @@ impl ReportedState {
     /// The services that will not become ready without a user's help, with the reasons.
     pub(crate) fn stuck(&self) -> &BTreeMap<ServiceKey, Arc<str>> {
         &self.stuck
+    }
+
+    /// The containers of all nodes that a hold delays, with what they wait for.
+    pub(crate) fn waiting_containers(&self) -> impl Iterator<Item = (&ContainerId, &Arc<str>)> {
+        self.waits.values().flat_map(|waits| &waits.containers)
+    }
+
+    /// The services with a replica that waits and has no container, with the reasons.
+    pub(crate) fn missing_replicas(&self) -> impl Iterator<Item = (&ServiceKey, &Arc<str>)> {
+        self.waits.iter().filter_map(|(key, waits)| Some((key, waits.missing_replica.as_ref()?)))
     }
 }
 

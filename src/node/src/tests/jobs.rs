@@ -147,8 +147,11 @@ fn the_update_settings_limit_the_parallel_runs_of_a_job() {
     };
     harness.up(json!({"job": job(json!({"parallelism": 2}))}));
     assert_eq!(harness.running(), ["shop-job-1", "shop-job-2"]);
+    let reason = "job-3 waits for its turn, as `update_config.parallelism` is 2";
+    assert_eq!(harness.missing_reason("job"), reason);
     harness.exit_container("shop-job-1", 0);
     assert_eq!(harness.running(), ["shop-job-2", "shop-job-3"]);
+    assert_eq!(harness.missing_reason("job"), "");
     harness.exit_container("shop-job-2", 1);
     harness.exit_container("shop-job-3", 0);
     assert!(harness.stuck_reason("job").contains("shop-job-2"));

@@ -158,6 +158,32 @@ fn the_abandoned_version_does_not_serve_while_the_restored_migration_runs() {
 }
 
 #[test]
+fn an_update_says_that_it_waits_for_a_snapshot() {
+    let mut harness = Harness::new();
+    up(&mut harness, version(1), |_| ());
+    up(&mut harness, version(2), |_| ());
+    assert_eq!(harness.activity("shop-web-1"), "waiting for a snapshot of shop_data");
+    assert_eq!(harness.activity("shop-db-1"), "");
+    assert_eq!(harness.stuck_reason("web"), "");
+    finish(harness.view().volume_tasks, &mut harness);
+    harness.advance(60_000);
+    assert_eq!(harness.images("web"), ["app:2"]);
+    assert!(harness.view().activities.is_empty());
+}
+
+#[test]
+fn a_revert_is_the_reason_of_stopped_and_of_removed_containers() {
+    let mut harness = migrated(0);
+    roll_back_with_data(&mut harness);
+    assert_eq!(harness.activity("shop-db-1"), "waiting for shop_data to be reverted");
+    assert!(harness.images("web").is_empty());
+    assert_eq!(harness.missing_reason("web"), "web-2 waits for shop_data to be reverted");
+    expect_only_version_1_after_the_revert(&mut harness);
+    assert_eq!(harness.missing_reason("web"), "");
+    assert!(harness.view().activities.is_empty());
+}
+
+#[test]
 fn a_rollback_with_data_also_stops_what_an_unfinished_rollback_has_left() {
     let mut harness = migrated(0);
     harness.roll_back(None, Some(1)).unwrap();

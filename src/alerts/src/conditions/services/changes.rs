@@ -33,7 +33,7 @@ impl Service<'_> {
             Stage::Done if self.live.iter().any(|it| it.is_healthy()) => "rescheduling",
             Stage::Progressing | Stage::Canary | Stage::Done => "starting",
         };
-        let summary = match self.wait_for_group().or_else(|| self.obstacle()) {
+        let summary = match self.reported_wait().or_else(|| self.obstacle()) {
             Some(obstacle) => format!("{change}: {obstacle}"),
             None => change.to_owned(),
         };
@@ -97,7 +97,10 @@ impl Service<'_> {
 
     /// Whether this node knows more than the others about why the service is not ready.
     pub(super) fn knows_why_unready(&self) -> bool {
-        self.unready().any(|container| self.own_reason(container).is_some())
+        let is_own = |container: &ContainerRecord| container.node == self.view.me;
+        self.missing_replica.is_some()
+            || self.waiting_containers().any(|(container, _)| is_own(container))
+            || self.unready().any(|it| is_own(it) && self.own_reason(it).is_some())
     }
 
     fn unready(&self) -> impl Iterator<Item = &ContainerRecord> {
@@ -113,15 +116,26 @@ impl Service<'_> {
         requests.is_some_and(|it| self.live.iter().any(|own| it.restarts.contains_key(&own.run())))
     }
 
-    /// For whom a replica waits as a member of a group. A replica that is starting says more about the cause.
-    fn wait_for_group(&self) -> Option<String> {
+    /// The wait that the node reports for a replica. A replica that is starting says more about the cause.
+    fn reported_wait(&self) -> Option<String> {
+        if let Some(reason) = self.missing_replica {
+            return Some(reason.to_owned());
+        }
         if self.unready().any(ContainerRecord::is_starting) {
             return None;
         }
-        let mut waits = self.view.groups.iter().flat_map(|group| &group.waits);
-        waits.find_map(|wait| {
-            let container = self.live.iter().find(|it| it.id == wait.container)?;
-            Some(format!("{} waits for {}", self.name_and_node(container), wait.awaited))
+        let (container, awaited) = self.waiting_containers().next()?;
+        Some(format!("{} waits for {awaited}", self.name_and_node(container)))
+    }
+
+    /// The containers that wait to be stopped or started again, each with what it waits for.
+    fn waiting_containers(&self) -> impl Iterator<Item = (&ContainerRecord, &str)> {
+        let started = self.live.iter().filter(|it| it.state != ContainerState::Pending);
+        started.filter_map(|container| {
+            let Activity::Waiting(awaited) = self.view.activities.get(&container.id)? else {
+                return None;
+            };
+            Some((*container, &**awaited))
         })
     }
 
@@ -154,7 +168,7 @@ impl Service<'_> {
         format!("{} {why}", self.name_and_node(container))
     }
 
-    /// Only a container's node has its health checks and its operations.
+    /// Only a container's node has its health checks and its operations. Other nodes know most of its holds.
     fn own_reason(&self, container: &ContainerRecord) -> Option<String> {
         if container.is_starting() {
             let check =

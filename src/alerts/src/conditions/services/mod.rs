@@ -76,6 +76,8 @@ struct Service<'a> {
     live: Vec<&'a ContainerRecord>,
     /// The containers on dead nodes.
     lost: Vec<&'a ContainerRecord>,
+    /// Why a replica waits without a container.
+    missing_replica: Option<&'a str>,
     now: WallTime,
 }
 
@@ -96,7 +98,9 @@ pub(super) fn assess(
         let own = cluster.containers.get(key).into_iter().flatten().copied();
         let (lost, live) = own.partition(|container| view.is_dead(container.node));
         let spec = spec.map(AsRef::as_ref);
-        let service = Service { view, cluster, key, record, spec, live, lost, now };
+        let missing_replica = evidence.missing_replicas.get(key).map(AsRef::as_ref);
+        let service =
+            Service { view, cluster, key, record, spec, live, lost, missing_replica, now };
         let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
@@ -150,7 +154,9 @@ impl Service<'_> {
             None if has_converged && self.has_stopped_replica() => {
                 Verdict::Stopped("a replica was stopped")
             }
-            None if has_converged && !self.is_moving() => Verdict::Ok,
+            None if has_converged && !self.is_moving() && self.missing_replica.is_none() => {
+                Verdict::Ok
+            }
             None => self.changing(),
         }
     }

@@ -145,11 +145,11 @@ impl Service<'_> {
                 container.name,
                 self.view.name_of(container.node)
             );
-            return Some(
-                self.outage(
-                    stuck.map_or_else(|| dead.clone(), |reason| format!("{dead}; {reason}")),
-                ),
-            );
+            let cause = match stuck.or(self.missing_replica) {
+                Some(reason) => format!("{dead}; {reason}"),
+                None => dead,
+            };
+            return Some(self.outage(cause));
         }
         let problem = |cause| {
             self.problem(AlertKind::ServiceStuck, "replicas", "is stuck")
@@ -168,8 +168,13 @@ impl Service<'_> {
         let deployment = self.view.state.deployments().get(&self.key.project)?;
         let is_unscheduled =
             self.live.is_empty() && deployment.updated + SCHEDULING_TIME_MAX < self.now;
-        (is_unscheduled && !self.is_moving())
-            .then(|| self.outage("it has no containers".to_owned()))
+        if !is_unscheduled || self.is_moving() {
+            return None;
+        }
+        Some(self.outage(match self.missing_replica {
+            Some(reason) => format!("it has no containers; {reason}"),
+            None => "it has no containers".to_owned(),
+        }))
     }
 
     /// Whether all replicas work, although some can't leave a draining node. That is the node's problem.

@@ -1,6 +1,6 @@
 //! The conditions for which commands wait, such as that all services are ready. A snapshot of the project decides them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_model::WallTime;
 use fizz_wire::{
@@ -36,6 +36,8 @@ pub(crate) struct Snapshot {
     pub(crate) lost: Vec<Container>,
     /// The ids of containers that had ended before the watch began, and have not changed since.
     pub(crate) ended_before: BTreeSet<String>,
+    /// Why services lack containers, by their names. It is only read when it is to be printed.
+    pub(crate) missing_reasons: BTreeMap<String, String>,
 }
 
 /// Whether a condition is met.

@@ -99,6 +99,12 @@ impl Harness {
         reason.unwrap_or_default()
     }
 
+    /// Why a replica of a service has no container.
+    pub(crate) fn missing_reason(&self, service: &str) -> String {
+        let reason = self.node.missing_replicas().remove(&Self::key(service));
+        reason.as_deref().unwrap_or_default().to_owned()
+    }
+
     /// How often a container was started.
     pub(crate) fn start_count(&self, name: &str) -> u32 {
         self.start_counts[&self.record(name).runtime_id.unwrap()]

@@ -148,6 +148,25 @@ fn nodes_reboot_in_turn_and_a_group_never_lacks_two_members() {
 }
 
 #[test]
+fn every_node_says_that_a_stopped_member_waits_for_the_reboot() {
+    let mut machines = Machines::new(pinned_group());
+    machines.start();
+    for _ in 0..60 {
+        if machines.stage(0) != Some(RebootStage::Rebooting) {
+            machines.tick();
+        }
+    }
+    assert_eq!(machines.cluster.running(), [1, 2], "{}", machines.cluster.describe());
+    for node in 0..NODES {
+        let activities = machines.cluster.view(node).activities;
+        let texts: Vec<String> = activities.values().map(crate::Activity::describe).collect();
+        assert_eq!(texts, ["waiting for the reboot of node n0"], "n{node}");
+    }
+    assert_eq!(machines.run(240), RebootState::Finished, "{}", machines.cluster.describe());
+    assert!((0..NODES).all(|node| machines.cluster.view(node).activities.is_empty()));
+}
+
+#[test]
 fn replicas_that_can_move_leave_before_the_reboot() {
     let mut machines = Machines::new(
         json!({"web": {"image": "web", "network_mode": "none", "deploy": {"replicas": 3}}}),

@@ -34,8 +34,10 @@ impl ContainerAgent {
         for service in services {
             reconcile::plan_restarts(project, service, requests_of, plan);
         }
-        for container in
-            store.containers.of_services(name, services).filter(|it| is_held(store, it))
+        for container in store
+            .containers
+            .of_services(name, services)
+            .filter(|it| is_of_stopped_replica(store, it))
         {
             let service = &container.service.service;
             if container.state.is_up() && store.is_alive(container.node) {
@@ -50,7 +52,7 @@ impl ContainerAgent {
 }
 
 /// Whether a container belongs to a replica that was stopped by itself.
-pub(super) fn is_held(store: &Store, container: &ContainerRecord) -> bool {
+pub(super) fn is_of_stopped_replica(store: &Store, container: &ContainerRecord) -> bool {
     container.one_off.is_none() && is_stopped_replica(store, &container.service, container.slot)
 }
 
