@@ -48,6 +48,8 @@ class CommandLine:
         self.nodes = ["a"]
         # The machine's uptime at the start of each command that may change something, and its words.
         self.history: list[tuple[float, tuple]] = []
+        # Runs those commands. `DryRuns` takes its place.
+        self.run_change = self.run
 
     def must(self, *words: object, accept: tuple[int, ...] = (0,), **options: str) -> Result:
         result = self.attempt(*words, **options)
@@ -60,7 +62,7 @@ class CommandLine:
         node = node or self.living_node()
         self.journal.action(f"fizz lab exec {node} -- fizz {shlex.join(map(str, words))}")
         self.history.append((time.clock_gettime(time.CLOCK_BOOTTIME), words))
-        result = self.run(words, node, stdin, seconds)
+        result = self.run_change(words, node, stdin, seconds)
         self.journal.log(f"`fizz {words[0]}` exited with {result.status}", result.text)
         return result
 

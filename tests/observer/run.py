@@ -12,6 +12,7 @@ from pathlib import Path
 
 from catalogue import Application
 from command_line import Refused, hinted_commands
+from dry_runs import DryRuns
 from installation import Installation
 from journal import Journal
 from judge import Judge, Violation, stretched
@@ -63,6 +64,8 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
         else:
             lab.up()
         shop = settings.application.installation(lab, judge, settings.engine, plan.setup)
+        dry_runs = DryRuns(shop)
+        shop.fizz.run_change = dry_runs.run
         try:
             play(shop, plan, outcome, deadline, settings.application.reports_outages)
         except Violation as violation:
@@ -77,6 +80,7 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
             else:
                 journal.say(f"VIOLATION of {violation}")
                 outcome.violation = violation
+        outcome.figures["dry runs compared"] = dry_runs.compared
         outcome.figures["rows acknowledged"] = len(shop.customer.acknowledged)
         outcome.figures["rows lost to announced failures"] = len(shop.ledger.lost)
     finally:

@@ -199,6 +199,13 @@ impl App {
         self.rehearsal.is_some()
     }
 
+    /// Adds to the plan what the request does besides its writes. A handler calls it after its last check.
+    pub(super) fn announce(&self, describe: impl FnOnce(&mut fizz_wire::ActionPlan)) {
+        if let Some(rehearsal) = &self.rehearsal {
+            rehearsal.announce(describe);
+        }
+    }
+
     /// The path at which another member handles this request of a route.
     pub(super) fn path_at_member(&self, path: &str) -> String {
         if self.is_plan() { plan_path(path) } else { path.to_owned() }

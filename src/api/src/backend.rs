@@ -101,6 +101,10 @@ pub struct BinaryInfo {
     pub version: String,
 }
 
+fn no_plan() -> Refusal {
+    Refusal::Conflict("this request has no plan".to_owned())
+}
+
 /// Operations on the cluster itself, which need its keys.
 pub trait Cluster: Send + Sync {
     /// The cluster's name, and its id if this node is in one.
@@ -141,6 +145,24 @@ pub trait Cluster: Send + Sync {
     /// Leaves the cluster after the node's containers have moved to other nodes, for which it waits up to `drain_timeout`.
     /// With `force` it leaves at once, and even if no other member can be told. The daemon then restarts by itself.
     fn leave(&self, force: bool, drain_timeout: Millis) -> BoxFuture<'_, Result<(), Refusal>>;
+
+    /// Refuses what [`Cluster::init`] would refuse, and changes nothing.
+    #[doc(hidden)]
+    fn check_init(&self) -> Result<(), Refusal> {
+        Err(no_plan())
+    }
+
+    /// Refuses what [`Cluster::join`] would refuse before it asks a member, and changes nothing.
+    #[doc(hidden)]
+    fn check_join(&self, _ticket: &str) -> Result<(), Refusal> {
+        Err(no_plan())
+    }
+
+    /// Refuses what [`Cluster::leave`] would refuse before it drains the node, and changes nothing.
+    #[doc(hidden)]
+    fn check_leave(&self, _force: bool) -> Result<(), Refusal> {
+        Err(no_plan())
+    }
 
     /// Creates a join token.
     fn create_token(&self, ttl: Millis, uses: u16) -> BoxFuture<'_, Result<NewToken, Refusal>>;

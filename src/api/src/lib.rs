@@ -31,6 +31,7 @@ mod log_position;
 mod lookup;
 mod member;
 pub mod metrics;
+mod mounts;
 mod names;
 mod own_ports;
 mod plans;
@@ -69,6 +70,7 @@ pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
 pub use member::{get_from_member, post_bytes_to_member, post_to_member, request_member};
 pub use metrics::Metrics;
+pub use mounts::container_mounts;
 pub use plans::{is_deleted_with_project, plan_interruption};
 pub use refusing_server::serve_refusal;
 pub use render::certificates;
@@ -76,6 +78,7 @@ pub use routes::{history::COPIES_PATH, sources::present_folder};
 pub use server::{Listeners, serve, serve_with_delivery};
 pub use volume_backups::{
     BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH, RESTORE_STAGING_SUFFIX,
+    SHORT_ID_DIGITS, find_backup,
 };
 
 /// The OpenAPI document of all routes, as `/v1/openapi.json` serves it.

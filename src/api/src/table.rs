@@ -171,7 +171,7 @@ impl Route {
     }
 
     /// Gives the route a [plan](plans). Its handler must make all changes through [`App::send_request`], or ask
-    /// [`App::is_plan`] first.
+    /// [`App::is_plan`] first and then [announce](App::announce) them.
     pub(super) fn planned(self) -> Self {
         Self { has_plan: true, ..self }
     }

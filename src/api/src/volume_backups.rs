@@ -78,3 +78,28 @@ pub enum BackupAction {
         reply: BackupReply<wire::VolumeBackupRemoved>,
     },
 }
+
+/// The number of digits of a backup's id that restic prints.
+#[doc(hidden)]
+pub const SHORT_ID_DIGITS: usize = 8;
+
+/// Finds the one backup that has `text` as its name, or else as the first digits of its id.
+#[doc(hidden)]
+pub fn find_backup<'a, T>(
+    backups: &'a [T],
+    id_and_name: impl Fn(&T) -> (&str, Option<&str>),
+    source: &BackupSource,
+    text: &str,
+    digits_min: usize,
+) -> Result<&'a T, String> {
+    let mut found: Vec<&T> = backups.iter().filter(|it| id_and_name(it).1 == Some(text)).collect();
+    if found.is_empty() && text.len() >= digits_min {
+        found.extend(backups.iter().filter(|it| id_and_name(it).0.starts_with(text)));
+    }
+    let why = match found[..] {
+        [backup] => return Ok(backup),
+        [] => format!("`{source}` has no snapshot `{text}`"),
+        _ => format!("several snapshots match `{text}`, so specify a whole ID"),
+    };
+    Err(format!("{why}; see `fizz volume backups {source}`"))
+}

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+use clap::{ArgMatches, Args, FromArgMatches, Parser, Subcommand};
 
 use super::{
     cluster, completion,
     compose_options::ComposeOptions,
-    context,
+    context, dry_run,
     globals::{Globals, globals_after_command},
     manual, version,
 };
@@ -19,6 +19,7 @@ use crate::{
     images::{build, image, list, pull, push},
     monitoring::MonitoringCommand,
     networking::{address, certificates, dns, federation, forward, http, ingress, network, port},
+    output::ListFormat,
     projects::{actions, deployments, down, events, explain, history, pause, rollout},
     security::{access, secrets},
     sources::{env, git},
@@ -37,6 +38,12 @@ pub(super) struct Cli {
     /// The command.
     #[command(subcommand)]
     pub(super) command: Command,
+    /// Show what the command would do, and change nothing
+    #[arg(long = "dry-run", id = "dry_run", help_heading = "Global options")]
+    pub(super) is_dry_run: bool,
+    /// How a dry run prints its plan: as the command's `--output` says, if it has that option.
+    #[arg(skip)]
+    pub(super) plan_format: ListFormat,
 }
 
 /// The headings of `fizz --help`, each with the names of its commands.
@@ -245,56 +252,13 @@ pub(super) struct WireguardDeviceArgs {
     pub(super) control: PathBuf,
 }
 
-/// Passes `--dry-run` on to a command. Returns `false` for one that might change something and has no dry run.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "a command is refused unless it is known to be safe"
-)]
-fn pass_dry_run(command: &mut Command) -> bool {
-    let option = match command {
-        Command::Up(args) => &mut args.flags.dry_run,
-        Command::Create(args) => &mut args.flags.dry_run,
-        Command::Rollback(args) => &mut args.dry_run,
-        Command::Rebalance(args) => &mut args.dry_run,
-        Command::Down(args) => &mut args.dry_run.is_set,
-        Command::Start(args) => &mut args.dry_run.is_set,
-        Command::Stop(args) => &mut args.dry_run.is_set,
-        Command::Restart(args) => &mut args.dry_run.is_set,
-        Command::Kill(args) => &mut args.dry_run.is_set,
-        Command::Rm(args) => &mut args.dry_run.is_set,
-        Command::Scale(args) => &mut args.dry_run.is_set,
-        Command::Pause(args) | Command::Unpause(args) => &mut args.dry_run.is_set,
-        Command::Build(args) => &mut args.dry_run.is_set,
-        Command::Pull(args) => &mut args.dry_run.is_set,
-        Command::Push(args) => &mut args.dry_run.is_set,
-        Command::Ps(_)
-        | Command::Ls(_)
-        | Command::Logs(_)
-        | Command::Images(_)
-        | Command::Port(_)
-        | Command::Stats(_)
-        | Command::Top(_)
-        | Command::Events(_)
-        | Command::Version(_) => return true,
-        _ => return false,
-    };
-    *option = true;
-    true
-}
-
 /// Builds the arguments from the parsed command line. `given_settings` finds the daemon's settings among them.
 pub(super) fn parse(
     matches: &ArgMatches,
     given_settings: impl Fn(&ArgMatches) -> Vec<String>,
 ) -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
-    if cli.compose.dry_run && !pass_dry_run(&mut cli.command) {
-        let name = matches.subcommand_name().unwrap_or_default();
-        let message = format!(
-            "`--dry-run` can't stand before `{name}`; if `fizz {name} --help` lists it, put it after the command\n"
-        );
-        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
-    }
+    cli.is_dry_run = dry_run::is_requested(matches)?;
     let mut innermost = matches;
     while let Some((name, inner)) = innermost.subcommand() {
         innermost = inner;
@@ -303,6 +267,9 @@ pub(super) fn parse(
         }
     }
     cli.globals.merge(globals_after_command(innermost));
+    if let Ok(Some(format)) = innermost.try_get_one::<ListFormat>("format") {
+        cli.plan_format = *format;
+    }
     if let Command::Doctor(doctor) = &mut cli.command {
         doctor.daemon_settings = given_settings(innermost);
     }
@@ -348,17 +315,16 @@ mod tests {
     }
 
     #[test]
-    fn a_dry_run_before_the_command_is_passed_on_or_refused() {
-        assert!(
-            matches!(parse_line("fizz --dry-run down -v").command, Command::Down(args) if args.dry_run.is_set)
-        );
-        assert!(
-            matches!(parse_line("fizz --dry-run up").command, Command::Up(args) if args.flags.dry_run)
-        );
-        for line in
-            ["fizz --dry-run volume rm data", "fizz --dry-run run web", "fizz --dry-run reset"]
-        {
-            assert!(try_parse_line(line).is_err(), "{line}");
+    fn a_dry_run_is_accepted_or_refused_in_either_position() {
+        for line in ["fizz --dry-run down -v", "fizz up --dry-run", "fizz --dry-run drain b"] {
+            assert!(parse_line(line).is_dry_run, "{line}");
+        }
+        for line in ["fizz down -v", "fizz run web ls --dry-run", "fizz exec web ls --dry-run"] {
+            assert!(!parse_line(line).is_dry_run, "{line}");
+        }
+        for line in ["fizz --dry-run exec web ls", "fizz --dry-run reset", "fizz reset --dry-run"] {
+            let error = try_parse_line(line).unwrap_err().to_string();
+            assert!(error.contains("has no dry run"), "{line}: {error}");
         }
     }
 

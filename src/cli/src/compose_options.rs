@@ -5,9 +5,6 @@ use clap::Args;
 /// These options. Scripts that have one of them still run.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ComposeOptions {
-    /// Show what the command would do, and change nothing
-    #[arg(long, help_heading = "Global options")]
-    pub(crate) dry_run: bool,
     #[arg(long, hide = true)]
     compatibility: bool,
     #[arg(long, hide = true, allow_negative_numbers = true)]

@@ -9,6 +9,7 @@ use clap::{Arg, ArgMatches, Args, Command, CommandFactory, parser::ValueSource};
 
 use crate::{
     args::{self, Cli, GROUPS},
+    dry_run,
     edition::Edition,
     globals::Globals,
     help,
@@ -67,14 +68,20 @@ impl Definition {
     fn with_options(self, is_selected: impl Fn(&Command) -> bool) -> Command {
         let globals: Vec<Arg> =
             Globals::augment_args(Command::new("globals")).get_arguments().cloned().collect();
-        self.edition.adapt(Cli::command()).mut_subcommands(|command| match command.get_name() {
-            _ if !is_selected(&command) => command,
-            "daemon" | "reset" => self.with_settings(command),
-            "doctor" => {
-                let heading = "Daemon settings (used when no daemon is running)";
-                with_globals(self.with_settings(command.next_help_heading(heading)), &globals)
+        self.edition.adapt(Cli::command()).mut_subcommands(|command| {
+            if !is_selected(&command) {
+                return command;
             }
-            _ => with_globals(command, &globals),
+            let name = command.get_name().to_owned();
+            let command = dry_run::add_option(command, &name);
+            match name.as_str() {
+                "daemon" | "reset" => self.with_settings(command),
+                "doctor" => {
+                    let heading = "Daemon settings (used when no daemon is running)";
+                    with_globals(self.with_settings(command.next_help_heading(heading)), &globals)
+                }
+                _ => with_globals(command, &globals),
+            }
         })
     }
 

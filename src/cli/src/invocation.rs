@@ -1,15 +1,23 @@
 //! What each command gets from the command line.
 
 use fizz_client::{
-    Client, Project,
+    Client, Project, Route,
     error::problem_lines,
     project::{self, Checkout},
 };
 use fizz_model::git::default_folder;
 
+use serde::{Serialize, de::DeserializeOwned};
+
 use std::{collections::BTreeMap, path::PathBuf};
 
-use super::{edition::Edition, error::CliError, globals::Globals, output::Output};
+use super::{
+    edition::Edition,
+    error::CliError,
+    globals::Globals,
+    output::{Output, progress_row::Row},
+    rehearsal::Rehearsal,
+};
 
 /// One run of `fizz`: its global options, its output and its client.
 #[derive(Debug)]
@@ -24,9 +32,53 @@ pub(super) struct Invocation {
     pub(super) edition: Edition,
     /// The repository that `-f` names, and the folder on the nodes for the data of its project.
     pub(super) remote: Option<(Checkout, PathBuf)>,
+    /// The plan, if this is a dry run.
+    pub(super) rehearsal: Option<Rehearsal>,
 }
 
 impl Invocation {
+    pub(super) fn is_dry_run(&self) -> bool {
+        self.rehearsal.is_some()
+    }
+
+    /// Sends a POST request that changes something. A dry run adds it to the plan, and gets `None`.
+    pub(super) async fn post_change<T: DeserializeOwned>(
+        &self,
+        route: &Route,
+        body: &impl Serialize,
+    ) -> Result<Option<T>, CliError> {
+        let Some(rehearsal) = &self.rehearsal else {
+            return self.client.post(route, body).await.map(Some);
+        };
+        rehearsal.record(self.client.post(&route.of_plan(), body).await)?;
+        Ok(None)
+    }
+
+    /// The same for a DELETE request.
+    pub(super) async fn delete_change<T: DeserializeOwned>(
+        &self,
+        route: &Route,
+    ) -> Result<Option<T>, CliError> {
+        let Some(rehearsal) = &self.rehearsal else {
+            return self.client.delete(route).await.map(Some);
+        };
+        rehearsal.record(self.client.delete(&route.of_plan()).await)?;
+        Ok(None)
+    }
+
+    /// Prints what a dry run would do to some resources of a kind, such as `Image`.
+    pub(super) fn show_planned<'a>(
+        &self,
+        kind: &'static str,
+        names: impl IntoIterator<Item = &'a String>,
+        done: &str,
+    ) -> Result<(), CliError> {
+        for name in names {
+            self.output.line(&Row::planned(kind, name, done).text())?;
+        }
+        Ok(())
+    }
+
     /// If `-f` is the URL of a Git repository, exports it and selects the project there.
     pub(super) async fn fetch_remote_project(&mut self) -> Result<(), CliError> {
         let mut options = self.globals.project_options();
@@ -79,12 +131,13 @@ impl Invocation {
     pub(super) async fn remove_each(
         &self,
         names: &[String],
-        remove: impl AsyncFn(&str) -> Result<serde_json::Value, CliError>,
+        remove: impl AsyncFn(&str) -> Result<Option<serde_json::Value>, CliError>,
     ) -> Result<(), CliError> {
         let mut failure = None;
         for name in names {
             match remove(name).await {
-                Ok(_) => self.output.line(name)?,
+                Ok(Some(_)) => self.output.line(name)?,
+                Ok(None) => {}
                 Err(error @ CliError::Refused(_)) => {
                     if let Some(previous) = failure.replace(error) {
                         self.output.error(&previous);

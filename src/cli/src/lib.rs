@@ -1,5 +1,6 @@
 //! The command line. It adds options, prompts and printing to `fizz_client`, the client of the daemon's HTTP API.
 
+mod action_plan;
 mod args;
 mod cluster;
 mod completion;
@@ -24,6 +25,7 @@ mod networking;
 mod option_names;
 mod output;
 mod projects;
+mod rehearsal;
 mod security;
 mod signals;
 mod sources;
@@ -39,9 +41,9 @@ use definition::Definition;
 pub use definition::command;
 use error::CliError;
 use futures_util::future::LocalBoxFuture;
-use globals::Globals;
 use invocation::Invocation;
 use output::Output;
+use rehearsal::Rehearsal;
 
 /// The size of the main thread's stack on Linux. Windows has an eighth of it.
 const STACK_BYTES: usize = 8 << 20;
@@ -125,11 +127,11 @@ fn report(error: &clap::Error) -> ExitCode {
 
 /// Runs a command of a client, and prints its error.
 fn run(definition: Definition, cli: Cli, examination: LocalExamination<'_>) -> ExitCode {
-    let globals = cli.globals;
+    let globals = &cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
     cli.compose.warnings().for_each(|warning| output.warn(warning));
-    let status = match run_command(definition, globals, output, cli.command, examination) {
+    let status = match run_command(definition, cli, output, examination) {
         Ok(()) => 0,
         Err(error) => {
             output.error(&error);
@@ -142,17 +144,27 @@ fn run(definition: Definition, cli: Cli, examination: LocalExamination<'_>) -> E
 /// Runs a command on a new async runtime.
 fn run_command(
     definition: Definition,
-    globals: Globals,
+    cli: Cli,
     output: Output,
-    command: Command,
     examination: LocalExamination<'_>,
 ) -> Result<(), CliError> {
-    let client = globals.client(Some(output.notifier()));
+    let Cli { globals, command, is_dry_run, plan_format, .. } = cli;
+    let mut client = globals.client(Some(output.notifier()));
+    if is_dry_run {
+        client = client.read_only();
+    }
+    let rehearsal = is_dry_run.then(Rehearsal::default);
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(CliError::io("can't start"))?;
-    let mut invocation =
-        Invocation { globals, output, client, edition: definition.edition, remote: None };
+    let mut invocation = Invocation {
+        globals,
+        output,
+        client,
+        edition: definition.edition,
+        remote: None,
+        rehearsal,
+    };
     let result = runtime.block_on(async {
         invocation.fetch_remote_project().await?;
         let result = dispatch(&invocation, definition, command, examination).await;
@@ -166,6 +178,9 @@ fn run_command(
     });
     // A thread may still block on standard input; the process exits without it.
     runtime.shutdown_background();
+    if let Some(plan) = invocation.rehearsal.and_then(|it| it.take_plan(result.is_err())) {
+        action_plan::print(output, &plan, plan_format)?;
+    }
     result
 }
 

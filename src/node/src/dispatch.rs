@@ -19,6 +19,7 @@ use super::{
     notifications::change_channel,
     placement::{rebalance::rebalance, services::explain},
     reboot::change_reboot,
+    rehearsal::take_dry_run,
     secrets::{
         locking::lock_secrets,
         requests::{generate_secret, put_secret, rotate_secret},
@@ -34,9 +35,12 @@ impl Node {
     #[expect(clippy::too_many_lines, reason = "it has one arm for each request")]
     pub(super) fn handle_request(
         &mut self,
-        request: Request,
+        mut request: Request,
         now: Now,
     ) -> Result<Response, Refusal> {
+        if take_dry_run(&mut request) {
+            return self.handle_on_copy(request, now).map(|(response, _)| response);
+        }
         let Self { store, agent, gc, .. } = self;
         if request.is_user_change()
             && let Some(reason) = store.cluster.clock_problem()
@@ -99,7 +103,7 @@ impl Node {
             Request::Migrate(request) => migrate(store, &request, now),
             Request::Explain(key) => explain(store, &key, now),
             Request::PlanScale(key, replicas) => plan_scale(store, &key, replicas, now),
-            Request::Rebalance { dry_run } => Ok(rebalance(store, dry_run, now)),
+            Request::Rebalance { .. } => Ok(rebalance(store, now)),
             Request::SetAvailability(availability) => {
                 store.update_own_record(now, |node| node.settings.availability = availability);
                 self.volumes.availability_requested();

@@ -47,5 +47,11 @@ text_enum! {
         Replace = "replace",
         /// It is removed.
         Remove = "remove",
+        /// It gets a signal.
+        Kill = "kill",
+        /// It is paused until somebody unpauses it.
+        Suspend = "suspend",
+        /// It continues after a pause.
+        Unpause = "unpause",
     }
 }

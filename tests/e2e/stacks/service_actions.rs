@@ -65,6 +65,46 @@ fn a_dry_run_changes_nothing_and_a_paused_service_can_be_resumed_or_restarted() 
 }
 
 #[test]
+fn a_dry_run_lists_the_dependents_and_is_refused_as_its_command_is() {
+    let file = FILE.replace("service_healthy}", "service_healthy, restart: true}");
+    let stack = Stack::new("planned", &file);
+    stack.up();
+    let before = stack.running();
+    let plan = stack.fizz(&["restart", "--dry-run", "db"]).expect_success().stdout;
+    let restarted = plan.lines().filter(|line| line.contains("Would be restarted"));
+    let restarted: Vec<&str> = restarted.filter_map(|it| it.split_whitespace().nth(1)).collect();
+    assert_eq!(restarted, ["planned-db-1", "planned-web-1"], "{plan}");
+    assert_eq!(stack.fizz(&["--dry-run", "restart", "db"]).expect_success().stdout, plan);
+
+    for command in [
+        &["restart", "--index", "7", "db"][..],
+        &["kill", "-s", "NOPE", "db"],
+        &["rollout", "promote"],
+        &["volume", "reset", "--yes", "planned_data"],
+        &["leave"],
+    ] {
+        let planned = stack.fizz(&[&["--dry-run"], command].concat()).expect_failure().stderr;
+        assert_eq!(planned, stack.fizz(command).expect_failure().stderr, "{command:?}");
+    }
+    let in_use = stack.fizz(&["volume", "rm", "--dry-run", "planned_data"]).expect_failure().stderr;
+    assert!(in_use.contains("in use by the container planned-db-1"), "{in_use}");
+
+    for (command, expected) in [
+        (&["run", "web", "true"][..], "runs web once"),
+        (&["scale", "web=2"], "changes from 1 to 2"),
+        (&["rm", "--stop", "web"], "planned-web-1  Would be removed"),
+        (&["unpause", "db"], "planned-db-1  Would be unpaused"),
+        (&["init"], "creates a cluster"),
+    ] {
+        let plan = stack.fizz(&[&["--dry-run"], command].concat()).expect_success().stdout;
+        assert!(plan.contains(expected), "{command:?}: {plan}");
+    }
+    assert_eq!(stack.changed_since(&before), [""; 0]);
+    assert_eq!(states(&stack), "db running, web running, ");
+    stack.down();
+}
+
+#[test]
 fn run_takes_capabilities_and_files_of_variables_and_attach_returns_the_status() {
     let stack = Stack::new("attached", FILE);
     stack.write("vars", "A='from file'\nB=1\n");

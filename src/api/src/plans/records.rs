@@ -1,11 +1,11 @@
-//! Describes the writes of silences, notices, sources, secrets, moves, reverts and nodes.
+//! Describes the writes of silences, notices, sources, secrets, variables, moves and reverts.
 
 use std::collections::BTreeSet;
 
 use fizz_alerts::{covers, notices};
 use fizz_cluster::state::{
-    Availability, Change, MovePhase, RevertRecord, RevertStage, SecretPath, SilenceRecord,
-    SourceRecord, SourceSecret, VolumeRecord,
+    Change, MovePhase, RevertRecord, RevertStage, SecretPath, SilenceRecord, SourceRecord,
+    SourceSecret, VolumeRecord,
 };
 use fizz_model::{ProjectName, SecretScope};
 use fizz_node::NodeView;
@@ -35,18 +35,6 @@ pub(super) fn describe(app: &App, view: &NodeView, changes: &[Change], plan: &mu
             Change::Secret(path, sealed) => secret(path, sealed.is_some(), plan),
             Change::Volume(name, Some(record)) => volume_move(view, name, record, plan),
             Change::Revert(name, Some(record)) => revert(view, name, record, plan),
-            Change::Node(_, Some(node)) => {
-                let consequence = match node.settings.availability {
-                    Availability::Schedulable => {
-                        "accepts new containers again. Running replicas stay where they are"
-                    }
-                    Availability::Cordoned => "accepts no new containers",
-                    Availability::Draining => {
-                        "accepts no new containers, and Fizz moves its replicas to other nodes where it can"
-                    }
-                };
-                plan.steps.push(format!("node {} {consequence}", node.name));
-            }
             _ => {}
         }
     }
@@ -94,6 +82,10 @@ fn source(view: &NodeView, project: &ProjectName, new: Option<&SourceRecord>) ->
 fn secret(path: &SecretPath, is_stored: bool, plan: &mut ActionPlan) {
     if let SecretPath::Source(SourceSecret::File(_)) = path {
         plan.warnings.push("Fizz deletes the pasted Compose file".to_owned());
+    }
+    if let SecretPath::Source(SourceSecret::Variable(project, name)) = path {
+        let verb = if is_stored { "sets" } else { "removes" };
+        plan.steps.push(format!("Fizz {verb} the variable `{name}` of {project}"));
     }
     let SecretPath::External(scope, name) = path else { return };
     if is_stored {

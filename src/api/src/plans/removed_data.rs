@@ -72,7 +72,7 @@ pub(super) async fn describe(
 }
 
 /// The service that a change removes, and whether with its volumes.
-fn removed_service(change: &Change) -> Option<(&ServiceKey, bool)> {
+pub(super) fn removed_service(change: &Change) -> Option<(&ServiceKey, bool)> {
     let Change::Service(key, Some(record)) = change else { return None };
     match record.desired_state {
         DesiredState::DeleteService { volumes } | DesiredState::RemoveContainers { volumes } => {

@@ -24,7 +24,9 @@ pub(super) fn describe(view: &NodeView, changes: &[Change], plan: &mut ActionPla
             }
         } else if let Change::Replicas(key, Some(requests)) = change {
             replicas(view, key, requests, plan);
-        } else if let Change::Container(_, Some(container)) = change {
+        } else if let Change::Container(id, Some(container)) = change
+            && view.state.container(*id).is_none()
+        {
             one_off(view, container, plan);
         }
     }
@@ -108,6 +110,10 @@ fn service(
 
 fn replicas(view: &NodeView, key: &ServiceKey, new: &ReplicaRequests, plan: &mut ActionPlan) {
     let old = view.state.replica_requests().get(key);
+    if new.forced.is_some() && old.is_none_or(|old| old.forced != new.forced) {
+        let service = &key.service;
+        plan.steps.push(format!("the changes of {service} continue without the missing members"));
+    }
     let action = |it: &ContainerRecord| {
         let was_stopped = old.is_some_and(|old| old.stopped.contains(&it.slot));
         match (was_stopped, new.stopped.contains(&it.slot)) {
@@ -154,7 +160,7 @@ pub fn plan_interruption(
     plan.containers.extend(running.map(|it| planned_container(view, it, action.clone())));
 }
 
-fn planned_container(
+pub(crate) fn planned_container(
     view: &NodeView,
     container: &ContainerRecord,
     action: ContainerAction,

@@ -43,6 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Shows the cluster as this node sees it")
             .response::<wire::Cluster>("200", "The cluster"),
         Route::post("/v1/cluster/init", ADMIN, init)
+            .planned()
             .summary("Creates a cluster with this node as its only member; the daemon restarts after the response")
             .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
         Route::post("/v1/cluster/backup", ADMIN, backup)
@@ -55,6 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<wire::Backup>()
             .response::<wire::Founded>("200", "The cluster's id and its secret, which is shown only once"),
         Route::post("/v1/cluster/join", ADMIN, join)
+            .planned()
             .summary("Joins a cluster through one of its members; the daemon restarts after the response")
             .json_body::<wire::Join>()
             .response::<wire::Joined>("200", "The cluster's name"),
@@ -63,6 +65,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<wire::Locate>()
             .response::<wire::Located>("200", "The member at that address"),
         Route::post("/v1/cluster/leave", ADMIN, leave)
+            .planned()
             .summary("Moves this node's containers to other nodes, and leaves the cluster; the daemon restarts after the response")
             .query::<wire::Leave>()
             .empty_response("204", "The node has left"),
@@ -116,6 +119,10 @@ async fn init(
     State(app): State<App>,
     Extension(after_response): Extension<AfterResponse>,
 ) -> ApiResult<Response> {
+    if app.is_plan() {
+        app.backend.cluster.check_init().map_err(ApiError::Cluster)?;
+        return Ok(announce_step(&app, "creates a cluster, and is its first member"));
+    }
     let created = app.backend.cluster.init().await;
     respond_and_restart(&app, &after_response, created)
 }
@@ -173,6 +180,13 @@ async fn join(
     Extension(after_response): Extension<AfterResponse>,
     extract::Json(join): extract::Json<wire::Join>,
 ) -> ApiResult<Response> {
+    if app.is_plan() {
+        app.backend.cluster.check_join(&join.ticket).map_err(ApiError::Cluster)?;
+        let warning = "only the member can tell whether it accepts the token, and it was not asked";
+        app.announce(|plan| plan.warnings.push(warning.to_owned()));
+        let step = format!("joins the cluster of the member at {}", join.address);
+        return Ok(announce_step(&app, &step));
+    }
     let joined = app.backend.cluster.join(&join.address, &join.ticket).await;
     let cluster = joined.map_err(ApiError::Cluster)?;
     restart_after_response(&app, &after_response);
@@ -184,6 +198,14 @@ async fn locate(
     extract::Json(locate): extract::Json<wire::Locate>,
 ) -> ApiResult<Json<wire::Located>> {
     app.backend.cluster.locate(&locate.address).await.map(Json).map_err(ApiError::Cluster)
+}
+
+/// Ends the plan of a request that changes this node's membership, by saying what the node does.
+fn announce_step(app: &App, step: &str) -> Response {
+    let view = app.backend.view();
+    let step = format!("node {} {step}. Its daemon restarts", view.name_of(view.me));
+    app.announce(|plan| plan.steps.push(step));
+    StatusCode::OK.into_response()
 }
 
 /// Lets the daemon restart once the response is sent or the client has disconnected.
@@ -202,6 +224,15 @@ async fn leave(
     QueryParams(query): QueryParams<wire::Leave>,
 ) -> ApiResult<Response> {
     let timeout = Millis(query.timeout_ms.unwrap_or(LEAVE_TIMEOUT_MS).min(LEAVE_TIMEOUT_MS_MAX));
+    if app.is_plan() {
+        app.backend.cluster.check_leave(query.force).map_err(ApiError::Cluster)?;
+        let step = if query.force {
+            "leaves the cluster at once, without moving its containers"
+        } else {
+            "moves its replicas to other nodes, and then leaves the cluster"
+        };
+        return Ok(announce_step(&app, step));
+    }
     app.backend.cluster.leave(query.force, timeout).await.map_err(ApiError::Cluster)?;
     Ok(closing_response(StatusCode::NO_CONTENT))
 }

@@ -22,6 +22,7 @@ use crate::{
     events::{EventSubscription, LogEntry},
     extract::{PathParams, QueryParams},
     lookup::{self, Filter},
+    plans::planned_container,
     problem::{ApiError, ApiResult},
     render,
     rights::DEFAULT_PS_OPTIONS,
@@ -118,6 +119,13 @@ async fn set_paused(app: &App, id: &str, is_paused: bool) -> ApiResult<StatusCod
     let (record, id) = lookup::created_container(app, id)?;
     if !record.state.is_up() {
         return Err(ApiError::Conflict(format!("`{}` is not running", record.name)));
+    }
+    if app.is_plan() {
+        let action =
+            if is_paused { wire::ContainerAction::Suspend } else { wire::ContainerAction::Unpause };
+        let planned = planned_container(&app.backend.view(), &record, action);
+        app.announce(|plan| plan.containers.push(planned));
+        return Ok(StatusCode::OK);
     }
     let _guard = app.backend.host.lock_pauses().await;
     let runtime = &app.backend.runtime;

@@ -39,10 +39,12 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<DataQuery>()
             .list_response::<wire::Data>("The data"),
         Route::post("/v1/volume-resets", deploy(Cluster), reset)
+            .planned()
             .summary("Abandons lost data, so that its services start with empty storage")
             .json_body::<wire::ResetVolume>()
             .empty_response("204", "The services no longer wait for the data"),
         Route::post("/v1/nodes/{id}/volume-adoptions", deploy(Cluster), adopt)
+            .planned()
             .on_named_node()
             .summary("Makes services use the data on the given node instead of the data on other nodes")
             .json_body::<wire::AdoptVolume>()

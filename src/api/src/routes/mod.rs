@@ -152,10 +152,12 @@ fn nodes() -> Vec<Route> {
             .summary("Lists the published ports of all nodes, with their replicas and traffic")
             .list_response::<wire::NodeIngress>("The published ports of each node"),
         Route::delete("/v1/nodes/{id}", ADMIN, nodes::remove)
+            .planned()
             .summary("Removes a node from the cluster")
             .query::<wire::RemoveNode>()
             .empty_response("204", "The node is removed"),
         Route::post("/v1/nodes/{id}/labels", ADMIN, nodes::set_labels)
+            .planned()
             .on_named_node()
             .summary("Sets and removes labels of a node")
             .json_body::<wire::Labels>()
@@ -354,10 +356,12 @@ fn containers() -> Vec<Route> {
 fn pauses() -> Vec<Route> {
     vec![
         Route::post("/v1/containers/{id}/pause", deploy(Container), containers::pause)
+            .planned()
             .on_containers_node()
             .summary("Suspends a container's processes")
             .empty_response("204", "The container is paused"),
         Route::post("/v1/containers/{id}/unpause", deploy(Container), containers::unpause)
+            .planned()
             .on_containers_node()
             .summary("Resumes a container's processes")
             .empty_response("204", "The container is not paused"),
@@ -401,6 +405,7 @@ fn resources() -> Vec<Route> {
             .query::<volumes::VolumeQuery>()
             .response::<wire::Volume>("200", "The volume"),
         Route::delete("/v1/volumes/{name}", deploy(Filtered), volumes::remove)
+            .planned()
             .summary("Removes an unused volume that a deployment created")
             .query::<volumes::VolumeQuery>()
             .empty_response("204", "The volume is removed"),

@@ -74,9 +74,27 @@ pub(super) async fn remove(
     QueryParams(query): QueryParams<wire::RemoveNode>,
 ) -> ApiResult<StatusCode> {
     let node = lookup::node(&app.backend.view(), &id)?.0;
+    if app.is_plan() {
+        return plan_removal(&app, node, &query).await;
+    }
     let removed = app.backend.cluster.remove(node, query.force, query.rotate).await;
     removed.map_err(ApiError::Cluster)?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Rehearses the removal of a node without its new key, which the daemon would store.
+async fn plan_removal(app: &App, node: NodeId, query: &wire::RemoveNode) -> ApiResult<StatusCode> {
+    let request = Request::RemoveNode { node, force: query.force, rotation: None };
+    match app.send_change(request).await {
+        Ok(_) => {}
+        Err(ApiError::Refused(refusal)) => return Err(ApiError::Cluster(refusal)),
+        Err(failure) => return Err(failure),
+    }
+    if query.rotate {
+        let step = "Fizz rotates the cluster's key, so earlier join tokens are no longer valid";
+        app.announce(|plan| plan.steps.push(step.to_owned()));
+    }
+    Ok(StatusCode::OK)
 }
 
 /// Sets this node's availability: open to containers, cordoned or draining. As with labels, a node can change only its

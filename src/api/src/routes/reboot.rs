@@ -15,6 +15,7 @@ use crate::{
     app::App,
     extract, lookup,
     problem::{ApiError, ApiResult},
+    rehearsal::Rehearsal,
     rights::{ADMIN, RouteScope::Cluster, read},
     table::Route,
 };
@@ -33,6 +34,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<wire::StartReboot>()
             .response::<wire::Reboot>("200", "The reboot, or with `dry_run` the planned one"),
         Route::delete("/v1/cluster/reboot", ADMIN, abort)
+            .planned()
             .summary("Ends the rolling reboot before the next machine goes down")
             .response::<wire::Reboot>("200", "The reboot"),
     ]
@@ -61,7 +63,6 @@ async fn start(
         ]));
     }
     let nodes = nodes_in_order(&view, &payload)?;
-    send(&app, RebootRequest::Check).await?;
     let mut problems = app.backend.alerts.current();
     problems.retain(|it| it.kind != AlertKind::RebootFailed);
     // A node that is in serious trouble is always waited for.
@@ -70,10 +71,12 @@ async fn start(
         .filter(|it| !(it.subject.starts_with("node:") && it.severity == AlertSeverity::Critical));
     let known_alerts = known.clone().map(fizz_alerts::id_with_kind).collect();
     let reboot = RebootRecord { started: now, nodes, timeout, known_alerts, is_aborted: false };
+    let start = RebootRequest::Start(reboot.clone());
     if !payload.dry_run {
-        send(&app, RebootRequest::Start(reboot)).await?;
+        send(&app, start).await?;
         return Ok(show(State(app)).await);
     }
+    send(&app.clone().rehearsing(Rehearsal::default()), start).await?;
     let mut planned = render(&view, &reboot, now);
     planned.state = wire::RebootState::Planned;
     planned.problems = known.map(|it| it.title.clone()).collect();

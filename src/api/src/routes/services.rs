@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use fizz_model::{Millis, NodeState, ServiceKey, Slot};
+use fizz_model::{Millis, NodeState, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_node::{Request, ServiceVerb};
 use fizz_runtime::signal_number;
 use fizz_wire as wire;
@@ -20,9 +20,12 @@ use crate::{
     extract::{self, PathParams, QueryParams},
     fan_out::{self, Scope},
     lookup::{self, Filter},
+    plans::planned_container,
     problem::{ApiError, ApiResult},
     render,
 };
+
+const DEFAULT_SIGNAL: &str = "SIGKILL";
 
 /// The services that the client wants.
 #[derive(Deserialize, IntoParams)]
@@ -90,7 +93,9 @@ pub(super) async fn apply_action(
     }
     app.send_change(Request::Services(project.clone(), services.clone(), verb)).await?;
     let mut warnings = vec![];
-    if is_kill && scope == Scope::Cluster {
+    if is_kill && app.is_plan() {
+        announce_signal(&app, &project, &services, payload.signal.as_deref());
+    } else if is_kill && scope == Scope::Cluster {
         // A signal is not part of the replicated state, so the request is sent to each node that has containers.
         let view = app.backend.view();
         let services = services.into_iter().collect();
@@ -113,6 +118,37 @@ pub(super) async fn apply_action(
     }
     let headers = fan_out::warning_headers(&warnings);
     Ok((StatusCode::ACCEPTED, headers, Json(wire::Accepted { event })).into_response())
+}
+
+/// Adds the containers that a signal would reach to the plan.
+fn announce_signal(
+    app: &App,
+    project: &ProjectName,
+    services: &[ServiceName],
+    signal: Option<&str>,
+) {
+    let view = app.backend.view();
+    let is_selected = |key: &ServiceKey| {
+        let initialized = render::spec_of(&view, key).and_then(|spec| spec.init_container_of());
+        let is_named =
+            |name: &ServiceName| *name == key.service || initialized == Some(name.as_str());
+        key.project == *project && (services.is_empty() || services.iter().any(is_named))
+    };
+    let running = view.state.containers().filter(|it| it.state.is_up() && is_selected(&it.service));
+    app.announce(|plan| {
+        for container in running {
+            if view.is_dead(container.node) {
+                let name = &container.name;
+                plan.warnings.push(format!("{name} gets no signal, as its node is dead"));
+            } else {
+                let action = wire::ContainerAction::Kill;
+                plan.containers.push(planned_container(&view, container, action));
+            }
+        }
+        if !plan.containers.is_empty() {
+            plan.steps.push(format!("Fizz sends the signal {}", signal.unwrap_or(DEFAULT_SIGNAL)));
+        }
+    });
 }
 
 /// Converts an action for the node. A field that does not apply to the action is a problem, and never ignored.
@@ -168,7 +204,9 @@ fn verb(action: wire::ServiceAction, problems: &mut Vec<String>) -> Option<Servi
             None if action.rolling => ServiceVerb::RollingRestart { grace, no_deps },
             None => ServiceVerb::Restart { grace, no_deps },
         }),
-        V::Kill => Some(ServiceVerb::Kill(action.signal.unwrap_or_else(|| "SIGKILL".to_owned()))),
+        V::Kill => {
+            Some(ServiceVerb::Kill(action.signal.unwrap_or_else(|| DEFAULT_SIGNAL.to_owned())))
+        }
         V::Remove => Some(ServiceVerb::Remove { force: action.force, volumes: action.volumes }),
         V::Scale => Some(ServiceVerb::Scale(parse_service_map("scale", action.scale, problems))),
         V::Other(_) => None,

@@ -41,6 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<wire::StartUpgrade>()
             .response::<wire::Upgrade>("200", "The upgrade, or with `dry_run` the planned one"),
         Route::post("/v1/cluster/upgrade/actions", ADMIN, control)
+            .planned()
             .summary("Pauses, resumes or aborts the cluster upgrade")
             .json_body::<wire::UpgradeAction>()
             .response::<wire::Upgrade>("200", "The upgrade"),

@@ -33,6 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Lists a project's variables with their values")
             .list_response::<wire::Variable>("Variables"),
         Route::post("/v1/variables/{project}", deploy(Project), set)
+            .planned()
             .summary("Sets and removes variables, and deploys the project's source with them")
             .json_body::<wire::SetVariables>()
             .empty_response("204", "The variables are stored"),

@@ -12,7 +12,7 @@ use axum::{
 };
 use fizz_cluster::access::{Target, authorize};
 use fizz_model::{
-    AccessRole, NodeId,
+    AccessRole, NodeId, WallTime,
     spec::{BackupCredential, BackupRepository, S3Options},
 };
 use fizz_node::{BackupSource, NodeView};
@@ -32,6 +32,7 @@ use crate::{
     table::Route,
     volume_backups::{
         BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH as RESTORE,
+        SHORT_ID_DIGITS, find_backup,
     },
 };
 
@@ -55,7 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackupChecked>("200", "The repository"),
         Route::post(CREATE, ADMIN, create)
-.planned()
+            .planned()
             .summary("Backs up a volume or path with restic, and responds when the backup is complete")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackedUp>("200", "The backup"),
@@ -64,11 +65,12 @@ pub(super) fn routes() -> Vec<Route> {
             .json_body::<VolumeBackupRequest>()
             .list_response::<wire::VolumeSnapshot>("Backups"),
         Route::post(RESTORE, deploy(Cluster), restore)
-.planned()
+            .planned()
             .summary("Restores a volume or path, and sets its current data aside. Running services need `stop`")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeRestored>("200", "The backup, and the location of the previous data"),
         Route::post(REMOVE, ADMIN, remove)
+            .planned()
             .summary("Removes one backup of a volume or path from its repository")
             .json_body::<VolumeBackupRequest>()
             .response::<wire::VolumeBackupRemoved>("200", "The backup"),
@@ -141,7 +143,37 @@ async fn remove(
         return Err(invalid("a removal needs `snapshot`, and takes no `from`".to_owned()));
     };
     let node = DataNodes::find(&app.backend.view(), &request)?.any_node();
+    if app.is_plan() {
+        return plan_removal(&app, node, request, &snapshot).await;
+    }
     run(&app, node, REMOVE, request, |reply| BackupAction::Remove { snapshot, reply }).await
+}
+
+/// Finds the backup that a removal means among the listed ones.
+async fn plan_removal(
+    app: &App,
+    node: NodeId,
+    request: VolumeBackupRequest,
+    text: &str,
+) -> ApiResult<Response> {
+    let (reply, result) = oneshot::channel();
+    let job = parse_job(&request, REMOVE, BackupAction::List(reply))?;
+    if node != app.backend.view().me {
+        return forward(app, node, &app.path_at_member(REMOVE), request).await;
+    }
+    let source = job.source.clone();
+    let backups = carry_out(app, job, result).await?;
+    let backup = find_backup(
+        &backups,
+        |it| (it.id.as_str(), it.name.as_deref()),
+        &source,
+        text,
+        SHORT_ID_DIGITS,
+    )
+    .map_err(ApiError::BackupFailed)?;
+    let time = WallTime(backup.created_ms).utc().strftime("%Y-%m-%d %H:%M UTC");
+    let step = format!("Fizz removes the backup {:.8} of {source}, from {time}", backup.id);
+    Ok(axum::Json(wire::ActionPlan { steps: vec![step], ..Default::default() }).into_response())
 }
 
 /// Turns a request to back up a group's volume into one for the member that stands for the group.
@@ -281,8 +313,22 @@ async fn run<T: Serialize>(
     request: VolumeBackupRequest,
     action: impl FnOnce(BackupReply<T>) -> BackupAction,
 ) -> ApiResult<Response> {
+    let (reply, result) = oneshot::channel();
+    let job = parse_job(&request, path, action(reply))?;
+    if node != app.backend.view().me {
+        return forward(app, node, &app.path_at_member(path), request).await;
+    }
+    Ok(axum::Json(carry_out(app, job, result).await?).into_response())
+}
+
+/// The job for a request to the route with this path.
+fn parse_job(
+    request: &VolumeBackupRequest,
+    path: &str,
+    action: BackupAction,
+) -> ApiResult<BackupJob> {
     let source = parse_source(&request.volume)?;
-    let repository = parse_repository(&request)?;
+    let repository = parse_repository(request)?;
     let options = BackupOptions {
         verify: request.verify,
         new_repository: request.new_repository,
@@ -296,15 +342,19 @@ async fn run<T: Serialize>(
     if request.stop && path != RESTORE {
         return Err(invalid("`stop` applies only to a restore".to_owned()));
     }
-    if node != app.backend.view().me {
-        return forward(app, node, &app.path_at_member(path), request).await;
-    }
+    Ok(BackupJob { source, repository, options, name: request.name.clone(), action })
+}
+
+/// Hands a job to this node's daemon, and waits for its result.
+async fn carry_out<T>(
+    app: &App,
+    job: BackupJob,
+    result: oneshot::Receiver<Result<T, String>>,
+) -> ApiResult<T> {
     let _permit = app.stream_permit()?;
-    let (reply, result) = oneshot::channel();
-    let job = BackupJob { source, repository, options, name: request.name, action: action(reply) };
     app.backend.backup_jobs.send(job).await.map_err(|_| ApiError::NodeStopping)?;
     let result = result.await.map_err(|_| ApiError::NodeStopping)?;
-    Ok(axum::Json(result.map_err(ApiError::BackupFailed)?).into_response())
+    result.map_err(ApiError::BackupFailed)
 }
 
 /// Sends a request to another node. It names that node, and so is not forwarded again.

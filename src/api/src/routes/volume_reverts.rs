@@ -32,7 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<DataQuery>()
             .list_response::<wire::EarlierCopy>("The copies"),
         Route::post("/v1/nodes/{id}/volume-reverts", deploy(Cluster), start)
-.planned()
+            .planned()
             .on_named_node()
             .summary("Starts replacing data with an earlier copy that the given node has")
             .json_body::<wire::RevertVolume>()

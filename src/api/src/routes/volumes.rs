@@ -23,6 +23,7 @@ use crate::{
     extract::{PathParams, QueryParams},
     fan_out::{self, Scope},
     lookup, member,
+    mounts::container_mounting,
     own_ports::OwnPorts,
     problem::{ApiError, ApiResult},
     render,
@@ -161,10 +162,11 @@ pub(super) async fn remove(
             let unreachable = |why| ApiError::Unreachable { node: volume.node_name.clone(), why };
             let stream = member::dial(&app, node).await.map_err(unreachable)?;
             // The name needs no escapes, as it is from the node's own list.
-            let path = format!("/v1/volumes/{}", volume.name);
+            let path = app.path_at_member(&format!("/v1/volumes/{}", volume.name));
             let removed = member::request_member(stream, "DELETE", &path).await;
             removed.map_err(ApiError::Conflict)?;
         }
+        Ok(_) | Err(_) if app.is_plan() => refuse_mounted(&app, &volume).await?,
         Ok(_) | Err(_) => {
             let result = app.backend.runtime.remove_volume(&volume.name).await;
             // A removal that fails halfway leaves a copy that must not take over.
@@ -175,7 +177,21 @@ pub(super) async fn remove(
             result?;
         }
     }
+    let step = format!("node {} removes the volume {}", volume.node_name, volume.name);
+    app.announce(|plan| plan.steps.push(step));
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses the plan to remove a volume that a container mounts, as the runtime would refuse its removal.
+async fn refuse_mounted(app: &App, volume: &wire::Volume) -> ApiResult<()> {
+    let me = app.backend.view().me;
+    match container_mounting(&*app.backend.runtime, me, &volume.mountpoint).await? {
+        Some(container) => Err(ApiError::Conflict(format!(
+            "volume `{}` is in use by the container {container}; remove that first",
+            volume.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses to remove a copy that is about to become the data. No container mounts it, so the runtime would not refuse.

@@ -76,14 +76,15 @@ async fn set_availability(
     invocation: &Invocation,
     node: &str,
     availability: NodeAvailability,
-) -> Result<Node, CliError> {
+) -> Result<Option<Node>, CliError> {
     let route = Route::new(&["nodes", node, "availability"]);
-    invocation.client.post(&route, &Availability { availability }).await
+    invocation.post_change(&route, &Availability { availability }).await
 }
 
 /// `fizz cordon`.
 pub(crate) async fn cordon(invocation: &Invocation, args: NodeArgs) -> Result<(), CliError> {
     let node = set_availability(invocation, &args.node, NodeAvailability::Cordoned).await?;
+    let Some(node) = node else { return Ok(()) };
     invocation
         .output
         .note(&format!("Node `{}` takes no new containers; existing ones stay.", node.name));
@@ -93,6 +94,7 @@ pub(crate) async fn cordon(invocation: &Invocation, args: NodeArgs) -> Result<()
 /// `fizz uncordon`.
 pub(crate) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<(), CliError> {
     let node = set_availability(invocation, &args.node, NodeAvailability::Open).await?;
+    let Some(node) = node else { return Ok(()) };
     invocation.output.note(&format!("Node `{}` accepts containers again.", node.name));
     Ok(())
 }
@@ -103,6 +105,12 @@ pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<()
     let node: Node = invocation.client.get(&Route::new(&["nodes", &args.node])).await?;
     let moves = DrainMoves::begin(invocation, &node.id).await?;
     let node = set_availability(invocation, &node.id, NodeAvailability::Draining).await?;
+    if args.stop
+        && let Some(rehearsal) = &invocation.rehearsal
+    {
+        rehearsal.add_step("Fizz stops the services that can't run on another node".to_owned());
+    }
+    let Some(node) = node else { return Ok(()) };
     let output = &invocation.output;
     if args.detach {
         output.note(&format!("Node `{0}` is draining; run `fizz drain {0}` to wait.", node.name));

@@ -122,10 +122,18 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
     let (client, output) = (&invocation.client, &invocation.output);
     client.require_single_node("init")?;
     let backup = restore::read(output, &args.restore).await?;
-    if let Some(backup) = backup.as_ref().filter(|_| args.restore.dry_run) {
+    if invocation.is_dry_run()
+        && let Some(backup) = &backup
+    {
         return output.line(&restore::listing(backup));
     }
     warn_of_bypassed_rules(invocation).await;
+    if invocation.is_dry_run() {
+        if let Some(path) = args.secret_file.as_ref().filter(|path| path.exists()) {
+            return Err(CliError::Usage(format!("the secret file {} exists", path.display())));
+        }
+        return invocation.post_change::<Value>(&cluster_route("init"), &json!({})).await.map(drop);
+    }
     // The file must exist before the cluster is created, as the daemon returns the secret only once.
     let secret_file = args.secret_file.as_deref().map(create_secret_file).transpose()?;
     let created = match &backup {
@@ -226,7 +234,15 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     let address = with_port(&args.address);
     let token = read_join_token(&args)?;
     let own: Cluster = client.get(&Route::new(&["cluster"])).await?;
-    if own.id.is_some() {
+    if let Some(rehearsal) = &invocation.rehearsal
+        && own.id.is_some()
+        && token.is_none()
+    {
+        rehearsal
+            .add_step(format!("node {} looks for a member of its cluster at {address}", own.node));
+        return Ok(());
+    }
+    if own.id.is_some() && !invocation.is_dry_run() {
         let request = Locate { address: address.clone() };
         let located = client.post::<Located>(&cluster_route("locate"), &request).await;
         match located {
@@ -252,8 +268,9 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
         ))
     })?;
     warn_of_bypassed_rules(invocation).await;
-    let joined: Joined =
-        client.post(&cluster_route("join"), &Join { address, ticket: token }).await?;
+    let request = Join { address, ticket: token };
+    let joined: Option<Joined> = invocation.post_change(&cluster_route("join"), &request).await?;
+    let Some(joined) = joined else { return Ok(()) };
     let cluster =
         wait_for_restart(client, |cluster| cluster.id.is_some() && cluster.synced).await?;
     let members: u32 = cluster.members.values().sum();
@@ -309,11 +326,14 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
     if old_cluster.id.is_some() {
         data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
     }
-    client.follow_node();
     let timeout = (!args.force).then_some(args.timeout.0);
     let route =
         cluster_route("leave").with_flag("force", args.force).with_optional("timeout_ms", timeout);
     let body = json!({});
+    if invocation.is_dry_run() {
+        return invocation.post_change::<Value>(&route, &body).await.map(drop);
+    }
+    client.follow_node();
     let mut pending_leave = pin!(client.post::<Value>(&route, &body));
     let mut last_count = None;
     loop {

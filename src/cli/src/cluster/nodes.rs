@@ -143,7 +143,7 @@ async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliE
 async fn change_labels(invocation: &Invocation, args: LabelArgs) -> Result<(), CliError> {
     let route = Route::new(&["nodes", &args.node, "labels"]);
     let labels = Labels(args.labels.into_iter().collect());
-    let node: Node = invocation.client.post(&route, &labels).await?;
+    let Some(node) = invocation.post_change::<Node>(&route, &labels).await? else { return Ok(()) };
     let labels = labels_text(&node.labels);
     let labels = if labels.is_empty() { "no labels".to_owned() } else { labels };
     invocation.output.note(&format!("Node `{}` has {labels}.", node.name));
@@ -157,7 +157,7 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
             .with_flag("force", args.force)
             .with_param("rotate", !args.no_rotate);
         data_plan::confirm_departure(invocation, name, args.yes).await?;
-        invocation.client.delete(&route).await
+        invocation.delete_change(&route).await
     };
     invocation.remove_each(&args.nodes, remove).await
 }

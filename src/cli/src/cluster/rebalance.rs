@@ -13,9 +13,6 @@ use crate::{
 /// `fizz rebalance`.
 #[derive(Args, Debug)]
 pub(crate) struct RebalanceArgs {
-    /// Show which replicas would move, without moving them
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) listing: Listing,
 }
@@ -25,7 +22,7 @@ pub(crate) async fn rebalance(
     invocation: &Invocation,
     args: RebalanceArgs,
 ) -> Result<(), CliError> {
-    let request = Rebalance { dry_run: args.dry_run };
+    let request = Rebalance { dry_run: invocation.is_dry_run() };
     let moves: Vec<Move> = invocation.client.post(&Route::new(&["rebalance"]), &request).await?;
     let output = &invocation.output;
     if args.listing.format == ListFormat::Json {
@@ -36,7 +33,7 @@ pub(crate) async fn rebalance(
         return Ok(());
     }
     moves.iter().try_for_each(|replica_move| output.line(&move_text(replica_move)))?;
-    if !args.dry_run {
+    if !invocation.is_dry_run() {
         output.note("Replicas move one at a time; `fizz ps` shows the progress.");
     }
     Ok(())

@@ -49,9 +49,6 @@ pub(crate) struct RebootArgs {
     /// Maximum time for each step of a node, such as its drain or its boot [default: 15m]
     #[arg(short, long, value_name = "DURATION", value_parser = parse_timeout)]
     timeout: Option<Millis>,
-    /// Show the order and the services that would be down, without changing anything
-    #[arg(long, conflicts_with_all = ["status", "wait", "abort"])]
-    dry_run: bool,
     /// Don't wait for the nodes to reboot
     #[arg(short, long, conflicts_with = "wait")]
     detach: bool,
@@ -78,7 +75,8 @@ pub(crate) async fn reboot(invocation: &Invocation, args: RebootArgs) -> Result<
         return show(&client.get(&route()).await?);
     }
     let reboot = if args.abort {
-        client.delete(&route()).await?
+        let Some(aborted) = invocation.delete_change(&route()).await? else { return Ok(()) };
+        aborted
     } else if args.wait {
         client.get(&route()).await?
     } else {
@@ -86,7 +84,7 @@ pub(crate) async fn reboot(invocation: &Invocation, args: RebootArgs) -> Result<
         let request =
             StartReboot { nodes: args.nodes.clone(), all: args.all, timeout_ms, dry_run: true };
         let planned: Reboot = client.post(&route(), &request).await?;
-        if args.dry_run {
+        if invocation.is_dry_run() {
             return show(&planned);
         }
         confirm(invocation, &planned, args.yes).await?;

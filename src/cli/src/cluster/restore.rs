@@ -48,9 +48,6 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "FILE", requires = "restore", conflicts_with = "identities",
           value_hint = clap::ValueHint::FilePath)]
     pub(crate) passphrase_file: Option<PathBuf>,
-    /// Only list the contents of the backup
-    #[arg(long, requires = "restore")]
-    pub(crate) dry_run: bool,
 }
 
 /// Reads the backup that `--restore` names, if there is one.

@@ -108,7 +108,7 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
 
 /// Revokes all tokens that can be revoked, and fails if one cannot.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let revoke = async |id: &str| invocation.client.delete(&Route::new(&["tokens", id])).await;
+    let revoke = async |id: &str| invocation.delete_change(&Route::new(&["tokens", id])).await;
     invocation.remove_each(&args.ids, revoke).await
 }
 

@@ -30,9 +30,6 @@ pub(crate) struct UpgradeArgs {
     /// The node to upgrade first [default: the first by name]
     #[arg(long, value_name = "NODE")]
     canary: Option<String>,
-    /// Show the upgrade order and anything that would block it, without changing anything
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
     listing: Listing,
     #[command(subcommand)]
@@ -55,14 +52,17 @@ enum UpgradeCommand {
 /// `fizz cluster upgrade`.
 pub(crate) async fn upgrade(invocation: &Invocation, args: UpgradeArgs) -> Result<(), CliError> {
     let client = &invocation.client;
-    let control = async |action| client.post(&route(&["actions"]), &UpgradeAction { action }).await;
+    let control = async |action| {
+        invocation.post_change(&route(&["actions"]), &UpgradeAction { action }).await
+    };
     let (upgrade, listing) = match args.command {
-        None => (start(invocation, &args).await?, args.listing),
-        Some(UpgradeCommand::Status(listing)) => (client.get(&route(&[])).await?, listing),
+        None => (Some(start(invocation, &args).await?), args.listing),
+        Some(UpgradeCommand::Status(listing)) => (Some(client.get(&route(&[])).await?), listing),
         Some(UpgradeCommand::Pause(listing)) => (control(UpgradeVerb::Pause).await?, listing),
         Some(UpgradeCommand::Resume(listing)) => (control(UpgradeVerb::Resume).await?, listing),
         Some(UpgradeCommand::Abort(listing)) => (control(UpgradeVerb::Abort).await?, listing),
     };
+    let Some(upgrade) = upgrade else { return Ok(()) };
     invocation.output.listing(listing.format, &upgrade, || text(&upgrade))
 }
 
@@ -77,7 +77,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
     let client = &invocation.client;
     let mut request = StartUpgrade {
         canary: args.canary.clone(),
-        dry_run: args.dry_run,
+        dry_run: invocation.is_dry_run(),
         ..StartUpgrade::default()
     };
     if loses_lock_key(invocation).await {
@@ -86,7 +86,7 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
              must run `fizz secret unlock`",
         );
     }
-    if !args.dry_run {
+    if !request.dry_run {
         let file = match &args.file {
             Some(file) => file.clone(),
             None if invocation.edition == Edition::Client => {
@@ -99,6 +99,9 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
             fs::read(&file).map_err(CliError::io(format!("can't read {}", file.display())))?;
         let uploaded = client.upload_program(&route(&["program"]), full_body(program)).await?;
         request.program = Some(uploaded.program);
+    } else if let Some(file) = &args.file {
+        read_signature(file)?;
+        fs::File::open(file).map_err(CliError::io(format!("can't read {}", file.display())))?;
     }
     client.post(&route(&[]), &request).await
 }

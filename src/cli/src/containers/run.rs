@@ -12,6 +12,7 @@ use fizz_client::{
     project,
 };
 use fizz_compose::{LoadRequest, files::MemoryFiles, json as tree_json, load};
+use fizz_model::spec::ServiceSpec;
 use fizz_wire::{
     Container, ContainerState, Created, Deploy, Event, EventKind, RunOneOff, ServiceIntent,
 };
@@ -24,7 +25,7 @@ use super::{
 };
 use crate::{
     deployment::{
-        pending_reasons,
+        pending_reasons, plan,
         readiness::{self, ConditionStatus, ServiceFilter, Snapshot},
         watch::{self, ProjectWatcher},
     },
@@ -138,13 +139,18 @@ pub(crate) async fn run(invocation: &Invocation, args: RunArgs) -> Result<(), Cl
     if args.remove_orphans {
         down::remove_orphans(invocation).await?;
     }
-    deploy_missing(invocation, &project, &args).await?;
+    let is_deployed = deploy_missing(invocation, &project, &args).await?;
+    if !is_deployed {
+        return Ok(());
+    }
     let route = Route::new(&["deployments", &project.name, "services", &args.service, "run"]);
     let mut events = invocation.client.events(Some(&project.name), None);
     if args.detach {
         events.connect().await?;
     }
-    let created: Created = invocation.client.post(&route, &request).await?;
+    let Some(created) = invocation.post_change::<Created>(&route, &request).await? else {
+        return Ok(());
+    };
     let id = created.container;
     if args.detach {
         let engine_id = wait_until_created(invocation, &mut events, &id).await?;
@@ -314,12 +320,13 @@ fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff
 }
 
 /// Prepares the images of the service and its dependencies. Then it deploys those that are not deployed yet: the
-/// dependencies with all replicas, and the service itself without replicas.
+/// dependencies with all replicas, and the service itself without replicas. Returns whether the service is deployed
+/// afterwards, which it may not be in a dry run.
 async fn deploy_missing(
     invocation: &Invocation,
     project: &Project,
     args: &RunArgs,
-) -> Result<(), CliError> {
+) -> Result<bool, CliError> {
     let service_names = [args.service.clone()];
     let deployment = invocation.client.deployment(&project.name).await?;
     // `intent` is a service's desired state: running, stopped or removed.
@@ -341,7 +348,9 @@ async fn deploy_missing(
         ImageOptions { pull: args.pull.map(Into::into), build: args.build, no_build: false };
     let catalog = ImageCatalog::read(client, &needed).await?;
     let sources = pull::ImageSources { credentials: &credentials, catalog: &catalog };
-    let images = {
+    let images = if invocation.is_dry_run() {
+        BTreeMap::new()
+    } else {
         let quiet = Quiet {
             transfers: args.quiet_pull || args.quiet,
             builds: args.quiet_build || args.quiet,
@@ -354,7 +363,7 @@ async fn deploy_missing(
     let names = needed.iter().map(|service| service.name.to_string());
     let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();
     if services.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let options = DeployOptions { no_deps: true, no_recreate: true, ..DeployOptions::default() };
     let mut request = Deploy { services: services.clone(), ..options.request(project) };
@@ -364,13 +373,31 @@ async fn deploy_missing(
     (request.images, request.credentials) = (images, credentials);
     let plan = deploy::plan_with_files(client, project, &mut request).await?;
     project.check_errors(&plan.errors)?;
+    if let Some(rehearsal) = &invocation.rehearsal {
+        invocation.output.line(&plan::text(&plan, invocation.output.colour))?;
+        if !is_deployed(&args.service) {
+            rehearsal.add_step(format!("Fizz then runs {} once", args.service));
+        }
+        return Ok(is_deployed(&args.service));
+    }
     let deployed = deploy::submit(client, &request).await?;
     let filter: ServiceFilter =
         services.into_iter().filter(|service| *service != args.service).collect();
+    wait_for_dependencies(&mut watch, &needed, &filter, deployed.event).await?;
+    Ok(true)
+}
+
+/// Waits until the services of `filter` have started, and their init containers have completed.
+async fn wait_for_dependencies(
+    watch: &mut ProjectWatcher<'_>,
+    needed: &[&ServiceSpec],
+    filter: &ServiceFilter,
+    event: u64,
+) -> Result<(), CliError> {
     if filter.is_empty() {
         return Ok(());
     }
-    watch.filter.clone_from(&filter);
+    watch.filter.clone_from(filter);
     let init_containers = needed.iter().filter(|service| service.init_container_of().is_some());
     let init_containers = init_containers.map(|service| service.name.to_string());
     let init_containers: ServiceFilter =
@@ -380,10 +407,10 @@ async fn deploy_missing(
         false => readiness::ready(snapshot, &init_containers),
     };
     let condition = |snapshot: &Snapshot| match init_status(snapshot) {
-        ConditionStatus::Done => readiness::started(snapshot, &filter),
+        ConditionStatus::Done => readiness::started(snapshot, filter),
         status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
     };
-    watch.wait_until(deployed.event, None, condition).await.map(|_| ())
+    watch.wait_until(event, None, condition).await.map(|_| ())
 }
 
 /// Converts the values of `-p` and `-v` to the long syntax. For this, they are loaded as part of a Compose file with

@@ -34,7 +34,9 @@ pub(crate) async fn restore_all(
     let Invocation { client, output, .. } = invocation;
     let all: Vec<VolumeProtection> = client.get(&Route::new(&["volume-backups"])).await?;
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for lost in lost_data(&all) {
+    let all_lost = lost_data(&all);
+    let is_nothing_lost = all_lost.is_empty();
+    for lost in all_lost {
         let (name, result) = match lost {
             Lost::Copy(data, copy) => {
                 (&data.volume, restore_one(invocation, data, copy, node).await)
@@ -44,7 +46,8 @@ pub(crate) async fn restore_all(
             }
         };
         match result {
-            Ok(restored) => {
+            Ok(None) => {}
+            Ok(Some(restored)) => {
                 note_restored(output, name, &restored);
                 done.push(restored);
             }
@@ -54,13 +57,13 @@ pub(crate) async fn restore_all(
             }
         }
     }
-    if listing.format == ListFormat::Json {
+    if listing.format == ListFormat::Json && !invocation.is_dry_run() {
         output.json(&done)?;
     }
     if !failed.is_empty() {
         return Err(CliError::Failed(format!("this data is still lost: {}", failed.join(", "))));
     }
-    if done.is_empty() {
+    if is_nothing_lost {
         output.note("No data is lost, so nothing was restored.");
     }
     Ok(())
@@ -93,7 +96,7 @@ async fn restore_group(
     member: &VolumeProtection,
     group: &GroupProtection,
     node: Option<&str>,
-) -> Result<VolumeRestored, CliError> {
+) -> Result<Option<VolumeRestored>, CliError> {
     let volume = group.volume.clone();
     if node.is_some() {
         invocation.output.warn(&format!(
@@ -104,7 +107,7 @@ async fn restore_group(
         return Err(no_backup(&volume));
     }
     let request = VolumeBackupRequest { volume, ..VolumeBackupRequest::default() };
-    invocation.client.post(&Route::new(&["volume-backups", "restore"]), &request).await
+    invocation.post_change(&Route::new(&["volume-backups", "restore"]), &request).await
 }
 
 fn no_backup(volume: &str) -> CliError {
@@ -119,7 +122,7 @@ async fn restore_one(
     data: &VolumeProtection,
     copy: &LostCopy,
     node: Option<&str>,
-) -> Result<VolumeRestored, CliError> {
+) -> Result<Option<VolumeRestored>, CliError> {
     let volume = &data.volume;
     let former = &copy.node_name;
     if let Some(group) = &data.group {
@@ -159,5 +162,5 @@ async fn restore_one(
         }
         request.snapshot = Some(newest.id);
     }
-    invocation.client.post(&Route::new(&["volume-backups", "restore"]), &request).await
+    invocation.post_change(&Route::new(&["volume-backups", "restore"]), &request).await
 }

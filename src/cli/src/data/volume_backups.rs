@@ -181,7 +181,7 @@ pub(crate) async fn backup(
     invocation: &Invocation,
     args: &CreateBackupArgs,
 ) -> Result<(), CliError> {
-    let Invocation { client, output, .. } = invocation;
+    let output = &invocation.output;
     let BackupArgs { volume, common } = &args.data;
     let request = VolumeBackupRequest {
         name: args.name.clone(),
@@ -189,7 +189,10 @@ pub(crate) async fn backup(
         new_repository: args.new_repository,
         ..common.request(volume)?
     };
-    let backup: VolumeBackedUp = client.post(&Route::new(&["volume-backups"]), &request).await?;
+    let route = Route::new(&["volume-backups"]);
+    let Some(backup) = invocation.post_change::<VolumeBackedUp>(&route, &request).await? else {
+        return Ok(());
+    };
     backup
         .repository_warning
         .iter()
@@ -254,15 +257,19 @@ pub(crate) async fn remove(
     invocation: &Invocation,
     args: RemoveBackupArgs,
 ) -> Result<(), CliError> {
-    let Invocation { client, output, .. } = invocation;
+    let output = &invocation.output;
     let RemoveBackupArgs { data: BackupArgs { volume, common }, snapshot, yes } = args;
     let question = format!("Remove the backup {snapshot} of {volume} for good?");
     let request = VolumeBackupRequest { snapshot: Some(snapshot), ..common.request(&volume)? };
-    if !yes && io::stdin().is_terminal() && !output.confirm(&question)? {
+    let needs_confirmation = !yes && !invocation.is_dry_run() && io::stdin().is_terminal();
+    if needs_confirmation && !output.confirm(&question)? {
         return Err(CliError::Failed("nothing was removed".to_owned()));
     }
-    let removed: VolumeBackupRemoved =
-        client.post(&Route::new(&["volume-backups", "remove"]), &request).await?;
+    let route = Route::new(&["volume-backups", "remove"]);
+    let Some(removed) = invocation.post_change::<VolumeBackupRemoved>(&route, &request).await?
+    else {
+        return Ok(());
+    };
     removed.warnings.iter().for_each(|warning| output.warn(warning));
     if common.listing.format == ListFormat::Json {
         return output.json(&removed);
@@ -273,14 +280,16 @@ pub(crate) async fn remove(
 
 /// `fizz volume restore`.
 pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Result<(), CliError> {
-    let Invocation { client, output, .. } = invocation;
+    let output = &invocation.output;
     let RestoreArgs { volume, common, snapshot, from, stop, all } = args;
     let Some(volume) = volume.filter(|_| !all) else {
         return restore_all(invocation, common.node.as_deref(), &common.listing).await;
     };
     let request = VolumeBackupRequest { snapshot, from, stop, ..common.request(&volume)? };
-    let restored: VolumeRestored =
-        client.post(&Route::new(&["volume-backups", "restore"]), &request).await?;
+    let route = Route::new(&["volume-backups", "restore"]);
+    let Some(restored) = invocation.post_change::<VolumeRestored>(&route, &request).await? else {
+        return Ok(());
+    };
     if common.listing.format == ListFormat::Json {
         restored.warnings.iter().for_each(|warning| output.warn(warning));
         return output.json(&restored);

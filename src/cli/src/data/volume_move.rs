@@ -41,7 +41,9 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
     let before = source(&args.volume, &args.node, locations(invocation, &args.volume).await?)?;
     let request = MoveVolume { volume: args.volume.clone(), to: args.node.clone() };
     let route = Route::new(&["nodes", &before.node, "volume-moves"]);
-    let after: VolumeLocation = invocation.client.post(&route, &request).await?;
+    let Some(after) = invocation.post_change::<VolumeLocation>(&route, &request).await? else {
+        return Ok(());
+    };
     let Some(started) = after.last_move.as_ref().filter(|last_move| is_in_progress(last_move))
     else {
         let was_moving = before.last_move.as_ref().is_some_and(is_in_progress);

@@ -69,7 +69,9 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
     let request =
         AdoptVolume { volume: volume.clone(), project: invocation.globals.project_name.clone() };
     let route = Route::new(&["nodes", &node, "volume-adoptions"]);
-    invocation.client.post::<Value>(&route, &request).await?;
+    if invocation.post_change::<Value>(&route, &request).await?.is_none() {
+        return Ok(());
+    }
     invocation.output.note(&match is_mounted {
         true => format!("Services now use {volume} on {node}."),
         false => format!("Services that mount {volume} will use it on {node}."),
@@ -104,8 +106,9 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
     });
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
     let request = ResetVolume { volume: volume.clone(), node, force: false };
-    invocation.client.post::<Value>(&Route::new(&["volume-resets"]), &request).await?;
-    invocation.output.note(&format!("Services no longer wait for the lost data of {volume}."));
+    if invocation.post_change::<Value>(&Route::new(&["volume-resets"]), &request).await?.is_some() {
+        invocation.output.note(&format!("Services no longer wait for the lost data of {volume}."));
+    }
     Ok(())
 }
 
@@ -124,7 +127,8 @@ async fn start_empty_members(
     };
     data_plan::show_and_confirm(invocation, &[change], yes)?;
     let request = ResetVolume { volume, node: None, force: true };
-    invocation.client.post::<Value>(&Route::new(&["volume-resets"]), &request).await?;
-    invocation.output.note("The empty members no longer wait for a member with the data.");
+    if invocation.post_change::<Value>(&Route::new(&["volume-resets"]), &request).await?.is_some() {
+        invocation.output.note("The empty members no longer wait for a member with the data.");
+    }
     Ok(())
 }

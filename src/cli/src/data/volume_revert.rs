@@ -41,7 +41,7 @@ pub(crate) struct RevertArgs {
 
 /// `fizz volume revert`.
 pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result<(), CliError> {
-    let Invocation { client, output, .. } = invocation;
+    let output = &invocation.output;
     let copy = find_copy(invocation, args).await?;
     let change = DataChange {
         effect: DataEffect::Reverted,
@@ -61,10 +61,15 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
         last_backup_ms: None,
     });
     let changes: Vec<DataChange> = [change].into_iter().chain(emptied).collect();
-    data_plan::show_and_confirm(invocation, &changes, args.yes)?;
+    // The daemon's plan has these changes.
+    if !invocation.is_dry_run() {
+        data_plan::show_and_confirm(invocation, &changes, args.yes)?;
+    }
     let route = Route::new(&["nodes", &copy.node, "volume-reverts"]);
     let request = RevertVolume { volume: args.volume.clone(), copy: copy.name.clone() };
-    let started: VolumeRevert = client.post(&route, &request).await?;
+    let Some(started) = invocation.post_change::<VolumeRevert>(&route, &request).await? else {
+        return Ok(());
+    };
     started.warnings.iter().for_each(|warning| output.warn(warning));
     if !started.services.is_empty() {
         output.note(&format!("Stopping {} to swap the data", started.services.join(", ")));

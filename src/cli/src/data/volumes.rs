@@ -296,8 +296,9 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
     confirm_removal(invocation, &volumes, args.yes).await?;
     for volume in &volumes {
         let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
-        match client.delete::<Value>(&route).await {
-            Ok(_) => invocation.output.line(&volume.name)?,
+        match invocation.delete_change::<Value>(&route).await {
+            Ok(Some(_)) => invocation.output.line(&volume.name)?,
+            Ok(None) => {}
             Err(error) => note_refusal(error)?,
         }
     }

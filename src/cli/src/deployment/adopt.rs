@@ -66,7 +66,7 @@ impl<'a> Adoption<'a> {
     }
 
     /// Prints which containers are replaced, below the deployment's plan.
-    pub(crate) fn print_plan(&self, dry_run: bool) -> Result<(), CliError> {
+    pub(crate) fn print_plan(&self) -> Result<(), CliError> {
         if self.containers.is_empty() {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl<'a> Adoption<'a> {
             names.join(", ")
         );
         let output = &self.invocation.output;
-        if dry_run {
+        if self.invocation.is_dry_run() {
             return output.line(&text);
         }
         if output.progress != ProgressMode::Quiet {

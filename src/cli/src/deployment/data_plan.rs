@@ -171,12 +171,16 @@ pub(crate) fn lines(changes: &[DataChange], colour: bool) -> Vec<String> {
     heading.into_iter().chain(lines).collect()
 }
 
-/// Prints the section, and asks whether to continue as [`confirm`] does.
+/// Prints the section, and asks whether to continue as [`confirm`] does. A dry run adds the changes to its plan.
 pub(crate) fn show_and_confirm(
     invocation: &Invocation,
     changes: &[DataChange],
     yes: bool,
 ) -> Result<(), CliError> {
+    if let Some(rehearsal) = &invocation.rehearsal {
+        rehearsal.add_data_to_confirm(changes);
+        return Ok(());
+    }
     let output = &invocation.output;
     lines(changes, output.colour_err).iter().for_each(|line| output.note(line));
     confirm(invocation, changes, yes)

@@ -57,9 +57,6 @@ pub(crate) struct DeployFlags {
     /// Assume "yes" as answer to all prompts
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// Show the plan and change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
 }
 
 impl DeployFlags {
@@ -152,7 +149,7 @@ async fn confirmed_plan<'a>(
     note_other_folder(invocation, &planned.request, plan).await?;
     note_ignored(invocation, planned.ignored_keys())?;
     note_ignored(invocation, &project.locate_warnings(&plan.warnings))?;
-    check_plan(invocation, project, plan, flags)?;
+    check_plan(invocation, project, plan)?;
     Ok(confirm_plan(invocation, plan, planned.services_to_build(), flags)?.then_some(planned))
 }
 
@@ -169,13 +166,8 @@ pub(crate) async fn report(
 
 /// Fails if the plan has errors. A dry run prints the plan first, and also fails if a service cannot be placed: `up`
 /// would deploy that service, wait for it, and fail.
-fn check_plan(
-    invocation: &Invocation,
-    project: &Project,
-    plan: &Plan,
-    flags: &DeployFlags,
-) -> Result<(), CliError> {
-    if !flags.dry_run {
+fn check_plan(invocation: &Invocation, project: &Project, plan: &Plan) -> Result<(), CliError> {
+    if !invocation.is_dry_run() {
         return project.check_errors(&plan.errors);
     }
     let errors: Vec<PlanError> = plan.errors.iter().chain(&plan.unplaced).cloned().collect();
@@ -281,7 +273,7 @@ fn confirm_plan(
     flags: &DeployFlags,
 ) -> Result<bool, CliError> {
     let output = &invocation.output;
-    if flags.dry_run {
+    if invocation.is_dry_run() {
         output.line(&plan::text_with_builds(plan, to_build, output.colour))?;
         return Ok(false);
     }

@@ -194,7 +194,7 @@ async fn adopt(
     let adoption = Adoption::read(invocation, project).await?;
     let prepared =
         deploy::prepare(invocation, project, options, &args.flags, &watch.display).await?;
-    adoption.print_plan(args.flags.dry_run)?;
+    adoption.print_plan()?;
     let Some((request, plan)) = prepared else { return Ok(None) };
     let replace = async {
         adoption.set_aside(&watch.display).await?;

@@ -16,12 +16,7 @@ use super::{
     image_progress::{self, Quiet},
     push::{self, PushFlags},
 };
-use crate::{
-    dry_run::{self, DryRun},
-    error::CliError,
-    invocation::Invocation,
-    output::progress_display::ProgressDisplay,
-};
+use crate::{error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay};
 
 /// `fizz build`.
 #[derive(Args, Debug)]
@@ -63,8 +58,6 @@ pub(crate) struct BuildArgs {
     /// Also build dependencies (transitively)
     #[arg(long)]
     pub(crate) with_dependencies: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// Adds the options for `docker buildx` to each `build:` of a project.
@@ -94,10 +87,10 @@ pub(crate) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
     if buildable.is_empty() {
         invocation.output.warn("no services to build");
     }
-    if args.dry_run.is_set {
+    if invocation.is_dry_run() {
         let images: BTreeSet<&String> =
             buildable.iter().map(|service| &service.container.image).collect();
-        return dry_run::show(invocation, "Image", images, "built");
+        return invocation.show_planned("Image", images, "built");
     }
     let flags = BuildFlags {
         no_cache: args.no_cache,

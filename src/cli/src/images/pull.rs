@@ -15,7 +15,6 @@ use fizz_model::spec::{PullPolicy, ServiceSpec};
 
 use super::image_progress::{self, Quiet};
 use crate::{
-    dry_run::{self, DryRun},
     error::CliError,
     invocation::Invocation,
     output::{format::now, progress_display::ProgressDisplay},
@@ -62,8 +61,6 @@ pub(crate) struct PullArgs {
     /// Apply pull policy
     #[arg(long, value_name = "POLICY")]
     pub(crate) policy: Option<PullWhen>,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz pull`.
@@ -100,10 +97,10 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
             invocation.output.note(&format!(" Image {image}  Skipped: it is built from source"));
         }
     }
-    if args.dry_run.is_set {
+    if invocation.is_dry_run() {
         let images: BTreeSet<&String> =
             services_to_pull.iter().map(|service| &service.container.image).collect();
-        return dry_run::show(invocation, "Image", images, "pulled");
+        return invocation.show_planned("Image", images, "pulled");
     }
     let buildable: Vec<_> = services_to_pull.iter().filter(|service| service.has_build).collect();
     let credentials = credentials_for(client, &services_to_pull).await?;

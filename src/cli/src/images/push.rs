@@ -12,12 +12,7 @@ use fizz_wire::Push;
 use futures_util::{StreamExt, stream};
 
 use super::image_progress::{self, Quiet};
-use crate::{
-    dry_run::{self, DryRun},
-    error::CliError,
-    invocation::Invocation,
-    output::progress_display::ProgressDisplay,
-};
+use crate::{error::CliError, invocation::Invocation, output::progress_display::ProgressDisplay};
 
 /// How many images are pushed at once.
 const PUSHES_MAX: usize = 4;
@@ -32,8 +27,6 @@ pub(crate) struct PushArgs {
     /// Also push images of services declared as dependencies
     #[arg(long)]
     pub(crate) include_deps: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// The options of a push.
@@ -54,9 +47,9 @@ pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), 
         true => project.with_dependencies(&args.services)?,
         false => project.services(&args.services)?,
     };
-    if args.dry_run.is_set {
+    if invocation.is_dry_run() {
         let images = built_images(invocation, &project, &services);
-        return dry_run::show(invocation, "Image", &images, "pushed");
+        return invocation.show_planned("Image", &images, "pushed");
     }
     push_all(invocation, &project, &services, args.flags).await
 }

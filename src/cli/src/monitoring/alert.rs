@@ -53,20 +53,25 @@ pub(crate) struct SilenceArgs {
 
 /// `fizz alert`.
 pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Result<(), CliError> {
-    let client = &invocation.client;
     let output = &invocation.output;
     let route = Route::new(&["silences"]);
     match command {
         AlertCommand::Ls(listing) => ls(invocation, listing.format).await,
         AlertCommand::Ack { subject } => {
             let route = Route::new(&["acknowledgements"]);
-            let notices: Vec<Alert> = client.post(&route, &Acknowledge { subject }).await?;
-            notices.iter().try_for_each(|it| output.line(&format!("Acknowledged: {}.", it.title)))
+            let notices: Option<Vec<Alert>> =
+                invocation.post_change(&route, &Acknowledge { subject }).await?;
+            notices
+                .iter()
+                .flatten()
+                .try_for_each(|it| output.line(&format!("Acknowledged: {}.", it.title)))
         }
         AlertCommand::Silence(SilenceArgs { subject, ttl, comment }) => {
             let request =
                 CreateSilence { subject, ttl_ms: ttl.0, comment: comment.unwrap_or_default() };
-            let silence: Silence = client.post(&route, &request).await?;
+            let Some(silence) = invocation.post_change::<Silence>(&route, &request).await? else {
+                return Ok(());
+            };
             output.line(&format!(
                 "Silenced {}; the silence ends {}.",
                 silence.subject,
@@ -74,8 +79,9 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
             ))
         }
         AlertCommand::Unsilence { subject } => {
-            client.delete::<Value>(&route.with_param("subject", &subject)).await?;
-            output.line(&subject)
+            let route = route.with_param("subject", &subject);
+            let ended: Option<Value> = invocation.delete_change(&route).await?;
+            ended.map_or(Ok(()), |_| output.line(&subject))
         }
     }
 }

@@ -23,9 +23,6 @@ pub(crate) enum NetworkCommand {
 pub(crate) struct MigrateArgs {
     /// The project; by default the one in the current directory
     project: Option<String>,
-    /// Show the plan and change nothing
-    #[arg(long)]
-    dry_run: bool,
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
     detach: bool,
@@ -43,11 +40,6 @@ pub(crate) async fn network(
     };
     let route = Route::new(&["deployments", &project, "migrate"]);
     let request = |dry_run, if_version| Migrate { if_version, dry_run };
-    let options = PlanOptions {
-        dry_run: args.dry_run,
-        detach: args.detach,
-        yes: false,
-        force: <_>::default(),
-    };
+    let options = PlanOptions { detach: args.detach, yes: false, force: <_>::default() };
     plan_and_apply(invocation, &project, &route, request, options).await
 }

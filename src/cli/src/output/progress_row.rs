@@ -27,6 +27,12 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    /// The row of a dry run. `done` is what would be done, such as `removed`.
+    pub(crate) fn planned(kind: &'static str, name: &str, done: &str) -> Self {
+        let status = format!("Would be {done}");
+        Self { kind, name: name.to_owned(), status, severity: Severity::Done }
+    }
+
     /// The row as a plain line.
     #[must_use]
     pub(crate) fn text(&self) -> String {

@@ -26,7 +26,6 @@ use crate::{
         readiness::{ConditionStatus, ServiceFilter, Snapshot, ready, started, stopped},
         watch::ProjectWatcher,
     },
-    dry_run::{self, DryRun},
     error::CliError,
     invocation::Invocation,
 };
@@ -42,8 +41,6 @@ pub(crate) struct StartArgs {
     /// Maximum time in seconds to wait for the project to be running or healthy
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait_timeout: Option<u64>,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz stop`.
@@ -59,8 +56,6 @@ pub(crate) struct StopArgs {
     pub(crate) index: Option<u32>,
     #[command(flatten)]
     pub(crate) force: Force,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz restart`.
@@ -82,8 +77,6 @@ pub(crate) struct RestartArgs {
     pub(crate) rolling: bool,
     #[command(flatten)]
     pub(crate) force: Force,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz kill`.
@@ -97,8 +90,6 @@ pub(crate) struct KillArgs {
     /// Also kill the containers of services that are inactive, or not defined in the Compose file
     #[arg(long)]
     pub(crate) remove_orphans: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz rm`.
@@ -118,8 +109,6 @@ pub(crate) struct RmArgs {
     /// Has no effect, as in Docker Compose
     #[arg(short, long, hide = true)]
     pub(crate) all: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// `fizz scale`.
@@ -134,35 +123,18 @@ pub(crate) struct ScaleArgs {
     /// Do not ask for confirmation of changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// Requests an action on services of a project. Returns an event id: later events in the daemon's stream show the
-/// action's progress.
+/// action's progress. A dry run has none.
 pub(crate) async fn request_action(
     invocation: &Invocation,
     project: &str,
     action: &ServiceAction,
-) -> Result<u64, CliError> {
+) -> Result<Option<u64>, CliError> {
     let route = Route::new(&["deployments", project, "actions"]);
-    invocation.client.post::<Accepted>(&route, action).await.map(|accepted| accepted.event)
-}
-
-/// Prints the replicas for which `is_changed` holds, for a dry run.
-async fn show_dry_run(
-    invocation: &Invocation,
-    selected: &Selected,
-    done: &str,
-    is_changed: impl Fn(&Container) -> bool,
-) -> Result<(), CliError> {
-    let replicas = selected.replicas(invocation).await?;
-    dry_run::show(
-        invocation,
-        "Container",
-        replicas.iter().filter(|it| is_changed(it)).map(|it| &it.name),
-        done,
-    )
+    let accepted: Option<Accepted> = invocation.post_change(&route, action).await?;
+    Ok(accepted.map(|accepted| accepted.event))
 }
 
 fn to_millis(seconds: Option<u64>) -> Option<u64> {
@@ -189,7 +161,9 @@ async fn force_and_wait(
     condition: impl Fn(&Snapshot, &ServiceFilter) -> ConditionStatus,
 ) -> Result<(), CliError> {
     let mut watch = ProjectWatcher::begin(invocation, &deployment.name).await?;
-    let event = request_action(invocation, &deployment.name, action).await?;
+    let Some(event) = request_action(invocation, &deployment.name, action).await? else {
+        return Ok(());
+    };
     force.apply(invocation, &deployment.name, &action.services).await?;
     let filter: ServiceFilter = action.services.iter().cloned().collect();
     watch.filter.clone_from(&filter);
@@ -228,10 +202,6 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
     let mut selected =
         Selected::find(invocation, &args.services).await?.ok_or_else(nothing_to_start)?;
     selected.services.extend(selected.dependencies(invocation));
-    if args.dry_run.is_set {
-        return show_dry_run(invocation, &selected, "started", |it| !containers::is_running(it))
-            .await;
-    }
     let action = selected.action(ServiceVerb::Start);
     if !args.wait {
         return request_and_wait(invocation, &selected, &action, None, started).await;
@@ -244,10 +214,6 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
 pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
     let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
     let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
-    if args.dry_run.is_set {
-        let is_changed = |it: &Container| is_chosen(it) && containers::is_running(it);
-        return show_dry_run(invocation, &selected, "stopped", is_changed).await;
-    }
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
         index: args.index,
@@ -258,7 +224,7 @@ pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), 
         stopped(&Snapshot { containers, ..Snapshot::default() }, filter)
     })
     .await?;
-    if args.index.is_some() {
+    if args.index.is_some() || invocation.is_dry_run() {
         return Ok(());
     }
     wait_for_last_copies(invocation, &selected.deployment.name, &action.services).await
@@ -271,9 +237,6 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
         return Ok(());
     };
     let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
-    if args.dry_run.is_set {
-        return show_dry_run(invocation, &selected, "restarted", is_chosen).await;
-    }
     let mut previous =
         containers::list(&invocation.client, &selected.deployment.name, false).await?;
     previous.retain(is_chosen);
@@ -371,9 +334,6 @@ pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), 
         false => Selected::find(invocation, &args.services).await?,
     };
     let Some(selected) = selected else { return Ok(()) };
-    if args.dry_run.is_set {
-        return show_dry_run(invocation, &selected, "killed", containers::is_running).await;
-    }
     let is_sigkill = matches!(args.signal.to_ascii_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
     let action = ServiceAction { signal: Some(args.signal), ..selected.action(ServiceVerb::Kill) };
     request_and_wait(invocation, &selected, &action, None, |snapshot, filter| match is_sigkill {
@@ -396,15 +356,13 @@ pub(crate) async fn rm(invocation: &Invocation, args: RmArgs) -> Result<(), CliE
         output.note("No stopped containers");
         return Ok(());
     }
-    if args.dry_run.is_set {
-        let names = removed_containers.iter().map(|it| &it.name);
-        return dry_run::show(invocation, "Container", names, "removed");
-    }
-    let names: Vec<_> =
-        removed_containers.iter().map(|container| container.name.as_str()).collect();
-    output.note(&format!("Going to remove {}", names.join(", ")));
-    if !args.force && !output.confirm("Are you sure?")? {
-        return Ok(());
+    if !invocation.is_dry_run() {
+        let names: Vec<_> =
+            removed_containers.iter().map(|container| container.name.as_str()).collect();
+        output.note(&format!("Going to remove {}", names.join(", ")));
+        if !args.force && !output.confirm("Are you sure?")? {
+            return Ok(());
+        }
     }
     let action = ServiceAction {
         force: args.stop,
@@ -452,18 +410,12 @@ fn removable<'a>(
 /// `fizz scale`.
 pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<(), CliError> {
     let scale = parse_scale(&args.scale)?;
-    let is_confirmed = args.yes || args.dry_run.is_set;
-    data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, is_confirmed)?;
+    data_plan::show_and_confirm(invocation, &plan_scale(invocation, &scale).await?, args.yes)?;
     let services: Vec<String> = scale.keys().cloned().collect();
     let deployment =
         deployments::get_with_services(&invocation.client, &invocation.project_name()?, &services)
             .await?;
     let selected = Selected::new(deployment, services);
-    if args.dry_run.is_set {
-        return scale.iter().try_for_each(|(name, count)| {
-            dry_run::show(invocation, "Service", [name], &format!("scaled to {count}"))
-        });
-    }
     if !args.no_deps && scale.values().any(|count| *count != 0) {
         start_stopped_dependencies(invocation, &selected).await?;
     }

@@ -39,7 +39,7 @@ pub(super) async fn force(
     let services = services.to_vec();
     let action = ServiceAction { action: ServiceVerb::Force, services, ..ServiceAction::default() };
     let route = Route::new(&["deployments", project, "actions"]);
-    invocation.client.post::<Accepted>(&route, &action).await.map(drop)
+    invocation.post_change::<Accepted>(&route, &action).await.map(drop)
 }
 
 /// Whether the replicas of a service are members of a group.

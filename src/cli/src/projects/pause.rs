@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::selected::Selected;
 use crate::{
     containers,
-    dry_run::{self, DryRun},
     error::CliError,
     invocation::Invocation,
     output::{
@@ -21,8 +20,6 @@ use crate::{
 pub(crate) struct PauseArgs {
     /// Services [default: those of the Compose file whose profiles are active]
     services: Vec<String>,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }
 
 /// Pauses or unpauses the running replicas. After a failure it still tries the others.
@@ -38,19 +35,14 @@ pub(crate) async fn set_paused(
         invocation.output.warn(&format!("can't {verb} {}, as its node is dead", lost.name));
     }
     replicas.retain(containers::is_running);
-    if args.dry_run.is_set {
-        return dry_run::show(
-            invocation,
-            "Container",
-            replicas.iter().map(|it| &it.name),
-            &format!("{verb}d"),
-        );
-    }
     let display = ProgressDisplay::new(invocation.output);
     let mut result = Ok(());
     for replica in replicas {
         let route = Route::new(&["containers", &replica.id, verb]);
-        let changed = invocation.client.post::<Value>(&route, &Value::Null).await;
+        let changed = invocation.post_change::<Value>(&route, &Value::Null).await;
+        if matches!(changed, Ok(None)) {
+            continue;
+        }
         let (status, severity) =
             if changed.is_ok() { (status, Severity::Done) } else { ("Error", Severity::Warning) };
         display.show(&Row {

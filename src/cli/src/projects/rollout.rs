@@ -71,9 +71,6 @@ pub(crate) struct RollbackArgs {
     /// Also return the data to its snapshot from the end of that version (x-fizz.update.snapshot)
     #[arg(long)]
     pub(crate) with_data: bool,
-    /// Show the plan and change nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
     pub(crate) detach: bool,
@@ -188,7 +185,9 @@ async fn control(
     let project = invocation.project_name()?;
     let route = Route::new(&["deployments", &project, "rollout"]);
     let request = RolloutAction { action: action.clone(), services: args.services.clone() };
-    invocation.client.post::<Accepted>(&route, &request).await?;
+    if invocation.post_change::<Accepted>(&route, &request).await?.is_none() {
+        return Ok(());
+    }
     let services = read_services(invocation, &project, &args.services).await?;
     for service in services.iter().filter(|service| service.stage != RolloutStage::Done) {
         let (status, _) = progress::status(service);
@@ -209,7 +208,9 @@ async fn force_groups(invocation: &Invocation, args: &ServicesArgs) -> Result<()
         ));
     }
     force::force(invocation, &project, &args.services).await?;
-    invocation.output.note(&format!("Follow the progress with `fizz watch {project}`."));
+    if !invocation.is_dry_run() {
+        invocation.output.note(&format!("Follow the progress with `fizz watch {project}`."));
+    }
     Ok(())
 }
 
@@ -226,20 +227,13 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         ..Rollback::default()
     };
     let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };
-    let options = PlanOptions {
-        dry_run: args.dry_run,
-        detach: args.detach,
-        yes: args.yes,
-        force: args.force,
-    };
+    let options = PlanOptions { detach: args.detach, yes: args.yes, force: args.force };
     plan_and_apply(invocation, project, &route, request_for, options).await
 }
 
 /// The options of commands that show a plan before they apply it.
 #[derive(Clone, Copy)]
 pub(crate) struct PlanOptions {
-    /// Only show the plan.
-    pub(crate) dry_run: bool,
     /// Do not wait for the end of the rollout.
     pub(crate) detach: bool,
     /// Do not ask for confirmation of changes to data.
@@ -264,7 +258,7 @@ pub(crate) async fn plan_and_apply<R: Serialize>(
     for warning in &plan.warnings {
         output.warn(&format!("{}: {}", warning.path.join("."), warning.message));
     }
-    if options.dry_run {
+    if invocation.is_dry_run() {
         return output.line(&plan::text(&plan, output.colour));
     }
     plan::note(output, &plan, &[]);

@@ -139,7 +139,7 @@ fn grants_table(grants: &[Grant], now: WallTime) -> String {
 
 /// Revokes each token. A token that cannot be revoked does not stop the others, but the command fails.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let revoke = async |name: &str| invocation.client.delete(&Route::new(&["grants", name])).await;
+    let revoke = async |name: &str| invocation.delete_change(&Route::new(&["grants", name])).await;
     invocation.remove_each(&args.names, revoke).await
 }
 

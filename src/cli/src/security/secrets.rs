@@ -101,9 +101,6 @@ pub(crate) struct RotateArgs {
     file: Option<PathBuf>,
     #[command(flatten)]
     scope: Scope,
-    /// Show the plan and change nothing
-    #[arg(long)]
-    dry_run: bool,
     /// Don't wait for the rollout to finish
     #[arg(short, long)]
     detach: bool,
@@ -153,8 +150,9 @@ async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliErro
     let scope = args.scope.text()?;
     let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
     let request = CreateSecret { name: args.name, scope, value };
-    let created: Secret = invocation.client.post(&Route::new(&["secrets"]), &request).await?;
-    invocation.output.line(&created.name)
+    let created: Option<Secret> =
+        invocation.post_change(&Route::new(&["secrets"]), &request).await?;
+    created.map_or(Ok(()), |created| invocation.output.line(&created.name))
 }
 
 /// Reads the value from a file, standard input or a prompt. It is never an argument, which every process could read.
@@ -243,7 +241,7 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
     let remove = async |name: &str| {
         let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-        invocation.client.delete(&route).await
+        invocation.delete_change(&route).await
     };
     invocation.remove_each(&args.names, remove).await
 }
@@ -261,7 +259,7 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
         let plans = preview.plans.iter().map(|plan| plan::text(plan, colour));
         plans.collect::<Vec<_>>().join("\n")
     };
-    if args.dry_run {
+    if invocation.is_dry_run() {
         return output.line(&if preview.plans.is_empty() {
             "No service mounts this secret, so no containers are replaced".to_owned()
         } else {

@@ -70,7 +70,10 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
         }
     };
     let request = SetVariables { variables };
-    client.post_for_bytes(&Route::new(&["variables", &project]), &request).await?;
+    let route = Route::new(&["variables", &project]);
+    if invocation.post_change::<serde_json::Value>(&route, &request).await?.is_none() {
+        return Ok(());
+    }
     request.variables.keys().try_for_each(|name| output.line(name))?;
     output.note(&match client.get::<Source>(&Route::new(&["sources", &project])).await {
         Ok(source) if source.state == SourceState::Paused => {

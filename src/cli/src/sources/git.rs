@@ -156,7 +156,10 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
         }
         GitCommand::Rm(target) => {
             let project = target.name(invocation)?;
-            client.delete::<serde_json::Value>(&Route::new(&["sources", &project])).await?;
+            let route = Route::new(&["sources", &project]);
+            if invocation.delete_change::<serde_json::Value>(&route).await?.is_none() {
+                return Ok(());
+            }
             output.note("The project keeps running, and keeps its variables. A repository's token and keys are deleted with its last source.");
             output.line(&project)
         }
@@ -239,8 +242,10 @@ async fn act(
     action: SourceAction,
 ) -> Result<(), CliError> {
     let project = target.name(invocation)?;
-    let source: Source =
-        invocation.client.post(&Route::new(&["sources", &project, "actions"]), &action).await?;
+    let route = Route::new(&["sources", &project, "actions"]);
+    let Some(source) = invocation.post_change::<Source>(&route, &action).await? else {
+        return Ok(());
+    };
     match detach || source.state == SourceState::Paused {
         true => invocation.output.line(&project),
         false => follow::deployment(invocation, &project).await,
@@ -266,6 +271,7 @@ async fn approve(
         source.detail.replace('\n', "\n  ")
     ));
     if !yes
+        && !invocation.is_dry_run()
         && std::io::IsTerminal::is_terminal(&std::io::stdin())
         && !invocation.output.confirm("Deploy it?")?
     {

@@ -4,6 +4,7 @@
 
 mod connection;
 mod daemon;
+mod read_only;
 mod route;
 mod session;
 mod stream;
@@ -54,6 +55,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Client {
     daemon: Daemon,
     notifier: Option<Notifier>,
+    is_read_only: bool,
 }
 
 impl Client {
@@ -62,7 +64,8 @@ impl Client {
     /// A `notifier` means that a user is present: it gets the warnings, and `ssh` may ask for a password on the
     /// terminal. Without one, a node is reached by SSH only if another client has logged in already.
     pub fn new(choice: &DaemonChoice, notifier: Option<Notifier>) -> Result<Self, Error> {
-        Ok(Self { daemon: Daemon::from_choice(choice, notifier.clone())?, notifier })
+        let daemon = Daemon::from_choice(choice, notifier.clone())?;
+        Ok(Self { daemon, notifier, is_read_only: false })
     }
 
     /// The client of the daemon at `unix:///PATH` or `https://NODE`. It discards warnings.
@@ -73,7 +76,14 @@ impl Client {
     /// A client whose requests all fail with this reason. It postpones an error of [`Client::new`] until a daemon is
     /// needed.
     pub fn unavailable(reason: &Error, notifier: Option<Notifier>) -> Self {
-        Self { daemon: Daemon::Unknown(reason.to_string()), notifier }
+        Self { daemon: Daemon::Unknown(reason.to_string()), notifier, is_read_only: false }
+    }
+
+    /// The client for a dry run. It refuses to send any request that may change something.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
     }
 
     /// Passes a warning to the notifier, if there is one.
@@ -201,7 +211,10 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<HttpResponse, Error> {
-        self.send(Method::POST, route, "application/json", json_body(body)?).await
+        let body = json_bytes(body)?;
+        let is_read_only = self.is_read_only && !read_only::is_dry_run(&body);
+        let client = Self { is_read_only, ..self.clone() };
+        client.send(Method::POST, route, "application/json", full_body(body)).await
     }
 
     /// Sends a DELETE request. A response without a body is read as null.
@@ -270,6 +283,7 @@ impl Client {
         &self,
         request: Request<RequestBody>,
     ) -> Result<hyper::Response<fizz_io::http_client::ResponseBody>, Error> {
+        self.check_allowed(&request)?;
         let stream = self.daemon.connect().await?;
         Ok(connection::exchange(&self.daemon, stream, request).await?.response)
     }
@@ -374,6 +388,7 @@ impl Client {
     }
 
     async fn send_once(&self, request: Request<RequestBody>) -> Result<HttpResponse, Error> {
+        self.check_allowed(&request)?;
         let stream = self.daemon.connect().await?;
         let exchange = connection::exchange(&self.daemon, stream, request);
         let mut response = self.wait_for_response(exchange).await?;
@@ -385,6 +400,13 @@ impl Client {
             Ok(problem) => Err(Error::Refused(Box::new(self.daemon.adapt_hint(problem)))),
             Err(_) => Err(self.unexpected_response(response.status).await),
         }
+    }
+
+    fn check_allowed(&self, request: &Request<RequestBody>) -> Result<(), Error> {
+        if self.is_read_only {
+            read_only::check(request.method(), request.uri().path())?;
+        }
+        Ok(())
     }
 
     /// Waits for a response. After [`PROBE_DELAY`] it probes the daemon, and warns if that does not answer.
@@ -449,9 +471,12 @@ impl Client {
 }
 
 fn json_body(body: &impl Serialize) -> Result<RequestBody, Error> {
-    let bytes = serde_json::to_vec(body)
-        .map_err(|error| Error::Usage(format!("can't build the request: {error}")))?;
-    Ok(full_body(bytes))
+    json_bytes(body).map(full_body)
+}
+
+fn json_bytes(body: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(body)
+        .map_err(|error| Error::Usage(format!("can't build the request: {error}")))
 }
 
 /// A stream of the daemon's events, which reconnects after a restart of the daemon.

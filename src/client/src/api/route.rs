@@ -23,6 +23,13 @@ impl Route {
         Self { text, has_query: false }
     }
 
+    /// The route at which the daemon plans a request to this one. A daemon without that plan does not have the route.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_plan(&self) -> Self {
+        Self { text: self.text.replacen("/v1", "/v1/plans", 1), has_query: self.has_query }
+    }
+
     /// Adds a query parameter.
     #[must_use]
     pub fn with_param(mut self, name: &str, value: impl fmt::Display) -> Self {

@@ -229,7 +229,11 @@ async fn warnings_of_stuck_daemon(delay: Duration) -> String {
     let _listener = UnixListener::bind(&path).unwrap();
     let (sender, warnings) = std::sync::mpsc::channel();
     let notifier = Notifier::new(move |notice| sender.send(format!("{notice:?}")).unwrap());
-    let client = Client { daemon: Daemon::Local(path.clone()), notifier: Some(notifier) };
+    let client = Client {
+        daemon: Daemon::Local(path.clone()),
+        notifier: Some(notifier),
+        is_read_only: false,
+    };
     client.wait_for_response(tokio::time::sleep(delay)).await;
     std::fs::remove_file(path).unwrap();
     warnings.try_iter().collect()
@@ -309,7 +313,8 @@ async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_n
     }
     let get_nodes = async |nodes: &[String]| {
         let endpoint = TlsEndpoint::new(nodes, Some(file.display().to_string()), None).unwrap();
-        let client = Client { daemon: Daemon::Tls(Arc::new(endpoint)), notifier: None };
+        let client =
+            Client { daemon: Daemon::Tls(Arc::new(endpoint)), notifier: None, is_read_only: false };
         let result = client.get::<Value>(&Route::new(&["nodes"])).await;
         (result.map_err(|error| error.to_string()), client.token_refusal().await.is_some())
     };

@@ -171,14 +171,11 @@ pub(crate) fn apply(
         Some(parsed) => {
             let dependents =
                 store.projects.restarting_dependents_after(name, &parsed.spec, &replaced);
-            store.projects.set_planned(name, parsed);
+            store.set_planned_project(name, parsed);
             dependents
         }
         None => {
-            if let Some(spec) = deployment.spec {
-                store.projects.cache_specs(&store.state, name, spec, &applied);
-            }
-            store.reparse_project(name);
+            store.reparse_with_specs(name, deployment.spec, &applied);
             store.projects.restarting_dependents(name, &replaced)
         }
     };

@@ -65,21 +65,19 @@ pub(crate) fn migrate(
         overlay: true,
         ..DeploymentPlan::default()
     };
-    if !request.dry_run {
-        let new_deployment = NewDeployment {
-            model: &deployment.model.parse().unwrap_or_default(),
-            spec: spec.as_deref(),
-            parsed: None,
-            working_dir: &deployment.working_dir,
-            files: &deployment.files,
-            version: version + 1,
-            rollback_to: None,
-            overlay: true,
-            grace: None,
-            secrets: vec![],
-        };
-        apply(store, name, new_deployment, decisions, &[], now);
-    }
+    let new_deployment = NewDeployment {
+        model: &deployment.model.parse().unwrap_or_default(),
+        spec: spec.as_deref(),
+        parsed: None,
+        working_dir: &deployment.working_dir,
+        files: &deployment.files,
+        version: version + 1,
+        rollback_to: None,
+        overlay: true,
+        grace: None,
+        secrets: vec![],
+    };
+    apply(store, name, new_deployment, decisions, &[], now);
     Ok(Response::Planned(Box::new(planned)))
 }
 

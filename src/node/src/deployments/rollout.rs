@@ -172,23 +172,21 @@ pub(crate) fn roll_back(
         reverts = plan_data(store, &target, &snapshots, (&decisions, &removed), &mut plan, now)?;
         abandon_later_versions(&mut decisions);
     }
-    if !request.dry_run {
-        // They come first, so that no node starts the earlier version with the current data.
-        reverts.into_iter().for_each(|revert| write_revert(store, revert, now));
-        let next = NewDeployment {
-            model: &model,
-            spec: Some(&target_spec),
-            parsed: None,
-            working_dir: &deployment.working_dir,
-            files: &deployment.files,
-            version: deployment.version + 1,
-            rollback_to: Some(target.version),
-            overlay: deployment.overlay,
-            grace: None,
-            secrets: vec![],
-        };
-        apply(store, name, next, decisions, &removed, now);
-    }
+    // They come first, so that no node starts the earlier version with the current data.
+    reverts.into_iter().for_each(|revert| write_revert(store, revert, now));
+    let next = NewDeployment {
+        model: &model,
+        spec: Some(&target_spec),
+        parsed: None,
+        working_dir: &deployment.working_dir,
+        files: &deployment.files,
+        version: deployment.version + 1,
+        rollback_to: Some(target.version),
+        overlay: deployment.overlay,
+        grace: None,
+        secrets: vec![],
+    };
+    apply(store, name, next, decisions, &removed, now);
     Ok(Response::Planned(Box::new(plan)))
 }
 

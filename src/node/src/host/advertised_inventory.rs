@@ -40,7 +40,7 @@ impl NodeInventory {
 }
 
 /// This node's local resources, and what it advertises of them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct AdvertisedInventory {
     /// The machine's resources; `None` until the runtime has reported them.
     resources: Option<NodeInventory>,

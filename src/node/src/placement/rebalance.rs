@@ -15,16 +15,13 @@ use crate::{
     store::Store,
 };
 
-/// Moves replicas to nodes that have fewer than their share, such as new ones. Returns the moves, and requests them
-/// unless it is a dry run.
-pub(crate) fn rebalance(store: &mut Store, dry_run: bool, now: Now) -> Response {
+/// Moves replicas to nodes that have fewer than their share, such as new ones. Requests the moves, and returns them.
+pub(crate) fn rebalance(store: &mut Store, now: Now) -> Response {
     let moves = balancing_moves(store, |_| true, now);
-    if !dry_run {
-        for relocation in &moves {
-            store.update_service(&relocation.service, now, |record| {
-                record.target_nodes.insert(relocation.slot, relocation.to);
-            });
-        }
+    for relocation in &moves {
+        store.update_service(&relocation.service, now, |record| {
+            record.target_nodes.insert(relocation.slot, relocation.to);
+        });
     }
     Response::Moves(moves)
 }

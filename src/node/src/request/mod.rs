@@ -78,7 +78,7 @@ macro_rules! requests {
 
 requests! {
     /// Deploy a project.
-    Deploy(request: Box<DeployRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    Deploy(request: Box<DeployRequest>) => USER_CHANGE,
     /// Remove a deployment, or some of its services.
     Down(request: DownRequest) => USER_REMOVAL,
     /// Start, stop, restart, kill, remove or scale services. An empty list means all services of the project.
@@ -87,12 +87,11 @@ requests! {
     /// Pause, resume or abort rollouts, or promote their canaries. An empty list means all services of the project.
     Rollout(project: ProjectName, services: Vec<ServiceName>, verb: RolloutVerb) => USER_CHANGE,
     /// Roll back a deployment.
-    Rollback(request: Box<RollbackRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    Rollback(request: Box<RollbackRequest>) => USER_CHANGE,
     /// Roll back a deployment, and return its data to the snapshot from the end of that version.
-    RollbackWithData(request: Box<RollbackRequest>) =>
-        Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    RollbackWithData(request: Box<RollbackRequest>) => USER_CHANGE,
     /// Change a deployment's networks to overlay networks, which span the nodes.
-    Migrate(request: MigrateToOverlayRequest) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    Migrate(request: MigrateToOverlayRequest) => USER_CHANGE,
     /// Explain the placement of a service's replicas.
     Explain(service: ServiceKey) => NO_WRITE,
     /// Plan what scaling a service to this number of replicas would do to data.
@@ -101,7 +100,7 @@ requests! {
     Rebalance {
         /// Only return the planned moves.
         dry_run: bool,
-    } => Rules { is_mutation: !dry_run, ..USER_CHANGE },
+    } => USER_CHANGE,
     /// Cordon, drain or uncordon this node.
     SetAvailability(availability: Availability) => USER_CHANGE,
     /// Create a one-off container of a service (`fizz run`).
@@ -141,7 +140,7 @@ requests! {
     /// Store a generated secret for a project, unless the project has one with this name.
     GenerateSecret(project: ProjectName, name: fizz_model::SecretName, secret: SealedSecret) => USER_CHANGE,
     /// Give a secret a new value, and roll out the services that mount it.
-    RotateSecret(request: Box<RotateSecretRequest>) => Rules { is_mutation: !request.dry_run, ..USER_CHANGE },
+    RotateSecret(request: Box<RotateSecretRequest>) => USER_CHANGE,
     /// Lock the cluster's secrets with a new key that is on no disk, as Swarm's autolock does, or remove the lock.
     LockSecrets(request: Box<LockRequest>) => USER_CHANGE,
     /// Give this node the key of the lock on the cluster's secrets, which was combined from users' Shamir shares.

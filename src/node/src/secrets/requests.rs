@@ -121,23 +121,14 @@ pub(crate) fn rotate_secret(
         )));
     }
     require_secrets_lock_key(store)?;
-    let mut plans = vec![];
     for deployment in &request.deployments {
-        plans.push(deploy_project(
-            store,
-            &DeployRequest { dry_run: true, ..deployment.clone() },
-            now,
-        )?);
-    }
-    if request.dry_run {
-        return Ok(Response::SecretRotated(plans));
-    }
-    for (_, plan) in &plans {
+        let check = DeployRequest { dry_run: true, ..deployment.clone() };
+        let (_, plan) = deploy_project(store, &check, now)?;
         preflight::refuse_errors(&plan.errors)?;
     }
     let changes = with_earlier_value(store, &request.secret, &request.sealed);
     store.write_batch(changes, now);
-    plans.clear();
+    let mut plans = vec![];
     for deployment in &request.deployments {
         plans.push(deploy_project(store, deployment, now)?);
     }

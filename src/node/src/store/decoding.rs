@@ -1,14 +1,14 @@
 //! Decodes the Compose definitions of deployments from their stored JSON, as they are needed for reconciling. A large
 //! deployment of another node is decoded over several steps of the event loop.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_model::ProjectName;
+use fizz_model::{ProjectName, ServiceName, spec::ProjectSpec};
 
 use super::Store;
 use crate::{
     Now,
-    projects::{DEFINITIONS_MAX, Decoding},
+    projects::{DEFINITIONS_MAX, Decoding, parsed_project::ParsedProject},
 };
 
 /// The number of services from which parsing a project takes a whole step.
@@ -56,6 +56,28 @@ impl Store {
         if self.rehearsed.is_none() {
             let mut unlimited = usize::MAX;
             self.decode_within_budget(name, &mut unlimited);
+        }
+    }
+
+    /// The same, without decoding the services whose specs `known` has already.
+    pub(crate) fn reparse_with_specs(
+        &mut self,
+        name: &ProjectName,
+        known: Option<&ProjectSpec>,
+        services: &BTreeSet<ServiceName>,
+    ) {
+        if self.rehearsed.is_none()
+            && let Some(spec) = known
+        {
+            self.projects.cache_specs(&self.state, name, spec, services);
+        }
+        self.reparse_project(name);
+    }
+
+    /// Keeps the parsed project of a new deployment until it is decoded, unless that is only rehearsed.
+    pub(crate) fn set_planned_project(&mut self, name: &ProjectName, parsed: ParsedProject) {
+        if self.rehearsed.is_none() {
+            self.projects.set_planned(name, parsed);
         }
     }
 

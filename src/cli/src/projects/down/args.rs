@@ -2,8 +2,6 @@
 
 use clap::Args;
 
-use crate::dry_run::DryRun;
-
 /// Which images `down` removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum RemoveImages {
@@ -33,6 +31,4 @@ pub(crate) struct DownArgs {
     /// Don't ask to confirm changes to data
     #[arg(short, long)]
     pub(crate) yes: bool,
-    #[command(flatten)]
-    pub(crate) dry_run: DryRun,
 }

@@ -25,7 +25,6 @@ use crate::{
         readiness::{self, ServiceFilter},
         watch::ProjectWatcher,
     },
-    dry_run,
     error::CliError,
     invocation::Invocation,
     output::{
@@ -75,16 +74,7 @@ pub(crate) async fn remove(
     check_names(selection, &inventory, &args.services)?;
     let plan = plan::plan(selection, &inventory, args);
     show_kept(invocation, &plan.kept);
-    data_plan::show_and_confirm(invocation, &plan.data, args.yes || args.dry_run.is_set)?;
-    if args.dry_run.is_set {
-        let removed = [&plan.orphans[..], &plan.services].concat();
-        let images =
-            deployment.iter().zip(args.rmi).flat_map(|(it, which)| images_of(it, &removed, which));
-        let volumes: BTreeSet<&String> = plan.volumes.iter().map(|volume| &volume.name).collect();
-        dry_run::show(invocation, "Service", &removed, "removed")?;
-        dry_run::show(invocation, "Volume", volumes, "removed")?;
-        return dry_run::show(invocation, "Image", &images.collect::<Vec<_>>(), "removed");
-    }
+    data_plan::show_and_confirm(invocation, &plan.data, args.yes)?;
     if deployment.is_none() && plan.volumes.is_empty() {
         let suggestion = match invocation.globals.project_name {
             Some(_) => deployments::did_you_mean(&invocation.client, project).await,
@@ -98,7 +88,32 @@ pub(crate) async fn remove(
     if let Some(deployment) = &deployment {
         remove_services(invocation, deployment, &plan, args, &mut watch).await?;
     }
+    if invocation.is_dry_run() {
+        return show_removed(invocation, deployment.as_ref(), &plan, args.rmi);
+    }
     remove_volumes(invocation, &plan.volumes, &watch).await
+}
+
+/// Lists what a dry run would remove besides containers. The removal of volumes and images can't be rehearsed while
+/// these still use them.
+fn show_removed(
+    invocation: &Invocation,
+    deployment: Option<&Deployment>,
+    plan: &DownPlan,
+    images: Option<RemoveImages>,
+) -> Result<(), CliError> {
+    let services = [&plan.orphans[..], &plan.services].concat();
+    invocation.show_planned("Service", &services, "removed")?;
+    let volumes: BTreeSet<&String> = plan.volumes.iter().map(|volume| &volume.name).collect();
+    invocation.show_planned("Volume", volumes, "removed")?;
+    if let Some((deployment, selection)) = deployment.zip(images) {
+        invocation.show_planned(
+            "Image",
+            &images_of(deployment, &services, selection),
+            "removed",
+        )?;
+    }
+    Ok(())
 }
 
 /// Reads what a project has.
@@ -186,9 +201,14 @@ async fn remove_services(
         if !services.is_empty() {
             let part =
                 RemoveDeployment { services: services.join(","), volumes, ..request.clone() };
-            let accepted: Accepted = invocation.client.delete(&down_route(project, &part)).await?;
-            first_event = first_event.or(Some(accepted.event));
+            let accepted: Option<Accepted> =
+                invocation.delete_change(&down_route(project, &part)).await?;
+            first_event = first_event.or(accepted.map(|accepted| accepted.event));
         }
+    }
+    // The remaining requests follow once the services are gone, which a rehearsal would not know.
+    if invocation.is_dry_run() {
+        return Ok(());
     }
     let removed = [&plan.orphans[..], &plan.services].concat();
     if let Some(event) = first_event {
@@ -211,8 +231,9 @@ async fn remove_project(
     request: &RemoveDeployment,
     watch: &mut ProjectWatcher<'_>,
 ) -> Result<(), CliError> {
-    let event = match invocation.client.delete::<Accepted>(&down_route(project, request)).await {
-        Ok(accepted) => accepted.event,
+    let event = match invocation.delete_change::<Accepted>(&down_route(project, request)).await {
+        Ok(Some(accepted)) => accepted.event,
+        Ok(None) => return Ok(()),
         // An earlier removal has finished meanwhile.
         Err(error) if error.is_not_found() => return Ok(()),
         Err(error) => return Err(error),

@@ -6,12 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fizz_api::container_mounts;
 use fizz_cluster::state::DataFinding;
 use fizz_model::{NodeId, ObservedContainer, RuntimeState, WallTime, spec::bind_source};
 use fizz_node::BackupSource;
 use fizz_runtime::{Runtime, RuntimeError, VolumeInfo};
 use fizz_storage::probe::probe_path;
-use serde_json::Value;
 
 use super::error::BackupError;
 use crate::tasks;
@@ -97,7 +97,7 @@ impl Data {
                 description => description?,
             };
             let mut access = None;
-            for (source, is_writable) in mounts(&description) {
+            for (source, is_writable) in container_mounts(&description) {
                 // A volume that binds a directory is mounted at its mount point.
                 let volume = volumes.iter().find(|volume| volume.mountpoint == source);
                 let device = volume.and_then(|v| volume_path(&v.driver, &v.options, source));
@@ -136,17 +136,4 @@ pub(super) fn volume_path<'a>(
 pub(super) fn no_directory() -> BackupError {
     let why = "its driver or options do not store the data in a directory on the node";
     BackupError::Other(why.to_owned())
-}
-
-/// The source of each mount in a runtime's description of a container, and whether it is writable. Docker and Podman
-/// have `Mounts`, containerd has the OCI spec.
-fn mounts(description: &Value) -> Vec<(&str, bool)> {
-    let list =
-        |pointer| description.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
-    let docker = list("/Mounts").filter_map(|m| Some((m["Source"].as_str()?, m["RW"] != false)));
-    let oci = list("/spec/mounts").filter_map(|mount| {
-        let mut options = mount["options"].as_array().into_iter().flatten();
-        Some((mount["source"].as_str()?, !options.any(|option| option == "ro")))
-    });
-    docker.chain(oci).filter(|(source, _)| source.starts_with('/')).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::{slice, time::Duration};
 
+use fizz_api::SHORT_ID_DIGITS;
 use fizz_node::BackupSource;
 use fizz_storage::restic::{Restic, Snapshot};
 use fizz_wire::{VolumeBackedUp, VolumeBackupRemoved};
@@ -12,7 +13,7 @@ use super::{
     events,
     history::Entry,
     repositories::Target,
-    selection::{self, SHORT_ID_DIGITS},
+    selection,
 };
 
 /// Removes the snapshots that are not backups. Unless the new backup is marked, it also removes the expired ones, and

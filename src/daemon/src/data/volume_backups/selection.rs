@@ -2,13 +2,11 @@
 
 use std::{slice, time::Duration};
 
+use fizz_api::find_backup;
 use fizz_node::BackupSource;
 use fizz_storage::restic::{Mark, Restic, Snapshot};
 
 use super::{context::Context, error::BackupError};
-
-/// The number of digits of an id that restic prints.
-pub(super) const SHORT_ID_DIGITS: usize = 8;
 
 /// The snapshots of a volume or path. Those of a group's volume are the snapshots of all its members.
 pub(super) async fn list(
@@ -63,16 +61,14 @@ pub(super) fn find<'a>(
     text: &str,
     digits_min: usize,
 ) -> Result<&'a Snapshot, BackupError> {
-    let mut found: Vec<&Snapshot> = named(snapshots, text).collect();
-    if found.is_empty() && digits_min <= text.len() {
-        found.extend(snapshots.iter().filter(|snapshot| snapshot.id.starts_with(text)));
-    }
-    let why = match found[..] {
-        [snapshot] => return Ok(snapshot),
-        [] => format!("`{source}` has no snapshot `{text}`"),
-        _ => format!("several snapshots match `{text}`, so specify a whole ID"),
-    };
-    Err(BackupError::Other(format!("{why}; see `fizz volume backups {source}`")))
+    find_backup(
+        snapshots,
+        |it| (it.id.as_str(), it.description.name.as_deref()),
+        source,
+        text,
+        digits_min,
+    )
+    .map_err(BackupError::Other)
 }
 
 pub(super) fn named<'a>(

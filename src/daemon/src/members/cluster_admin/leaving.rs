@@ -32,26 +32,28 @@ impl ClusterAdmin {
         result.await.map_err(stopping)?
     }
 
+    /// Refuses if services need data that only this node has.
+    pub(super) fn require_no_unique_data(&self) -> Result<(), Refusal> {
+        let view = self.view();
+        let unique_data = find_unique_data(self.identity.id(), &view.state, &view.projects);
+        let consequence = match unique_data.len() {
+            0 => return Ok(()),
+            1 => "is only on this node, and its service can't run without it. Move it",
+            _ => "are only on this node, and their services can't run without them. Move them",
+        };
+        Err(Refusal::Conflict(format!(
+            "{} {consequence} with `fizz volume mv`, or use --force: the data \
+             stays on this machine, and the service waits until you restore, adopt or reset it",
+            unique_data.join(" and "),
+        )))
+    }
+
     /// Drains this node, and waits until all its containers have moved to other nodes. If that takes too long, restores
     /// the node's availability (schedulable, cordoned or draining).
     pub(super) async fn drain(&self, drain_timeout: Millis) -> Result<(), Refusal> {
         let me = self.identity.id();
-        let (availability, unique_data) = {
-            let view = self.node.views.borrow();
-            let availability = view.state.nodes().get(&me).map(|node| node.settings.availability);
-            (availability.unwrap_or_default(), find_unique_data(me, &view.state, &view.projects))
-        };
-        if !unique_data.is_empty() {
-            let consequence = match unique_data.len() {
-                1 => "is only on this node, and its service can't run without it. Move it",
-                _ => "are only on this node, and their services can't run without them. Move them",
-            };
-            return Err(Refusal::Conflict(format!(
-                "{} {consequence} with `fizz volume mv`, or use --force: the data \
-                 stays on this machine, and the service waits until you restore, adopt or reset it",
-                unique_data.join(" and "),
-            )));
-        }
+        let availability = self.view().state.nodes().get(&me).map(|it| it.settings.availability);
+        let availability = availability.unwrap_or_default();
         self.node.request(Request::SetAvailability(Availability::Draining)).await?;
         tracing::info!(node = %me, "draining this node before it leaves the cluster");
         let mut view = self.node.views.clone();

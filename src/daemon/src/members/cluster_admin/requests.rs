@@ -103,21 +103,39 @@ impl ClusterAdmin {
         )))
     }
 
-    async fn join_cluster(&self, address: &str, token_or_secret: &str) -> Result<String, Refusal> {
+    /// The credential with which this node would join. Refuses if it can't join any cluster.
+    fn join_credential(&self, token_or_secret: &str) -> Result<JoinCredential, Refusal> {
         self.require_no_cluster()?;
         let conflict = Refusal::Conflict;
         self.require_no_deployments()?;
-        let credential =
-            if token_or_secret.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
-                JoinCredential::Secret(
-                    token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?,
-                )
-            } else {
-                JoinCredential::Token(
-                    token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?,
-                )
-            };
-        join::join(self, address, credential).await.map_err(conflict)
+        if token_or_secret.trim_start().to_ascii_lowercase().starts_with("fizz-secret-") {
+            let secret = token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?;
+            Ok(JoinCredential::Secret(secret))
+        } else {
+            let token = token_or_secret.parse().map_err(|error| conflict(format!("{error}")))?;
+            Ok(JoinCredential::Token(token))
+        }
+    }
+
+    async fn join_cluster(&self, address: &str, token_or_secret: &str) -> Result<String, Refusal> {
+        let credential = self.join_credential(token_or_secret)?;
+        join::join(self, address, credential).await.map_err(Refusal::Conflict)
+    }
+
+    /// Refuses to leave if this node is in no cluster, or if something would be lost without `force`.
+    fn require_safe_departure(&self, force: bool) -> Result<(), Refusal> {
+        self.require_cluster()?;
+        if force {
+            return Ok(());
+        }
+        if self.alive_peers().is_empty() {
+            return Err(Refusal::Conflict(
+                "no other node is reachable: changes that only this node has would be lost, and the others would still \
+                 count it as a member; use --force to leave anyway"
+                    .to_owned(),
+            ));
+        }
+        self.require_no_unique_data()
     }
 
     pub(super) async fn leave_cluster(
@@ -125,16 +143,9 @@ impl ClusterAdmin {
         force: bool,
         drain_timeout: Millis,
     ) -> Result<(), Refusal> {
-        self.require_cluster()?;
+        self.require_safe_departure(force)?;
         let me = self.identity.id();
         let peers = self.alive_peers();
-        if peers.is_empty() && !force {
-            return Err(Refusal::Conflict(
-                "no other node is reachable: changes that only this node has would be lost, and the others would still \
-                 count it as a member; use --force to leave anyway"
-                    .to_owned(),
-            ));
-        }
         if !force {
             self.drain(drain_timeout).await?;
         }
@@ -235,6 +246,18 @@ impl api::Cluster for ClusterAdmin {
 
     fn leave(&self, force: bool, drain_timeout: Millis) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(self.leave_in_background(force, drain_timeout))
+    }
+
+    fn check_init(&self) -> Result<(), Refusal> {
+        self.require_no_cluster()
+    }
+
+    fn check_join(&self, token_or_secret: &str) -> Result<(), Refusal> {
+        self.join_credential(token_or_secret).map(drop)
+    }
+
+    fn check_leave(&self, force: bool) -> Result<(), Refusal> {
+        self.require_safe_departure(force)
     }
 
     fn create_token(&self, ttl: Millis, uses: u16) -> BoxFuture<'_, Result<NewToken, Refusal>> {
