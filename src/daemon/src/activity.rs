@@ -55,7 +55,7 @@ impl Activities {
 impl Record {
     fn state(&self) -> TaskState {
         let age = |time: &Instant| Millis::from_secs(time.elapsed().as_secs());
-        let is_overdue = |began: &Instant| self.run_time_max.is_some_and(|it| it < began.elapsed());
+        let is_overdue = |began: &Instant| self.run_time_max.is_some_and(|it| began.elapsed() > it);
         match self.runs.first() {
             _ if self.has_ended => TaskState::Ended,
             Some(began) if is_overdue(began) => TaskState::Hanging(age(began)),

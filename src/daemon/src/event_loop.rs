@@ -321,7 +321,7 @@ impl EventLoop {
                     deferred.push(effect);
                 }
             }
-            if STEP_TIME_MAX <= self.clock.now().monotonic - start {
+            if self.clock.now().monotonic - start >= STEP_TIME_MAX {
                 break;
             }
         }
@@ -343,7 +343,7 @@ impl EventLoop {
         }
         self.commits.start_commit();
         let duration = self.clock.now().monotonic - start;
-        if SLOW_STEP_MS < duration.0 {
+        if duration.0 > SLOW_STEP_MS {
             warn!(%duration, "an event loop step was slow");
         }
         stop_reason

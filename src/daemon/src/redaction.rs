@@ -73,12 +73,12 @@ impl Redactor {
             let bytes_min = if lines().count() == 1 { VALUE_BYTES_MIN } else { LINE_BYTES_MIN };
             texts.extend(
                 lines()
-                    .filter(|line| bytes_min <= line.len())
+                    .filter(|line| line.len() >= bytes_min)
                     .map(|line| Zeroizing::new(line.to_owned())),
             );
             let in_url = Zeroizing::new(SecretReference::url_value(&value));
             texts.extend(
-                (VALUE_BYTES_MIN <= value.trim().len() && in_url.contains('%')).then_some(in_url),
+                (value.trim().len() >= VALUE_BYTES_MIN && in_url.contains('%')).then_some(in_url),
             );
         }
         Self(Some(texts))

@@ -193,19 +193,19 @@ pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Err
         let init = init_processes.get(&Role::Node(node)).copied();
         ended_checks += u32::from(machine_log.contains(PROGRAM_ENDED_MARKER));
         if let Some(init) = init
-            && ENDED_CHECKS_MAX < ended_checks
+            && ended_checks > ENDED_CHECKS_MAX
             && restarts < RESTARTS_MAX
         {
             (ended_checks, restarts) = (0, restarts + 1);
             restart_ended_programs(node, init)?;
         }
-        let problem = if ENDED_CHECKS_MAX < ended_checks {
+        let problem = if ended_checks > ENDED_CHECKS_MAX {
             "keeps exiting"
         } else if init.is_none() {
             "did not boot"
         } else if inspect_node(paths, node, init, &processes).0 == NodeState::Paused {
             "is paused; run `fizz lab resume`"
-        } else if deadline < Instant::now() {
+        } else if Instant::now() > deadline {
             "is not responding"
         } else {
             tokio::time::sleep(READY_INTERVAL).await;

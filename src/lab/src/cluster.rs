@@ -56,7 +56,7 @@ pub async fn wait_until_all_alive(paths: &LabPaths, record: LabRecord) -> Result
             if alive == usize::from(record.nodes) {
                 break;
             }
-            if deadline < Instant::now() {
+            if Instant::now() > deadline {
                 return Err(Error::Failed(format!(
                     "node {node} sees {alive} of {} nodes alive after {} s; check its log: {}",
                     record.nodes,

@@ -72,7 +72,7 @@ impl FromStr for Share {
             )?;
             let is_number =
                 |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-            if !is_number(percent) || !is_number(fraction) || 2 < fraction.len() {
+            if !is_number(percent) || !is_number(fraction) || fraction.len() > 2 {
                 return None;
             }
             let fraction: u16 = format!("{fraction:0<2}").parse().ok()?;

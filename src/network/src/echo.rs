@@ -53,7 +53,7 @@ pub async fn path_mtu(
     }
     let mut passing = SMALL_PACKET_BYTES;
     let mut failing = bytes_max;
-    while PRECISION_BYTES < failing - passing {
+    while failing - passing > PRECISION_BYTES {
         let middle = u32::midpoint(passing, failing);
         if pinger.is_answered(middle).await? {
             passing = middle;

@@ -92,7 +92,7 @@ fn can_reset_orphans(release: &str) -> bool {
     let mut numbers =
         release.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    (6, 11) <= version
+    version >= (6, 11)
 }
 
 /// The number of incoming connections in one table.

@@ -83,7 +83,7 @@ pub(crate) async fn connect_to_replica(
             was_updating = true;
         }
         // The end of a rollout may be known here before its new replica is.
-        if (health == ServiceHealth::Down && !was_updating) || deadline <= Instant::now() {
+        if (health == ServiceHealth::Down && !was_updating) || Instant::now() >= deadline {
             return Err(Refusal::Unavailable);
         }
         let untried: Vec<_> =

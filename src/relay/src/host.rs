@@ -44,7 +44,7 @@ pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListen
         };
         let peer = subscriber(peer.ip().to_canonical());
         let now = relay.now();
-        if HANDSHAKES_MAX < budgets.len() {
+        if budgets.len() > HANDSHAKES_MAX {
             budgets.retain(|_, budget| !budget.is_full(now));
         }
         let permits = by_address

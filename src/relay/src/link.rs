@@ -90,7 +90,7 @@ pub(crate) async fn receive_payload(
 ) -> io::Result<Vec<u8>> {
     let closed = |_| io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
     let length = stream.read_u32().await.map_err(closed)? as usize;
-    if bytes_max < length {
+    if length > bytes_max {
         return Err(invalid_message());
     }
     let mut payload = vec![0; length];

@@ -27,7 +27,7 @@ impl<K: Ord + Clone> Permits<K> {
     /// A permit, unless the key holds `max` of them.
     pub(crate) fn acquire(&self, key: K, max: usize) -> Option<Permit<K>> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if max <= counts.get(&key).copied().unwrap_or(0) {
+        if counts.get(&key).copied().unwrap_or(0) >= max {
             return None;
         }
         *counts.entry(key.clone()).or_default() += 1;

@@ -34,7 +34,7 @@ impl BuildMemory {
             Some(text) => parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok()),
             None => Some(memory_bytes().ok_or("can't read the size of this node's memory")? / 2),
         };
-        let mib = bytes.map(|bytes| bytes / MIB).filter(|mib| MIB_MIN <= *mib);
+        let mib = bytes.map(|bytes| bytes / MIB).filter(|mib| *mib >= MIB_MIN);
         mib.map(|mib| Self { mib }).ok_or_else(|| {
             format!("`{}` must be a size of at least {MIB_MIN}m, such as `2g`", Self::VARIABLE)
         })

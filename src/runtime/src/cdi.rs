@@ -182,7 +182,7 @@ fn read_spec(path: &Path) -> Result<CdiSpec, String> {
     let mut bytes = Vec::new();
     let read =
         fs::File::open(path).and_then(|file| file.take(SPEC_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if SPEC_BYTES_MAX < read.map_err(|error| error.to_string())? as u64 {
+    if read.map_err(|error| error.to_string())? as u64 > SPEC_BYTES_MAX {
         return Err(format!("it is larger than {SPEC_BYTES_MAX} bytes"));
     }
     parse_spec(&bytes)

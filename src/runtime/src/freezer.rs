@@ -111,7 +111,7 @@ pub(super) async fn exec(
     let deadline = Instant::now() + PAUSE_WAIT_MAX;
     let mut last_exec = lock.last_exec.lock().await;
     while paused().contains_key(&id) {
-        if deadline <= Instant::now() {
+        if Instant::now() >= deadline {
             return Err(RuntimeError::Conflict(format!("container {id} is paused")));
         }
         sleep(PAUSE_POLL_INTERVAL).await;
@@ -198,14 +198,14 @@ mod tests {
         pause("other".into(), async { Ok(()) }).await.unwrap();
         assert!(began.elapsed() < REQUEST_TIME_MAX);
         pause("slow".into(), async { Ok(()) }).await.unwrap();
-        assert!(REQUEST_TIME_MAX <= began.elapsed());
+        assert!(began.elapsed() >= REQUEST_TIME_MAX);
 
         unpause("slow".into(), async { Ok(()) }).await.unwrap();
         let began = Instant::now();
         assert!(timeout_at(soon(), pause("slow".into(), pending())).await.is_err());
         let refused = async { Err(RuntimeError::Conflict("it is paused".to_owned())) };
         assert!(exec("slow".into(), refused).await.is_err());
-        assert!(REQUEST_TIME_MAX <= began.elapsed());
+        assert!(began.elapsed() >= REQUEST_TIME_MAX);
     }
 
     #[tokio::test(start_paused = true)]

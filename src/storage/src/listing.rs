@@ -269,7 +269,7 @@ impl Listing {
     /// The paths of the regular files of at least this size that have no other hard links.
     pub(super) fn unlinked_files(&self, bytes_min: u64) -> Vec<Vec<u8>> {
         let files =
-            self.0.iter().filter(|entry| entry.is_unlinked_file() && bytes_min <= entry.bytes);
+            self.0.iter().filter(|entry| entry.is_unlinked_file() && entry.bytes >= bytes_min);
         files.map(|entry| entry.path.clone()).collect()
     }
 }
@@ -294,7 +294,7 @@ impl Entry {
             known[first..].iter().take_while(|(other, _)| other.inode == version.inode);
         let digest = candidates.find(|(other, _)| *other == version).map(|(_, digest)| *digest);
         let hole_bytes = metadata.len().saturating_sub(metadata.blocks().saturating_mul(512));
-        let has_holes = metadata.is_file() && HOLE_BYTES_MIN <= hole_bytes;
+        let has_holes = metadata.is_file() && hole_bytes >= HOLE_BYTES_MIN;
         Self {
             path,
             file_type: metadata.mode() & SFlag::S_IFMT.bits(),
@@ -303,7 +303,7 @@ impl Entry {
             digest,
             version,
             is_reusable: digest.is_some(),
-            has_links: metadata.is_file() && 1 < metadata.nlink(),
+            has_links: metadata.is_file() && metadata.nlink() > 1,
             bytes: metadata.len(),
         }
     }

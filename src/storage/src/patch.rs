@@ -90,7 +90,7 @@ impl Blocks {
 fn block_at(segment: &Range<u64>, number: u16) -> Option<(u64, usize)> {
     let offset = segment.start.checked_add(u64::from(number) * BLOCK_BYTES as u64)?;
     let length = segment.end.checked_sub(offset)?.min(BLOCK_BYTES as u64);
-    (0 < length).then_some((offset, length as usize))
+    (length > 0).then_some((offset, length as usize))
 }
 
 /// A large file, opened on either side.

@@ -197,7 +197,7 @@ impl Tree {
 
 fn mark_stale(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
-    if !metadata.is_dir() && (!metadata.is_file() || 1 < metadata.nlink()) {
+    if !metadata.is_dir() && (!metadata.is_file() || metadata.nlink() > 1) {
         return fs::remove_file(path);
     }
     // rsync sets a wrong ACL on a file that also loses the setuid or setgid bit, and on a directory that also gains the

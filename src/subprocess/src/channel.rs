@@ -48,7 +48,7 @@ impl Channel {
 
     /// The process at the other end, as the kernel knows it.
     pub(crate) fn peer(&self) -> io::Result<Pid> {
-        let process = self.0.peer_cred()?.pid().filter(|process| 0 < *process);
+        let process = self.0.peer_cred()?.pid().filter(|process| *process > 0);
         process.map(Pid::from_raw).ok_or_else(|| io::Error::other("it is in another PID namespace"))
     }
 

@@ -67,7 +67,7 @@ impl Listeners {
         if let Some(listener) = self.sockets.get(&address) {
             return Ok(listener.as_raw_fd());
         }
-        if SOCKETS_MAX <= self.sockets.len() {
+        if self.sockets.len() >= SOCKETS_MAX {
             return Err(io::Error::other(format!(
                 "can't listen on more than {SOCKETS_MAX} addresses"
             )));

@@ -37,7 +37,7 @@ pub(super) fn close_inherited_descriptors() -> io::Result<()> {
     let descriptors: Vec<RawFd> = fs::read_dir("/proc/self/fd")?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
-    for descriptor in descriptors.into_iter().filter(|fd| libc::STDERR_FILENO < *fd) {
+    for descriptor in descriptors.into_iter().filter(|fd| *fd > libc::STDERR_FILENO) {
         // The descriptor of the directory listing is closed already.
         let _ = close(descriptor);
     }

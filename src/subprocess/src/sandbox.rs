@@ -137,7 +137,7 @@ impl Sandbox {
         };
         let check = async {
             // No daemon can reach a process whose socket has no name.
-            while self.socket_file.metadata().is_ok_and(|file| 0 < file.nlink()) && is_wanted() {
+            while self.socket_file.metadata().is_ok_and(|file| file.nlink() > 0) && is_wanted() {
                 sleep(CHECK_INTERVAL).await;
             }
         };

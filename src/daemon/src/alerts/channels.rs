@@ -130,9 +130,9 @@ impl AlertManager {
             self.clock.now().wall.0.saturating_sub(channel.last_delivery.unwrap_or_default().0),
         );
         let is_news = match result {
-            Ok(()) => channel.failure.is_some() || HEARTBEAT_RECORD_INTERVAL <= age,
+            Ok(()) => channel.failure.is_some() || age >= HEARTBEAT_RECORD_INTERVAL,
             // Another node's heartbeats may still arrive.
-            Err(_) => HEARTBEAT_FAILURE_TIME <= age,
+            Err(_) => age >= HEARTBEAT_FAILURE_TIME,
         };
         if is_news {
             self.record(name, action_for(result)).await;

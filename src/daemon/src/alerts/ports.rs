@@ -62,12 +62,12 @@ impl AlertManager {
             let age = Millis(self.clock.now().wall.0.abs_diff(container.state_since.0));
             let mut watched =
                 before.remove(&run).unwrap_or(Watched { process: None, due: Instant::now() });
-            if FIRST_DELAY <= age && watched.due <= Instant::now() {
+            if age >= FIRST_DELAY && watched.due <= Instant::now() {
                 if let (None, Some(id)) = (&watched.process, &container.runtime_id) {
                     watched.process = self.main_process(id).await;
                 }
                 let states = port_states(&server, watched.process.as_ref()).await;
-                if START_TIME < age || states.iter().all(|(_, state)| *state == PortState::Open) {
+                if age > START_TIME || states.iter().all(|(_, state)| *state == PortState::Open) {
                     watched.due = Instant::now() + INTERVAL;
                 }
                 let mut evidence = self.evidence.lock();

@@ -230,7 +230,7 @@ fn history_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64
                 SIZE_MIN >> 20
             )
         };
-        bytes.filter(|bytes| SIZE_MIN <= *bytes).ok_or_else(problem)
+        bytes.filter(|bytes| *bytes >= SIZE_MIN).ok_or_else(problem)
     })
 }
 

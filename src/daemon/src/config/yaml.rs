@@ -126,7 +126,7 @@ impl<'de> Setting<'de> {
 
     fn number(self, max: u64) -> Result<u64, SettingError> {
         let text = self.text()?;
-        if 1 < text.len() && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit())
+        if text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit())
         {
             return Err(Error::custom("write this number without a leading zero"));
         }

@@ -95,7 +95,7 @@ impl BridgedHosts {
 /// Changes the file in place, as it is mounted into the container.
 fn rewrite(path: &Path, entries: &HostEntries) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
-    if FILE_BYTES_MAX < file.metadata()?.len() {
+    if file.metadata()?.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("its /etc/hosts is larger than 1 MiB"));
     }
     let mut before = String::new();

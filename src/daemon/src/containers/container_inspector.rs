@@ -164,7 +164,7 @@ impl ContainerInspector {
                 .map(|image| (image_presence.get(image).map(|entry| entry.0), image.clone()))
                 .collect()
         };
-        due.retain(|(at, _)| at.is_none_or(|instant| IMAGE_QUERY_INTERVAL <= instant.elapsed()));
+        due.retain(|(at, _)| at.is_none_or(|instant| instant.elapsed() >= IMAGE_QUERY_INTERVAL));
         due.sort();
         let missing = Mutex::new(BTreeSet::new());
         let queries = stream::iter(due).for_each_concurrent(IMAGE_QUERIES_MAX, |(_, image)| {
@@ -251,7 +251,7 @@ impl ContainerInspector {
             }
         };
         let mut cache = lock(&self.image_health);
-        if HEALTH_CHECK_CACHE_MAX <= cache.len() {
+        if cache.len() >= HEALTH_CHECK_CACHE_MAX {
             cache.clear();
         }
         cache.insert(image.clone(), health.clone());

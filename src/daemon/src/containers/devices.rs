@@ -66,7 +66,7 @@ fn usable_devices(runtime: &RuntimeInfo, mut cdi: Vec<Device>, gpus: Vec<Device>
         _ => return Vec::new(),
     }
     let major = runtime.version.split('.').next().and_then(|text| text.parse::<u32>().ok());
-    let has_cdi = major.is_none_or(|major| DOCKER_WITH_CDI <= major);
+    let has_cdi = major.is_none_or(|major| major >= DOCKER_WITH_CDI);
     cdi.retain(|device| has_cdi || device.kind == NVIDIA_GPU);
     if !cdi.iter().any(|device| device.kind == NVIDIA_GPU) {
         cdi.extend(gpus);

@@ -25,8 +25,8 @@ pub(super) async fn despite_timeouts<T, Work: Future<Output = Result<T, RuntimeE
         let attempt = Instant::now();
         let result = work().await;
         let has_timed_out = result.as_ref().is_err_and(RuntimeError::is_unavailable)
-            && ANSWER_TIMEOUT <= attempt.elapsed();
-        if !has_timed_out || REPEAT_TIME_MAX <= first.elapsed() {
+            && attempt.elapsed() >= ANSWER_TIMEOUT;
+        if !has_timed_out || first.elapsed() >= REPEAT_TIME_MAX {
             return result;
         }
     }

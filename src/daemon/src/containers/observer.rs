@@ -277,7 +277,7 @@ impl Observer {
                 }
             };
             // Another attempt of a slow runtime would have changes, too, and prolong its outage.
-            if !changed || LIST_ATTEMPTS_MAX <= attempts || ANSWER_TIMEOUT <= start.elapsed() {
+            if !changed || attempts >= LIST_ATTEMPTS_MAX || start.elapsed() >= ANSWER_TIMEOUT {
                 debug!(containers = listed.len(), "listed the containers");
                 return Ok(Event::ContainersListed(listed, image_health_checks));
             }

@@ -42,7 +42,7 @@ pub(crate) async fn wait_for_turn(node: &NodeHandle, ids: &[RuntimeId]) -> Resul
     }
     let deadline = Instant::now() + TURN_WAIT_MAX;
     while let Err(refusal) = node.request(Request::Pause(ids.to_vec())).await {
-        if deadline <= Instant::now() {
+        if Instant::now() >= deadline {
             return Err(refusal.to_string());
         }
         sleep(TURN_POLL_INTERVAL).await;

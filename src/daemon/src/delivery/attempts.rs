@@ -239,7 +239,7 @@ impl<'a> Attempt<'a> {
         );
         let deployed =
             self.delivery.deployer.deploy(request, self.source.is_trusted).await.map_err(
-                |problem| match 500 <= problem.status
+                |problem| match problem.status >= 500
                     || problem.kind == ProblemKind::VersionConflict
                 {
                     true => Failure::Temporary(problem_text(&problem)),

@@ -31,7 +31,7 @@ impl Log {
                     .take(LINE_CHARS_MAX)
                     .collect(),
             );
-            if LINES_MAX < lines.len() {
+            if lines.len() > LINES_MAX {
                 lines.pop_front();
                 *dropped += 1;
             }

@@ -25,7 +25,7 @@ impl SealedValues {
             // A reference is filled in without the line breaks at the end.
             let value = value.trim_end_matches(['\r', '\n']);
             let bytes_min = if names_credential(&name) { CREDENTIAL_BYTES_MIN } else { BYTES_MIN };
-            if bytes_min <= value.len()
+            if value.len() >= bytes_min
                 && !value.contains("{{secret")
                 && values.iter().all(|(own, _)| own != value)
             {

@@ -100,7 +100,7 @@ async fn respond(
     }
     let too_large =
         (StatusCode::PAYLOAD_TOO_LARGE, "the body is larger than 25 MiB, or incomplete\n");
-    if (BODY_BYTES_MAX as u64) < body.size_hint().lower() {
+    if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(too_large);
     }
     let keys = delivery

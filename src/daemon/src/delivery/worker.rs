@@ -102,7 +102,7 @@ fn work(root: &Path) -> io::Result<Outcome> {
     Ok(result.unwrap_or_else(|error| {
         let is_temporary = output.has_failed_pull.load(Relaxed)
             || matches!(&error, Error::Daemon { .. })
-            || matches!(&error, Error::Refused(problem) if 500 <= problem.status);
+            || matches!(&error, Error::Refused(problem) if problem.status >= 500);
         let text = output.clean(&error.to_string());
         Outcome::Failed(if is_temporary {
             Failure::Temporary(text)

@@ -188,7 +188,7 @@ impl DnsRecords {
         let since = zones.entry(zone.clone()).or_default();
         since.retain(|host, _| desired.is_complete && unrouted.contains(host));
         for host in unrouted.into_iter().filter(|_| desired.is_complete) {
-            if REMOVAL_DELAY <= since.entry(host.clone()).or_insert_with(Instant::now).elapsed() {
+            if since.entry(host.clone()).or_insert_with(Instant::now).elapsed() >= REMOVAL_DELAY {
                 changes.push(listing.remove(&host));
             }
         }
@@ -211,7 +211,7 @@ async fn apply(client: &Zone, hosts: &[Vec<Change>]) -> Result<Option<DnsError>,
         result => Ok(result.err()),
     };
     let mut refusal = attempt(&hosts.concat()).await?;
-    if refusal.is_some() && 1 < hosts.len() {
+    if refusal.is_some() && hosts.len() > 1 {
         refusal = None;
         for changes in hosts {
             refusal = refusal.or(attempt(changes).await?);

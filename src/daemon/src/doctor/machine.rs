@@ -73,7 +73,7 @@ fn create_test_map() -> Result<(), String> {
     // SAFETY: the kernel reads `size` bytes at `pointer`, which live until it returns, and writes none.
     let result = unsafe { libc::syscall(libc::SYS_bpf, BPF_MAP_CREATE, pointer, size) };
     match i32::try_from(result) {
-        Ok(descriptor) if 0 <= descriptor => {
+        Ok(descriptor) if descriptor >= 0 => {
             // SAFETY: the descriptor was just created and has no other owner.
             drop(unsafe { OwnedFd::from_raw_fd(descriptor) });
             Ok(())

@@ -241,7 +241,7 @@ impl DaemonChecks {
         let Some(run_id) = run_id else { return vec![] };
         let mut duplicates = vec![];
         for (address, last_heard) in &contact.replay_sources {
-            if REPLAY_AGE_MAX < now - *last_heard {
+            if now - *last_heard > REPLAY_AGE_MAX {
                 continue;
             }
             let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, Some(*address))).await;

@@ -101,7 +101,7 @@ impl api::Federation for FederationController {
                     Ok(roster) => return Ok(roster),
                     Err(errors) => errors,
                 };
-                if errors.is_empty() || deadline < Instant::now() {
+                if errors.is_empty() || Instant::now() > deadline {
                     return Err(explain(&errors, unresolved));
                 }
                 sleep(ACCEPT_PAUSE).await;

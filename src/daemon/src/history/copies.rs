@@ -93,7 +93,7 @@ fn holders(view: &NodeView) -> Vec<NodeId> {
         view.state
             .nodes()
             .get(id)
-            .is_some_and(|node| NOTIFICATIONS.encoding_version <= node.encoding_version_max())
+            .is_some_and(|node| node.encoding_version_max() >= NOTIFICATIONS.encoding_version)
     });
     let key = view.me.to_string();
     peers.sort_by_cached_key(|node| Reverse(fizz_scheduler::score(&key, *node)));

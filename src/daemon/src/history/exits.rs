@@ -110,7 +110,7 @@ impl Recorder {
         let mut lines =
             timeout(READ_TIMEOUT, self.read_log(id, FIRST_LINES)).await.unwrap_or_default();
         // A runtime counts each part of a long line.
-        if FIRST_LINES / 2 <= lines.len() as u64 && !redactor.withholds_all() {
+        if lines.len() as u64 >= FIRST_LINES / 2 && !redactor.withholds_all() {
             let is_awaited =
                 successor(&view, record).is_some_and(|next| next.state == ContainerState::Pending);
             let (tail, time) = if is_awaited {
@@ -190,7 +190,7 @@ impl Recorder {
             let text = String::from_utf8_lossy(&std::mem::take(text)).into_owned();
             bytes += text.len();
             lines.push_back(SavedLine { at_ns, is_stderr, text });
-            while LOG_BYTES_MAX < bytes {
+            while bytes > LOG_BYTES_MAX {
                 bytes -= lines.pop_front().map_or(bytes, |line| line.text.len());
             }
         };
@@ -205,7 +205,7 @@ impl Recorder {
             let text = &mut unfinished[usize::from(is_stderr)];
             text.extend_from_slice(&line.line);
             at_ns = line.at_ns;
-            if !line.partial || LINE_BYTES_MAX <= text.len() {
+            if !line.partial || text.len() >= LINE_BYTES_MAX {
                 push(at_ns, is_stderr, text);
             }
         }

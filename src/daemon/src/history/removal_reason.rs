@@ -38,7 +38,7 @@ pub(super) fn removal_reason(view: &NodeView, container: &ContainerRecord) -> St
             _ if is_outdated => "its service was updated",
             _ if spec.is_some_and(|spec| spec.deploy.mode.is_job()) => "its run had ended",
             _ if is_draining => "its node was drained",
-            _ if service.replicas < container.slot.0 => "its service was scaled down",
+            _ if container.slot.0 > service.replicas => "its service was scaled down",
             Some(other) if other.node != container.node => {
                 return format!("node {} took over its replica", view.name_of(other.node));
             }

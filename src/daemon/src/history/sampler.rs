@@ -165,7 +165,7 @@ impl Readings {
             let [requests, errors] = [0, 1].map(|index| {
                 counts[index].saturating_sub(earlier[index]).saturating_mul(3_600_000) / elapsed_ms
             });
-            if 0 < requests {
+            if requests > 0 {
                 for usage in [sample.services.entry(service.clone()).or_default(), &mut sample.node]
                 {
                     usage.requests_per_hour += requests;

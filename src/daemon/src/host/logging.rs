@@ -111,7 +111,7 @@ fn write_all(queue: &Receiver<QueueItem>, dropped_lines: &AtomicU64) {
             }
         };
         let dropped_lines = dropped_lines.swap(0, Ordering::Relaxed);
-        if 0 < dropped_lines {
+        if dropped_lines > 0 {
             let _ = writeln!(out, "dropped {dropped_lines} log lines: the log output is too slow");
         }
     }

@@ -97,7 +97,7 @@ impl Listeners {
     /// Forgets the programs that stopped listening long enough ago to rule out a restart.
     async fn forget_ended_holders(&mut self) {
         for (&address, holder) in &mut self.holders {
-            if HOLDER_CHECK_INTERVAL <= holder.last_checked.elapsed() {
+            if holder.last_checked.elapsed() >= HOLDER_CHECK_INTERVAL {
                 let is_taken =
                     tasks::blocking(move || port_holders::Listeners::read().has_tcp(address));
                 holder.last_checked = Instant::now();

@@ -98,7 +98,7 @@ impl ImageCollector {
                 continue;
             }
             let since = earlier.get(&name).copied().unwrap_or_else(Instant::now);
-            if keep <= since.elapsed() && self.runtime.remove_image(&name).await.is_ok() {
+            if since.elapsed() >= keep && self.runtime.remove_image(&name).await.is_ok() {
                 info!(image = name, "removed an unused image");
                 self.pull_times.forget(&name).await;
             } else {

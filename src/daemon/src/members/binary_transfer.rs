@@ -50,7 +50,7 @@ struct BinaryResponse(Option<u64>);
 impl Peers {
     /// Fetches a binary of this size from the other members. Then it deletes the binaries of earlier upgrades.
     pub(crate) async fn fetch_binary(&self, binary: BlobDigest, bytes: u64) -> Result<(), String> {
-        if BINARY_BYTES_MAX < bytes {
+        if bytes > BINARY_BYTES_MAX {
             return Err(format!("the binary is larger than {BINARY_BYTES_MAX} bytes"));
         }
         let binaries = BinaryStore::at(&self.admin.config().data_dir);
@@ -98,7 +98,7 @@ impl Peers {
             return Err("its binary has a different size".to_owned());
         }
         let mut chunk = vec![0; CHUNK_BYTES];
-        while 0 < remaining {
+        while remaining > 0 {
             let read = timeout(IDLE_TIMEOUT, stream.read(&mut chunk)).await;
             let read = read.map_err(|_| "it stopped sending")?.map_err(io_error)?;
             let received =

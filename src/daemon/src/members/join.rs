@@ -77,7 +77,7 @@ async fn admit(
         Credential::Token(fields) => {
             let clock_difference = now.0.abs_diff(join_request.clock);
             if fields.is_expired(now) {
-                let skew = if CLOCK_DIFFERENCE_MS_MAX < clock_difference {
+                let skew = if clock_difference > CLOCK_DIFFERENCE_MS_MAX {
                     describe_clock_difference(clock_difference)
                 } else {
                     String::new()
@@ -93,7 +93,7 @@ async fn admit(
         Credential::Member { .. } => return Err("the node is already a member".to_owned()),
     };
     let clock_difference = now.0.abs_diff(join_request.clock);
-    if CLOCK_DIFFERENCE_MS_MAX < clock_difference {
+    if clock_difference > CLOCK_DIFFERENCE_MS_MAX {
         return Err(format!(
             "the clocks are out of sync{}",
             describe_clock_difference(clock_difference)

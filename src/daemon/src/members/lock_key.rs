@@ -124,7 +124,7 @@ mod tests {
             if node != NodeId(holder) {
                 std::future::pending::<()>().await;
             }
-            (delay <= started.elapsed()).then(|| Key::new([1; 32])).ok_or_else(String::new)
+            (started.elapsed() >= delay).then(|| Key::new([1; 32])).ok_or_else(String::new)
         };
         let key = ask_members(|| Some((0..count).map(NodeId).collect()), request).await;
         assert_eq!(key, Some(Key::new([1; 32])));

@@ -96,7 +96,7 @@ pub(super) async fn send_state(
         let write = encode_write_in(&write, encoding_version).map_err(|error| error.to_string())?;
         bytes += write.len();
         batch.push(write);
-        if BATCH_BYTES <= bytes {
+        if bytes >= BATCH_BYTES {
             send_batch(stream, std::mem::take(&mut batch)).await?;
             bytes = 0;
         }

@@ -128,7 +128,7 @@ impl Peers {
             kind: outgoing.kind,
             standby_copy_ms: self.standby_copy(&source.volume, to).map(|time| time.0),
         };
-        let (request, large_files) = match Some(PATCHING_ENCODING) <= self.encoding_of(to) {
+        let (request, large_files) = match self.encoding_of(to) >= Some(PATCHING_ENCODING) {
             true => (Request::PatchingPass(pass.clone()), LargeFiles::Patch),
             false => (Request::Pass(pass.clone()), LargeFiles::Rsync),
         };

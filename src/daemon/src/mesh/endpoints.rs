@@ -202,7 +202,7 @@ impl PeerState {
 
     fn needs_echo_request(&self, now: Instant) -> bool {
         self.moved_at.is_some()
-            || self.last_heard.is_some_and(|time| ECHO_REQUEST_AFTER <= now - time)
+            || self.last_heard.is_some_and(|time| now - time >= ECHO_REQUEST_AFTER)
     }
 
     /// Whether a peer that is not live has had enough time to answer.
@@ -210,7 +210,7 @@ impl PeerState {
         let are_both_behind_nat = mesh.behind_nat && peer.behind_nat;
         self.last_heard.is_some()
             || are_both_behind_nat
-            || FIRST_HANDSHAKE_TIMEOUT <= now - self.tracked_since
+            || now - self.tracked_since >= FIRST_HANDSHAKE_TIMEOUT
     }
 
     /// The endpoint to set on the device now, if another than its current one should be tried.
@@ -234,7 +234,7 @@ impl PeerState {
         }
         if has_changed && (!is_live || status.endpoint.is_some_and(is_outdated)) {
             self.endpoint_index = 0;
-        } else if !is_live && ENDPOINT_TIMEOUT <= now - self.endpoint_since {
+        } else if !is_live && now - self.endpoint_since >= ENDPOINT_TIMEOUT {
             self.endpoint_index =
                 (self.endpoint_index + 1).checked_rem(peer.endpoints.len()).unwrap_or(0);
         } else {

@@ -189,7 +189,7 @@ async fn read_frame(tcp: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; LENGTH_BYTES];
     tcp.read_exact(&mut length).await?;
     let length = usize::from(u16::from_be_bytes(length));
-    if PROOF_BYTES_MAX + TAG_BYTES < length {
+    if length > PROOF_BYTES_MAX + TAG_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the proof is too long"));
     }
     let mut sealed = vec![0; length];

@@ -64,7 +64,7 @@ pub async fn read_message<Message: DeserializeOwned>(
     }
     stream.read_exact(rest).await?;
     let bytes = u32::from_be_bytes(length);
-    if bytes_max < bytes as usize {
+    if bytes as usize > bytes_max {
         return Err(MessageError::TooLong { bytes: bytes as usize, bytes_max });
     }
     let mut payload = Zeroizing::new(Vec::with_capacity((bytes as usize).min(READ_BYTES)));

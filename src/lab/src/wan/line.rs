@@ -73,7 +73,7 @@ fn depart(
         let length = device.read(&mut buffer)?;
         let Quality { delay, loss, megabits } = *quality.borrow();
         let now = Instant::now();
-        if rand::random_bool(loss.probability()) || now + QUEUE_TIME_MAX < free_at {
+        if rand::random_bool(loss.probability()) || free_at > now + QUEUE_TIME_MAX {
             continue;
         }
         let sending =

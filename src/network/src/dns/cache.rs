@@ -77,7 +77,7 @@ impl Cache {
         if let Some(old) = self.entries.remove(&key) {
             self.expiries.remove(&(old.expires_at, key.clone()));
         }
-        while ANSWERS_MAX <= self.entries.len() {
+        while self.entries.len() >= ANSWERS_MAX {
             let Some((_, first)) = self.expiries.pop_first() else { break };
             self.entries.remove(&first);
         }

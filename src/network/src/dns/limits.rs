@@ -45,17 +45,17 @@ struct Client {
 impl Limits {
     /// Counts one more pending query, until [`Limits::release`].
     pub(super) fn acquire(&mut self, client: IpAddr, now: MonotonicTime) -> Result<(), Refusal> {
-        if PENDING_MAX <= self.pending {
+        if self.pending >= PENDING_MAX {
             return Err(Refusal::TotalLimit);
         }
-        if CLIENTS_MAX <= self.clients.len() && !self.clients.contains_key(&client) {
-            self.clients.retain(|_, client| 0 < client.pending || !client.budget.is_full(now));
-            if CLIENTS_MAX <= self.clients.len() {
+        if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
+            self.clients.retain(|_, client| client.pending > 0 || !client.budget.is_full(now));
+            if self.clients.len() >= CLIENTS_MAX {
                 return Err(Refusal::TotalLimit);
             }
         }
         let client = self.clients.entry(client).or_default();
-        if PENDING_PER_CLIENT_MAX <= client.pending || !client.budget.spend(QUERY_COST, BURST, now)
+        if client.pending >= PENDING_PER_CLIENT_MAX || !client.budget.spend(QUERY_COST, BURST, now)
         {
             return Err(Refusal::ClientLimit);
         }

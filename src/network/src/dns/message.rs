@@ -443,14 +443,14 @@ mod tests {
                     + 16 * usize::from(addresses);
                 assert_eq!(
                     (bytes.len() <= bytes_max, is_truncated),
-                    (true, bytes_max < full_size),
+                    (true, full_size > bytes_max),
                     "{udp_payload:?} {addresses}"
                 );
                 // The response has as many addresses as fit.
                 let answer_count = u16::from_be_bytes([bytes[6], bytes[7]]);
                 let is_complete = answer_count == u16::from(addresses);
                 assert!(
-                    is_complete || bytes_max < bytes.len() + 16,
+                    is_complete || bytes.len() + 16 > bytes_max,
                     "{udp_payload:?} {answer_count}"
                 );
             }
@@ -490,7 +490,7 @@ mod tests {
         for rotation in 0..40 {
             let encoded = request.encode(&response.clone().rotate_addresses(rotation));
             let message = Message::from_vec(&encoded).unwrap();
-            assert!(message.metadata.truncation && 20 < message.answers.len());
+            assert!(message.metadata.truncation && message.answers.len() > 20);
             assert!(matches!(message.answers[0].data, RData::CNAME(_)));
             first_addresses.insert(message.answers[1].to_string());
         }

@@ -49,8 +49,8 @@ pub(super) async fn serve(handler: &QueryHandler, listener: &TcpListener) {
             }
         };
         let client_connections = connections_by_client.get(&client).copied().unwrap_or(0);
-        let is_full = CONNECTIONS_MAX <= connections.len()
-            || CONNECTIONS_PER_CLIENT_MAX <= client_connections;
+        let is_full = connections.len() >= CONNECTIONS_MAX
+            || client_connections >= CONNECTIONS_PER_CLIENT_MAX;
         if is_full || !handler.is_allowed(client) {
             continue;
         }

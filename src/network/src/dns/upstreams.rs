@@ -183,7 +183,7 @@ impl Upstreams {
     /// The resolvers that a service configures, without this server.
     fn service_upstreams(&self, addresses: &[IpAddr]) -> Arc<[Arc<Upstream>]> {
         let mut existing = lock(&self.service_upstreams);
-        if SERVICE_RESOLVERS_MAX <= existing.len() {
+        if existing.len() >= SERVICE_RESOLVERS_MAX {
             existing.clear();
         }
         let mut upstreams = vec![];

@@ -50,7 +50,7 @@ impl Flows {
     /// Removes flows that ended a while ago, so that the map does not evict idle ones for them.
     pub(super) fn remove_ended(&mut self) -> Result<(), IngressError> {
         let now = now();
-        let is_idle = |flow: &Flow| ENDED_FLOW_TTL < idle_time(flow, now);
+        let is_idle = |flow: &Flow| idle_time(flow, now) > ENDED_FLOW_TTL;
         let has_ended = |key: &FlowKey, flow: &Flow| {
             CLOSED_STATES.contains(&flow.state) || key.protocol == Protocol::Udp.number()
         };

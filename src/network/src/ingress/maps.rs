@@ -288,7 +288,7 @@ impl Maps {
         &self,
         backends: &BTreeMap<u32, Backend>,
     ) -> Result<BTreeMap<u32, u32>, IngressError> {
-        if KEY_LOOKUPS_MAX < backends.len() {
+        if backends.len() > KEY_LOOKUPS_MAX {
             return collect_entries("outs", self.ejected.iter());
         }
         let mut ejected = BTreeMap::new();

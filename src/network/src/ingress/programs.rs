@@ -338,7 +338,7 @@ impl Programs {
 
 /// Whether the kernel has links for programs at network devices (tcx, of Linux 6.6).
 fn supports_tcx() -> bool {
-    KernelVersion::current().is_ok_and(|version| KernelVersion::new(6, 6, 0) <= version)
+    KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0))
 }
 
 /// Removes the filter of this daemon from a link, if it has one.

@@ -79,7 +79,7 @@ fn chains(functions: &BTreeMap<Address, Function>, start: Address) -> Vec<Vec<&F
 fn every_chain_of_calls_fits_the_stack_of_old_kernels() {
     let functions = read_functions();
     let all: Vec<_> = functions.keys().flat_map(|start| chains(&functions, *start)).collect();
-    assert!(all.iter().any(|chain| 4 < chain.len()), "the calls were not found");
+    assert!(all.iter().any(|chain| chain.len() > 4), "the calls were not found");
     for chain in all {
         let bytes: u64 = chain.iter().map(|function| function.frame_bytes).sum();
         let frames: Vec<_> =

@@ -174,7 +174,7 @@ fn split_into_batches(device: Change, peers: Vec<(PublicKey, PeerChange)>) -> Ve
 /// Splits the change of a peer with more allowed IPs than fit into one message.
 fn split_peer((key, change): (PublicKey, PeerChange)) -> Vec<(PublicKey, PeerChange)> {
     match change {
-        PeerChange::Set(update) if ALLOWED_IPS_MAX < update.allowed_ips.len() => {
+        PeerChange::Set(update) if update.allowed_ips.len() > ALLOWED_IPS_MAX => {
             let allowed_ips: Vec<IpNet> = update.allowed_ips.iter().copied().collect();
             let chunk = |(index, allowed_ips): (usize, &[IpNet])| {
                 let allowed_ips = allowed_ips.iter().copied().collect();

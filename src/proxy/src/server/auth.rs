@@ -87,7 +87,7 @@ impl Authenticator {
         match spawn_blocking(move || (verify(&password, &hash), running)).await {
             Ok((true, _running)) if is_known => {
                 let mut cache = lock(&self.cache);
-                if PASSWORDS_CACHED_MAX <= cache.len() {
+                if cache.len() >= PASSWORDS_CACHED_MAX {
                     cache.pop_first();
                 }
                 cache.insert(mac);
@@ -101,7 +101,7 @@ impl Authenticator {
 fn parse_credentials(header: &HeaderValue) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(encoded.trim()).ok()?;
-    if !scheme.eq_ignore_ascii_case("basic") || CREDENTIALS_BYTES_MAX < decoded.len() {
+    if !scheme.eq_ignore_ascii_case("basic") || decoded.len() > CREDENTIALS_BYTES_MAX {
         return None;
     }
     let colon = decoded.iter().position(|byte| *byte == b':')?;

@@ -48,7 +48,7 @@ impl BackendSockets {
         let abort = Arc::new(Abort { backend, is_set: false.into(), waker: AtomicWaker::new() });
         let mut open = lock(&self.open);
         if open.len() == open.capacity() {
-            open.retain(|abort| 0 < abort.strong_count());
+            open.retain(|abort| abort.strong_count() > 0);
             // With room for as many again, the cost of this pass is constant for each socket.
             let count = open.len();
             open.reserve(count);

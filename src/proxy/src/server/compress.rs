@@ -41,7 +41,7 @@ pub(super) fn begin(
     let length = text(CONTENT_LENGTH).and_then(|length| length.parse::<u64>().ok());
     let is_worthwhile = !matches!(status.as_u16(), 100..200 | 204 | 206 | 304)
         && text(CONTENT_TYPE).is_some_and(is_compressible)
-        && length.is_none_or(|bytes| COMPRESSED_BYTES_MIN <= bytes)
+        && length.is_none_or(|bytes| bytes >= COMPRESSED_BYTES_MIN)
         && !headers.contains_key(CONTENT_ENCODING)
         && !has_element(headers, &CACHE_CONTROL, "no-transform");
     if !is_worthwhile {

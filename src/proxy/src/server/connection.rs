@@ -174,7 +174,7 @@ impl Watchdog<'_> {
         match (shutdown_at, draining_since) {
             // GOAWAY tells the client which requests were taken, so it is safe at any time. HTTP/1 has nothing like it.
             (None, Some(since)) if self.protocol == Protocol::Http2 => (since, Action::Shutdown),
-            _ if 0 < activity.open_requests => (last + STALL_TIMEOUT, Action::Abort),
+            _ if activity.open_requests > 0 => (last + STALL_TIMEOUT, Action::Abort),
             (Some(since), _) => (last.max(since) + CLOSE_TIMEOUT, Action::Abort),
             // HTTP/2 is exempt, as gRPC clients connect long before their first call.
             (None, _) if activity.had_body.is_none() && self.protocol == Protocol::Http1 => {

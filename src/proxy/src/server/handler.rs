@@ -158,7 +158,7 @@ impl Exchange {
         {
             return Ok(response);
         }
-        if filters.body_bytes_max.is_some_and(|bytes| bytes < body.size_hint().lower()) {
+        if filters.body_bytes_max.is_some_and(|bytes| body.size_hint().lower() > bytes) {
             return Err(Error::BodyTooLarge);
         }
         if !route.basic_auth.is_empty() {

@@ -93,7 +93,7 @@ pub(super) struct AccessLog {
 
 impl AccessLog {
     pub(super) fn push(&mut self, mut record: Record, host: &str, path: &str) {
-        if LOG_TEXT_BYTES_MAX < record.method.as_str().len() {
+        if record.method.as_str().len() > LOG_TEXT_BYTES_MAX {
             let start = &record.method.as_str().as_bytes()[..LOG_TEXT_BYTES_MAX];
             record.method = Method::from_bytes(start).unwrap_or_default();
         }

@@ -96,7 +96,7 @@ impl Upstream {
         if let Some(pool) = &mut *lock(&self.pools[worker])
             && !connection.is_closed()
         {
-            if POOL_CONNECTIONS_MAX <= pool.len() {
+            if pool.len() >= POOL_CONNECTIONS_MAX {
                 pool.remove(0);
             }
             pool.push(Pooled { connection, last_used: Instant::now() });

@@ -88,7 +88,7 @@ async fn remove_interrupted_attempts(connection: &Connection) {
     let Ok(entries) = std::fs::read_dir(connection.container_directory("")) else { return };
     let is_old = |entry: &DirEntry| {
         let changed = entry.metadata().and_then(|metadata| metadata.modified()).ok();
-        changed.and_then(|time| time.elapsed().ok()).is_some_and(|age| ATTEMPT_AGE_MAX < age)
+        changed.and_then(|time| time.elapsed().ok()).is_some_and(|age| age > ATTEMPT_AGE_MAX)
     };
     let mut directories: Vec<_> =
         entries.flatten().filter(is_old).map(|entry| entry.path()).collect();

@@ -42,7 +42,7 @@ async fn await_started_commands(engine: &Engine, id: &str) -> Result<(), CallErr
                 Err(error @ CallError::Unavailable(_)) => return Err(error),
                 Ok(_) | Err(CallError::Failed { .. }) => break,
             }
-            if deadline < Instant::now() {
+            if Instant::now() > deadline {
                 return Err(CallError::failed("a command is still being started in it"));
             }
             sleep(START_POLL_INTERVAL).await;

@@ -373,7 +373,7 @@ mod tests {
         let mut log = Vec::new();
         for (number, text) in long.as_bytes().chunks(MESSAGE_BYTES_MAX).enumerate() {
             let mut message = frame(1, text);
-            if 0 < number {
+            if number > 0 {
                 message[8..8 + TIMESTAMP_BYTES].copy_from_slice(later_timestamp.as_bytes());
             }
             log.extend(message);
@@ -383,7 +383,7 @@ mod tests {
         let text: String =
             lines.iter().map(|line| std::str::from_utf8(&line.line).unwrap()).collect();
         assert!(text == long, "{} bytes of {}", text.len(), long.len());
-        assert!(1 < lines.len() && lines.iter().all(|line| line.at_ns == AT_NS));
+        assert!(lines.len() > 1 && lines.iter().all(|line| line.at_ns == AT_NS));
         assert!(
             lines.iter().rev().skip(1).all(|line| line.partial) && !lines.last().unwrap().partial
         );

@@ -82,9 +82,9 @@ impl Usage {
     }
 
     fn is_ahead_of(&self, last: &Self) -> bool {
-        BYTES_MIN <= self.io_bytes.abs_diff(last.io_bytes)
-            || BYTES_MIN <= self.queued_bytes.abs_diff(last.queued_bytes)
-            || CPU_TICKS_MIN <= self.cpu_ticks.abs_diff(last.cpu_ticks)
+        self.io_bytes.abs_diff(last.io_bytes) >= BYTES_MIN
+            || self.queued_bytes.abs_diff(last.queued_bytes) >= BYTES_MIN
+            || self.cpu_ticks.abs_diff(last.cpu_ticks) >= CPU_TICKS_MIN
             || (self.written_sectors.is_some() && self.written_sectors != last.written_sectors)
     }
 }

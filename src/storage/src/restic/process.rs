@@ -162,7 +162,7 @@ impl Launcher {
             let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT, None).await?;
             let text = String::from_utf8_lossy(&output.stdout);
             match Version::parse(&text) {
-                Some(version) if Version::OLDEST <= version => Ok(version),
+                Some(version) if version >= Version::OLDEST => Ok(version),
                 Some(version) => Err(ResticError::TooOld(version)),
                 None => Err(ResticError::Failed(format!("unknown version {:?}", text.trim()))),
             }

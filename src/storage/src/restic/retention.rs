@@ -30,7 +30,7 @@ pub(super) fn expired<'a>(
             && snapshot.description.bytes.is_some()
             && snapshot.description.name.is_none()
             && snapshot.time <= now
-            && (is_scheduled(snapshot) || AGE_MIN_MS <= age_ms(snapshot))
+            && (is_scheduled(snapshot) || age_ms(snapshot) >= AGE_MIN_MS)
     });
     let counted: Vec<&Snapshot> = counted.collect();
     // A damaged snapshot keeps its place, as some of its files may be needed. It never takes that of an intact one.
@@ -47,7 +47,7 @@ pub(super) fn expired<'a>(
     let has_rules = keep.values().any(|count| *count != 0);
     let is_expired = |snapshot: &&Snapshot| {
         let age_min_ms = if is_scheduled(snapshot) { AGE_MIN_MS } else { MANUAL_AGE_MIN_MS };
-        age_min_ms <= age_ms(snapshot)
+        age_ms(snapshot) >= age_min_ms
             && snapshot.description.name.is_none()
             && snapshot.description.bytes.is_some()
             && !kept.contains(snapshot.id.as_str())

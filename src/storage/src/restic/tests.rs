@@ -189,7 +189,7 @@ async fn reading_a_snapshot_finds_a_damaged_byte() {
     let id = testbed.pass(&restic, "v", None).await.snapshot_id;
     restic.read(&id).await.unwrap();
     let damage = |path: &Path, metadata: &fs::Metadata| {
-        if metadata.is_file() && 100_000 < metadata.len() {
+        if metadata.is_file() && metadata.len() > 100_000 {
             let mut bytes = fs::read(path)?;
             bytes[1000] ^= 1;
             fs::remove_file(path)?;

@@ -19,7 +19,7 @@ impl Version {
 
     /// Whether `restic restore` has the option `--sparse`.
     pub(super) fn restores_holes(self) -> bool {
-        Self(0, 15) <= self
+        self >= Self(0, 15)
     }
 
     /// The command that repairs the index.
@@ -29,7 +29,7 @@ impl Version {
 
     /// Whether `restic restore` has the option `--exclude-xattr`.
     pub(super) fn filters_attributes(self) -> bool {
-        Self(0, 18) <= self
+        self >= Self(0, 18)
     }
 }
 

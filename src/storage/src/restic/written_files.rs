@@ -40,7 +40,7 @@ pub fn mark_and_measure(path: &Path, flushed: WallTime) -> io::Result<u64> {
     let mut bytes = 0_u64;
     walk(path, |path, metadata| {
         bytes = bytes.saturating_add(file_size(metadata));
-        if metadata.is_file() && since <= metadata.ctime().unsigned_abs() {
+        if metadata.is_file() && metadata.ctime().unsigned_abs() >= since {
             let file = open(path)?;
             file.sync_data()?;
             rustix::fs::futimens(&file, &times)?;

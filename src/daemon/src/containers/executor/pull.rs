@@ -256,7 +256,7 @@ impl ExecutorState {
         while let Some(progress) = updates.recv().await {
             let last = reported.get(&progress.layer);
             let is_due = last.is_none_or(|(status, reported_at)| {
-                *status != progress.status || PROGRESS_INTERVAL <= reported_at.elapsed()
+                *status != progress.status || reported_at.elapsed() >= PROGRESS_INTERVAL
             });
             if is_due {
                 reported.insert(progress.layer.clone(), (progress.status.clone(), Instant::now()));

@@ -58,7 +58,7 @@ pub(super) fn fill_in(
                 .map(str::to_owned)
                 .ok_or_else(|| unusable("it is not text; read it from its file"))
         })?;
-        if VARIABLE_BYTES_MAX <= name.len() + 1 + expanded.len() {
+        if name.len() + 1 + expanded.len() >= VARIABLE_BYTES_MAX {
             return Err(permanent_failure(format!(
                 "the variable {name} is too long with its secret; read that from its file"
             )));

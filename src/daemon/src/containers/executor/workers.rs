@@ -61,8 +61,8 @@ impl Workers {
     }
 
     fn is_overloaded(&self) -> bool {
-        self.cores < self.count - self.permits.available_permits()
-            && (self.runnable_threads)().is_some_and(|it| self.cores * RUNNABLE_PER_CORE_MAX < it)
+        self.count - self.permits.available_permits() > self.cores
+            && (self.runnable_threads)().is_some_and(|it| it > self.cores * RUNNABLE_PER_CORE_MAX)
     }
 }
 

@@ -235,7 +235,7 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = vec![];
             while !request.ends_with(b"\r\n\r\n")
-                && 0 < stream.read_buf(&mut request).await.unwrap()
+                && stream.read_buf(&mut request).await.unwrap() > 0
             {}
             drop(stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).await);
         }

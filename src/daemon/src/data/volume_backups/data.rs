@@ -86,7 +86,7 @@ impl Data {
         for container in runtime.list_containers(node).await? {
             let has_run = match container.state {
                 RuntimeState::Running { .. } => true,
-                RuntimeState::Exited { finished_at, .. } => since.is_some_and(|t| t <= finished_at),
+                RuntimeState::Exited { finished_at, .. } => since.is_some_and(|t| finished_at >= t),
                 RuntimeState::Created | RuntimeState::PartlyRemoved => false,
             };
             if !has_run {

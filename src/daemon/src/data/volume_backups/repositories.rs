@@ -101,7 +101,7 @@ impl KnownRepositories {
         if ids.get(&key) != Some(&id) {
             // The lock does not cover other clusters, or the other side of a partition.
             restic.check_keys().await.map_err(|error| explain(error.into()))?;
-            if REPOSITORIES_MAX <= ids.len() {
+            if ids.len() >= REPOSITORIES_MAX {
                 ids.pop_first();
             }
             ids.insert(key, id.clone());

@@ -77,7 +77,7 @@ impl VolumeManager {
             kind = PassKind::Changes;
             let outcome = self.send_with_progress(task, &sources, &pass, progress).await?;
             let duration = self.clock.now().monotonic - start.monotonic;
-            let has_converged = duration <= SHORT_PASS || previous.0 / 3 * 2 < duration.0;
+            let has_converged = duration <= SHORT_PASS || duration.0 > previous.0 / 3 * 2;
             let is_last = progress.pass == PRECOPY_PASSES_MAX;
             match outcome {
                 Outcome::Partial(why) if is_last => return Err(why),

@@ -59,7 +59,7 @@ impl VolumeManager {
             let is_remote = to != self.node.view().me;
             let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
             let duration = self.precopy(task, to, PassKind::Changes).await?;
-            if PAUSE_MAX < duration {
+            if duration > PAUSE_MAX {
                 return Err(format!(
                     "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
                 ));

@@ -32,7 +32,7 @@ impl ClusterAdmin {
     pub(in super::super) fn check_token(&self, fields: &TokenFields) -> Result<(), String> {
         let state = self.state();
         let use_count = state.token_uses().get(&fields.id).copied().unwrap_or_default();
-        if fields.uses != 0 && usize::from(fields.uses) <= use_count {
+        if fields.uses != 0 && use_count >= usize::from(fields.uses) {
             let nodes = counted(fields.uses, "node");
             return Err(format!(
                 "the token has already been used by {nodes}, which is its limit; get a new one with `fizz token \

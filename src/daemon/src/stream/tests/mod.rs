@@ -147,7 +147,7 @@ async fn a_changed_bit_anywhere_breaks_the_stream() {
         let length = unchanged.byte_count(direction);
         // Every seventh byte, the last 60 bytes, and every bit of the last frame's length. These include tags, proofs,
         // data and the end of the stream.
-        let positions = (0..length).filter(|at| at % 7 == 0 || length - 60 < *at);
+        let positions = (0..length).filter(|at| at % 7 == 0 || *at > length - 60);
         let length_bits = (0..16).map(|bit| (length - 18 + bit / 8, 1 << (bit % 8)));
         for (at, bits) in positions.map(|at| (at, 1 << (at % 8))).chain(length_bits) {
             let proxy = Proxy { flipped_bits: Some((direction, at, bits)), ..Proxy::default() };
@@ -359,7 +359,7 @@ async fn a_slow_handshake_is_dropped_at_the_deadline() {
     let start = Instant::now();
     let (accepted, ()) = tokio::join!(server.accept_within(time_limit), slow);
     assert!(matches!(accepted, Err(AcceptError::HandshakeTimeout)));
-    assert!(time_limit <= start.elapsed() && start.elapsed() < TEST_TIMEOUT);
+    assert!(start.elapsed() >= time_limit && start.elapsed() < TEST_TIMEOUT);
 }
 
 #[tokio::test]

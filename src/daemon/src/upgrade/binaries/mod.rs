@@ -167,7 +167,7 @@ impl BinaryStore {
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(failed)?;
             bytes += chunk.len() as u64;
-            if BINARY_BYTES_MAX < bytes {
+            if bytes > BINARY_BYTES_MAX {
                 return Err(format!("the binary is larger than {BINARY_BYTES_MAX} bytes"));
             }
             hash.update(&chunk);

@@ -85,7 +85,7 @@ impl UdpSend for Sender {
         // `datagrams` collects those that are sent one by one. They are sent before the next ones that fit into one buffer, to
         // keep the order.
         while let count @ 1.. = count_segments(remaining.as_slice()) {
-            if 1 < count {
+            if count > 1 {
                 self.send_each(buffer, datagrams).await;
                 if self.send_segmented(&remaining.as_slice()[..count]).await {
                     remaining.by_ref().take(count).for_each(drop);

@@ -122,7 +122,7 @@ impl BuildFiles {
                 entries.entry(path[..depth].to_vec()).or_insert(Entry { stat, content: 0..0 });
             }
             entries.insert(path, entry);
-            if ENTRIES_MAX < entries.len() {
+            if entries.len() > ENTRIES_MAX {
                 return Err(io::Error::other(format!(
                     "it has more than {ENTRIES_MAX} files; exclude some in .dockerignore"
                 )));

@@ -132,7 +132,7 @@ fn annotations(engine: &Engine, spec: &ContainerSpec) -> BTreeMap<String, String
     if let NetworkMode::Container(pause) = &spec.network
         && spec.labels.get(labels::SANDBOX) == Some(pause)
         && spec.oci_runtime.is_none()
-        && ANNOTATIONS_API <= engine.api
+        && engine.api >= ANNOTATIONS_API
     {
         annotations.entry(SHIM_GROUP.to_owned()).or_insert_with(|| pause.clone());
     }

@@ -287,10 +287,10 @@ impl Segment {
             }
             _ => return None,
         };
-        let tcp = packet.get(transport_offset..).filter(|tcp| TCP_HEADER_BYTES_MIN <= tcp.len())?;
+        let tcp = packet.get(transport_offset..).filter(|tcp| tcp.len() >= TCP_HEADER_BYTES_MIN)?;
         let header_bytes = transport_offset + 4 * usize::from(tcp[12] >> 4);
         let payload_bytes =
-            packet.len().checked_sub(header_bytes).filter(|payload_bytes| 0 < *payload_bytes)?;
+            packet.len().checked_sub(header_bytes).filter(|payload_bytes| *payload_bytes > 0)?;
         let is_joinable = length == packet.len()
             && transport_offset + TCP_HEADER_BYTES_MIN <= header_bytes
             && tcp[13] & !PSH == ACK

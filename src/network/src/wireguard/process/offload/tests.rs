@@ -79,7 +79,7 @@ fn segmented_packets_are_valid_and_joining_restores_them() {
         let joined = join(packets);
         let written_bytes = written_packets(&joined);
         assert_eq!(written_bytes.len(), 1);
-        if 1 < count {
+        if count > 1 {
             assert_eq!(written_bytes[0], [&header(v6).bytes()[..], &packet].concat());
         } else {
             assert_eq!(written_bytes[0][..HEADER_BYTES], [0; HEADER_BYTES]);
