@@ -261,7 +261,8 @@ fn create_node(
     let Some(credentials) = &data.credentials else { return Ok(node) };
     let incarnation = data.store.next_incarnation(now.wall)?;
     let mesh = mesh_controller.map(|controller| controller.config(advertised));
-    let (keys, config) = (credentials.keys.clone(), config.cluster.membership.clone());
+    let keys = credentials.keys.clone();
+    let config = config.cluster.membership.clone();
     Ok(node.with_cluster(ClusterConfig { keys, incarnation, config, mesh }, now))
 }
 

@@ -42,9 +42,12 @@ pub(super) fn publish(log: &EventLog, node: &NodeName, api_event: ApiEvent, now:
 /// Writes an event to the daemon's log. Health checks and the steps of an operation are frequent, so they have the
 /// level `debug`.
 fn log_event(event: &wire::Event) {
-    let (kind, name, state) = (&event.kind, event.name.as_deref(), event.state.as_deref());
+    let kind = &event.kind;
+    let name = event.name.as_deref();
+    let state = event.state.as_deref();
     debug_assert!(!matches!(kind, EventKind::Other(_)), "`{kind}` is not in the API's document");
-    let (project, service) = (event.project.as_deref(), event.service.as_deref());
+    let project = event.project.as_deref();
+    let service = event.service.as_deref();
     let reason = event.reason.as_deref();
     if matches!(kind, EventKind::ContainerHealth | EventKind::ContainerDoing) {
         tracing::debug!(project, service, name, state, reason, "{kind}");

@@ -70,7 +70,10 @@ impl Hook<'_> {
         keys.retain(|key, _| !["container_name", "ports"].contains(&key.as_str()));
         edit(keys);
         let ServiceKey { project, service } = self.job.clone();
-        let (name, no_deps, remove, waits_for_attach) = (None, false, false, false);
+        let name = None;
+        let no_deps = false;
+        let remove = false;
+        let waits_for_attach = false;
         Some(RunRequest { project, service, name, definition, no_deps, remove, waits_for_attach })
     }
 

@@ -209,7 +209,8 @@ pub fn node_id(key: &VerifyingKey) -> NodeId {
 /// Encodes the node's key as text. The public key is included to detect a damaged file.
 fn encode_node_key(key: &SigningKey) -> Zeroizing<String> {
     let seed = Zeroizing::new(key.to_bytes());
-    let (seed, public) = (encode_hex(seed.as_slice()), encode_hex(key.verifying_key().as_bytes()));
+    let seed = encode_hex(seed.as_slice());
+    let public = encode_hex(key.verifying_key().as_bytes());
     Zeroizing::new(format!("{HEADER}\nseed {}\npublic {}\n", *seed, *public))
 }
 

@@ -191,7 +191,8 @@ async fn run_and_upgrade(config: &Config) -> Result<Option<PathBuf>, DaemonError
 async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, DaemonError> {
     let _lock = DirectoryLock::acquire(&config.data_dir)?;
     let mut socket = listeners::socket::listen(&config.api)?;
-    let (mut outage, pending_candidate) = (None, PendingCandidate::default());
+    let mut outage = None;
+    let pending_candidate = PendingCandidate::default();
     let alerts = AlertMemory::default();
     loop {
         let (data, state) = DataDirectory::open(config)?;

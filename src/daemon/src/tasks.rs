@@ -40,7 +40,8 @@ impl Tasks {
 
     /// Spawns a task that is dropped at its current await point when the daemon stops.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let (stop, task): (_, BoxFuture<'static, ()>) = (self.stop.clone(), Box::pin(task));
+        let stop = self.stop.clone();
+        let task: BoxFuture<'static, ()> = Box::pin(task);
         self.spawn_graceful(name, async move {
             if stop.run_until_cancelled(task).await.is_none() {
                 debug!(name, "task cancelled at shutdown");
@@ -60,7 +61,8 @@ impl Tasks {
 
     /// All tasks have the same type here, so that Tokio's generic code is compiled only once.
     fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) {
-        let (stop, permits) = (self.stop.clone(), Arc::clone(&self.permits));
+        let stop = self.stop.clone();
+        let permits = Arc::clone(&self.permits);
         self.tracker.spawn(async move {
             let Ok(_permit) = permits.acquire().await else { return };
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
@@ -98,8 +100,9 @@ mod tests {
         let (running, peak, ended) =
             <(Arc<AtomicUsize>, Arc<AtomicUsize>, Arc<AtomicUsize>)>::default();
         for _ in 0..20 {
-            let (running, peak, ended) =
-                (Arc::clone(&running), Arc::clone(&peak), Arc::clone(&ended));
+            let running = Arc::clone(&running);
+            let peak = Arc::clone(&peak);
+            let ended = Arc::clone(&ended);
             tasks.spawn_graceful("counted", async move {
                 peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 tokio::time::sleep(Duration::from_millis(1)).await;

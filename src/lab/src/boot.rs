@@ -175,7 +175,8 @@ run_dir: /run/fizz
 pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Error> {
     let client = Client::for_host(&paths.host(node))?;
     let deadline = Instant::now() + READY_TIMEOUT;
-    let (mut ended_checks, mut restarts) = (0, 0);
+    let mut ended_checks = 0;
+    let mut restarts = 0;
     loop {
         // A daemon that was stopped by a signal accepts the connection, but never answers.
         let route = Route::new(&["version"]);
@@ -196,7 +197,8 @@ pub async fn wait_until_ready(paths: &LabPaths, node: LabNode) -> Result<(), Err
             && ended_checks > ENDED_CHECKS_MAX
             && restarts < RESTARTS_MAX
         {
-            (ended_checks, restarts) = (0, restarts + 1);
+            ended_checks = 0;
+            restarts += 1;
             restart_ended_programs(node, init)?;
         }
         let problem = if ended_checks > ENDED_CHECKS_MAX {

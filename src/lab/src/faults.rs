@@ -90,7 +90,8 @@ impl FromStr for Share {
 pub fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPairs, String> {
     let blocked_pairs = match text.split_once('>') {
         Some((from, to)) if !to.contains('>') && !text.contains('/') => {
-            let (from, to) = (parse_group(text, from, nodes)?, parse_group(text, to, nodes)?);
+            let from = parse_group(text, from, nodes)?;
+            let to = parse_group(text, to, nodes)?;
             if let Some(common) = from.intersection(&to).next() {
                 return Err(format!("`{text}`: node {common} is on both sides of `>`"));
             }

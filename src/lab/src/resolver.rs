@@ -28,7 +28,8 @@ pub(crate) async fn serve() -> io::Result<()> {
         // The query becomes its own answer by two bytes of flags (RFC 1035, section 4.1.1): a response, with
         // recursion available and the code for "no such name".
         if let [_, _, high @ ..0x80, low, ..] = &mut buffer[..length] {
-            (*high, *low) = (*high | 0x80, 0x83);
+            *high |= 0x80;
+            *low = 0x83;
             // The node may have been killed.
             drop(socket.send_to(&buffer[..length], client).await);
         }

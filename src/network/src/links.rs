@@ -210,7 +210,8 @@ pub(super) async fn set_addresses(
 /// The address in an address message. On a point-to-point link `Local` is this end's and `Address` the other end's; on other
 /// links both are the same.
 pub(super) fn interface_address(message: &AddressMessage) -> Option<IpNet> {
-    let (mut local, mut peer) = (None, None);
+    let mut local = None;
+    let mut peer = None;
     for attribute in &message.attributes {
         if let AddressAttribute::Local(address) = attribute {
             local = Some(*address);

@@ -128,7 +128,8 @@ pub fn serves_over_ipv6_with(
         let tcp = tcp_listeners.map_or_else(|| read(["tcp", "tcp6"]), Ok)?;
         let mut udp = if udp_ports.is_empty() { vec![] } else { read(["udp", "udp6"])? };
         udp.retain(|socket| udp_ports.contains(&socket.port()));
-        let (mut v4_ports, mut v6_ports) = (BTreeSet::new(), BTreeSet::new());
+        let mut v4_ports = BTreeSet::new();
+        let mut v6_ports = BTreeSet::new();
         for (protocol, sockets) in [("tcp", tcp), ("udp", udp)] {
             for socket in sockets.iter().filter(|socket| !socket.ip().is_loopback()) {
                 // An IPv6 socket usually accepts IPv4 connections, too.

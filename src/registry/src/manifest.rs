@@ -79,8 +79,8 @@ impl Manifest {
         let Some(media_type) = media_types.into_iter().find(|known| *known == declared) else {
             return invalid(&format!("its `mediaType` is not {}", media_types.join(" or ")));
         };
-        let (layers, manifests) =
-            (document.layers.unwrap_or_default(), document.manifests.unwrap_or_default());
+        let layers = document.layers.unwrap_or_default();
+        let manifests = document.manifests.unwrap_or_default();
         if layers.len() > LAYERS_MAX || manifests.len() > MANIFESTS_MAX {
             return invalid(&format!(
                 "it has over {LAYERS_MAX} layers or {MANIFESTS_MAX} manifests"

@@ -34,8 +34,9 @@ pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Serves the neighbours that connect to a socket.
 pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListener>) {
-    let (by_address, of_strangers, sessions) =
-        (Permits::default(), Permits::default(), Permits::default());
+    let by_address = Permits::default();
+    let of_strangers = Permits::default();
+    let sessions = Permits::default();
     let mut budgets: BTreeMap<IpAddr, Budget> = BTreeMap::new();
     loop {
         let Ok((socket, peer)) = listener.accept().await else {
@@ -53,7 +54,8 @@ pub(crate) async fn accept_neighbours(relay: Arc<Relay>, listener: Arc<TcpListen
         if permits.is_some()
             && budgets.entry(peer).or_default().spend(HANDSHAKE_COST, HANDSHAKE_BURST, now)
         {
-            let (shared, sessions) = (Arc::clone(&relay), sessions.clone());
+            let shared = Arc::clone(&relay);
+            let sessions = sessions.clone();
             relay.spawn(async move {
                 let authenticated =
                     timeout(HANDSHAKE_TIMEOUT, authenticate(&shared, socket)).await??;

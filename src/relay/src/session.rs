@@ -47,8 +47,8 @@ impl Session {
         peer: NodeId,
         ended: CancellationToken,
     ) -> (Arc<Self>, Outbox) {
-        let ((outbox, frames), (requests, receiver)) =
-            (mpsc::channel(FRAMES_QUEUED_MAX), mpsc::channel(1));
+        let (outbox, frames) = mpsc::channel(FRAMES_QUEUED_MAX);
+        let (requests, receiver) = mpsc::channel(1);
         let end_reason = OnceLock::new();
         let request_receiver = Mutex::new(receiver);
         (

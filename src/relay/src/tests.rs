@@ -81,9 +81,11 @@ impl Cluster {
             role,
             exports: [(service("echo"), Export { ports: [port].into(), replicas })].into(),
         };
-        let (address, from) = (Some(IMPORT_ADDRESS), vec!["other".parse().unwrap()]);
+        let address = Some(IMPORT_ADDRESS);
+        let from = vec!["other".parse().unwrap()];
         let import = Import { address, service: service("echo"), from, local: Replicas::default() };
-        let (links, imports) = ([(LINK, link)].into(), [(service("db"), import)].into());
+        let links = [(LINK, link)].into();
+        let imports = [(service("db"), import)].into();
         let relay = Relay::new(1_000).unwrap();
         let config = GatewayConfig { is_retiring: false, roster: roster(node), links, imports };
         relay.configure(&key(RELAY + node), config).unwrap();
@@ -102,8 +104,8 @@ impl Cluster {
         let (listener, address) = listen().await;
         let client = TcpStream::connect(address).await.unwrap();
         let accepted = LocalStream::new(listener.accept().await.unwrap().0);
-        let (relay, destination) =
-            (Arc::clone(&self.relay), SocketAddrV4::new(IMPORT_ADDRESS, self.port));
+        let relay = Arc::clone(&self.relay);
+        let destination = SocketAddrV4::new(IMPORT_ADDRESS, self.port);
         self.relay.spawn(async move { import::serve(&relay, accepted, destination).await });
         client
     }
@@ -111,7 +113,8 @@ impl Cluster {
 
 /// A host with an echo server, and the address of its gateway.
 async fn start_host() -> (Cluster, SocketAddr) {
-    let ((echo, echo_address), (listener, address)) = (listen().await, listen().await);
+    let (echo, echo_address) = listen().await;
+    let (listener, address) = listen().await;
     let invitation = Ok(key(INVITER).endorse(LINK, &key(RELAY + HOST).public()));
     let role = Role::Host { guest: key(INVITED).id(), invitation, advertises: false };
     let host = Cluster::start(HOST, role, echo_address.port());
@@ -152,7 +155,8 @@ async fn dial_as(
 async fn both_sides_reach_what_the_other_exports_and_can_close_one_direction() {
     for cluster in &start_both().await {
         let transfers = (0..20).map(|index| async move {
-            let (sent, mut received) = (vec![index; 100_000], vec![]);
+            let sent = vec![index; 100_000];
+            let mut received = vec![];
             let mut client = cluster.connect().await;
             let (mut reader, mut writer) = client.split();
             let write = async { writer.write_all(&sent).await.and(writer.shutdown().await) };
@@ -235,7 +239,8 @@ async fn only_the_neighbours_nodes_are_let_in_and_only_with_their_own_keys() {
 async fn an_invitation_pins_the_host_and_admits_one_cluster() {
     let (host, address) = start_host().await;
     host.change(|link| link.trusted.clear());
-    let (guest_key, expires) = (key(INVITED), WallTime(0));
+    let guest_key = key(INVITED);
+    let expires = WallTime(0);
     let invitation =
         Invitation { link: LINK, guest_key, host: key(INVITER).id(), expires, addresses: vec![] };
     let accept = async |invitation: &Invitation, node| {

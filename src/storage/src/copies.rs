@@ -93,7 +93,8 @@ impl Copies {
 
     /// Returns a complete copy's last pass and the path of its files. The path is `None` once the copy is installed.
     pub(super) fn open(&self, time: WallTime) -> io::Result<(Pass, Option<PathBuf>)> {
-        let (directory, data) = (self.complete(time), self.complete(time).join(DATA));
+        let directory = self.complete(time);
+        let data = self.complete(time).join(DATA);
         Ok((read_pass(&directory)?, metadata(&data)?.map(|_| data)))
     }
 }
@@ -239,7 +240,9 @@ mod tests {
     fn a_rename_replaces_only_an_empty_directory() {
         let scratch = Scratch::new("rename");
         let data = scratch.pass(None, "new", None);
-        let (file, taken, empty) = (data.join("file"), data.join("taken"), data.join("empty"));
+        let file = data.join("file");
+        let taken = data.join("taken");
+        let empty = data.join("empty");
         fs::write(&taken, "old").unwrap();
         assert_eq!(rename_durably(&file, &taken).unwrap_err().kind(), ErrorKind::AlreadyExists);
         fs::create_dir(&empty).unwrap();

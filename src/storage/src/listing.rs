@@ -108,7 +108,8 @@ pub(super) struct Differences {
 impl Listing {
     /// Lists the files, with those digests that are known. It reads no contents, and follows no symbolic links.
     pub(super) fn read(root: &Path, known: &KnownDigests, progress: &Progress) -> io::Result<Self> {
-        let (mut entries, mut pending) = (vec![], vec![]);
+        let mut entries = vec![];
+        let mut pending = vec![];
         pending.extend(unless_changed(root, fs::symlink_metadata(root))?.map(|top| (vec![], top)));
         while let Some((path, metadata)) = pending.pop() {
             if metadata.is_dir() {

@@ -166,7 +166,8 @@ impl Tree {
         writers: Writers,
         list: impl FnOnce(&Path, &Progress) -> io::Result<Listing> + Send + 'static,
     ) -> Job<Listing> {
-        let (cache, key) = (Arc::clone(&self.cache), self.key.clone());
+        let cache = Arc::clone(&self.cache);
+        let key = self.key.clone();
         let since = cache.lock().get(&key).map(|(since, _)| *since);
         self.start("read", move |root, progress| {
             let mut listing = list(root, progress)?;
@@ -188,7 +189,9 @@ impl Tree {
         verb: &'static str,
         work: impl FnOnce(&Path, &Progress) -> io::Result<T> + Send + 'static,
     ) -> Job<T> {
-        let (root, guard, name) = (self.root.clone(), self.guard.clone(), self.key.0.clone());
+        let root = self.root.clone();
+        let guard = self.guard.clone();
+        let name = self.key.0.clone();
         let job = job::start(move |progress| (work(&root, progress), guard).0);
         job.map(move |result| result.map_err(|error| format!("can't {verb} `{name}`: {error}")))
             .boxed()

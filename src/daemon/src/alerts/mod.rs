@@ -122,7 +122,8 @@ impl AlertManager {
         activity: Activity,
     ) {
         while measurements.changed().await.is_ok() {
-            let (disks, history) = (measurements.borrow_and_update().clone(), history.clone());
+            let disks = measurements.borrow_and_update().clone();
+            let history = history.clone();
             let problem =
                 activity.run(tasks::blocking(move || history.problem())).await.ok().flatten();
             // A full disk is the cause of a history that can't be written, and has its own alert.

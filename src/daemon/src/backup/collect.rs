@@ -37,8 +37,11 @@ pub(crate) fn collect(
     vault: &Vault,
     origin: Origin,
 ) -> Result<Backup, String> {
-    let (mut registries, mut certificates, mut acme_account) = (vec![], vec![], None);
-    let (mut secrets, mut channels) = (SecretValues::new(), BTreeMap::new());
+    let mut registries = vec![];
+    let mut certificates = vec![];
+    let mut acme_account = None;
+    let mut secrets = SecretValues::new();
+    let mut channels = BTreeMap::new();
     let mut dns_providers = BTreeMap::new();
     let mut sources = super::sources::collect(state);
     for (path, sealed) in state.secrets().iter() {
@@ -139,7 +142,8 @@ fn by_owner(secrets: SecretValues) -> (Vec<SavedSecret>, BTreeMap<ProjectName, P
         match secret {
             MountedSecret::External(scope, name) => {
                 let Some(value) = value else { continue };
-                let (name, scope) = (name.to_string(), scope.to_string());
+                let name = name.to_string();
+                let scope = scope.to_string();
                 external_secrets.push(SavedSecret { name, scope, value, earlier });
             }
             MountedSecret::Project(project, key) => {
@@ -183,7 +187,8 @@ fn saved_grant(record: &GrantRecord) -> SavedGrant {
 }
 
 fn saved_channel(record: &ChannelRecord, secret: SecretValue) -> SavedChannel {
-    let (kind, host) = (record.kind.as_str().into(), record.host.clone());
+    let kind = record.kind.as_str().into();
+    let host = record.host.clone();
     SavedChannel { kind, host, created_ms: record.created.0, secret }
 }
 

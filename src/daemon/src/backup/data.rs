@@ -59,7 +59,8 @@ fn record_change(saved: &SavedData, restorer: &RestoringNode) -> Result<Change, 
     };
     // The restoring node looks for its own data, and uses it if it is still there.
     let loss = if node == restorer.id { DataLoss::Missing } else { DataLoss::NodeRemoved };
-    let (services, repository) = (saved.services.iter(), saved.repository.clone());
+    let services = saved.services.iter();
+    let repository = saved.repository.clone();
     let record = DataRecord {
         services: services.map(|name| parse("data", name)).collect::<Result<_, String>>()?,
         is_used: true,

@@ -93,7 +93,8 @@ fn revision(version: u64) -> Change {
 
 /// A cluster of two nodes, with a project of three versions and one that is being removed.
 fn cluster(vault: &Vault) -> ClusterState {
-    let (shop, old) = ("shop".parse().unwrap(), "old".parse().unwrap());
+    let shop = "shop".parse().unwrap();
+    let old = "old".parse().unwrap();
     let deployment = DeploymentRecord {
         version: 3,
         model: r#"{"name":"shop","secrets":{"password":{}}}"#.into(),
@@ -293,8 +294,8 @@ fn a_restored_cluster_has_the_same_projects_secrets_and_versions() {
         "a project that is being removed is not restored"
     );
     let path = SecretPath::Project(project.clone(), "password".into());
-    let (original_secret, restored_secret) =
-        (original.secrets().get(&path).unwrap(), restored.secrets().get(&path).unwrap());
+    let original_secret = original.secrets().get(&path).unwrap();
+    let restored_secret = restored.secrets().get(&path).unwrap();
     assert_eq!(*vault.open(&path, restored_secret).unwrap(), b"\xffcorrect horse");
     assert_eq!(
         restored_secret.fingerprint, original_secret.fingerprint,
@@ -450,7 +451,8 @@ fn all_used_data_is_lost_in_a_restored_cluster() {
 fn a_backup_of_version_3_holds_the_data_that_has_backups() {
     let vault = Vault::new(&Vault::new_identity(), "home").unwrap();
     let mut backup = create_backup(&cluster(&vault), &vault);
-    (backup.fizz_backup, backup.data) = (3, None);
+    backup.fizz_backup = 3;
+    backup.data = None;
     let shop = backup.projects.get_mut("shop").unwrap();
     let model = r#"{"volumes": {"data": {"name": "shop_data", "x-fizz": {"backup": {}}}, "tmp": {"name": "t"}}}"#;
     let mounts = r#"{"volumes": [{"type": "volume", "source": "data"}, {"type": "volume", "source": "tmp"},

@@ -46,7 +46,8 @@ async fn suggested_renewal(
     key: &CertificateId,
     issued: &CertificateInfo,
 ) -> Option<CertificateRequest> {
-    let (account, bundle) = (store.stored_account().ok()??, store.stored_bundle(key).ok()??);
+    let account = store.stored_account().ok()??;
+    let bundle = store.stored_bundle(key).ok()??;
     let (start, end) = account.connect().await.ok()?.renewal_window(&bundle.pem).await?;
     // A random time spreads the load on the authority.
     let renew_at = WallTime(start.0 + OsRng.next_u64() % (end.0 - start.0));

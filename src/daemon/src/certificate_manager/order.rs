@@ -129,7 +129,8 @@ impl OrderJob {
     /// Whether a DNS provider answers this order's challenge. The authority may not see the provider's zone, so after
     /// a failure it alternates with the proxy, which can't answer for a wildcard.
     fn uses_provider(&self) -> bool {
-        let (view, host) = (self.store.node.view(), &self.key.name);
+        let view = self.store.node.view();
+        let host = &self.key.name;
         let failure = view.state.certificates().get(&self.key).and_then(|it| it.failure.as_ref());
         provider_of(&view.state, host).is_some()
             && (host.wildcard_domain().is_some() || failure.is_none_or(|it| it.count % 2 == 0))

@@ -59,7 +59,8 @@ impl HttpSettings {
             );
             return Err(ConfigError::Invalid(message));
         }
-        let (port, tls_port) = (settings.listen.port(), settings.listen_tls.port());
+        let port = settings.listen.port();
+        let tls_port = settings.listen_tls.port();
         if [port, tls_port, settings.redirect_port].contains(&0) || port == tls_port {
             let message = "`http.listen` and `http.listen_tls` must use different ports, and no `http` port may be 0";
             return Err(ConfigError::Invalid(message.to_owned()));

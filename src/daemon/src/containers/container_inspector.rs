@@ -59,8 +59,9 @@ impl ContainerInspector {
         runtime: Arc<dyn Runtime>,
         view: watch::Receiver<Arc<NodeView>>,
     ) -> Self {
-        let (path_status, image_presence, image_health) =
-            (Mutex::default(), Mutex::default(), Mutex::default());
+        let path_status = Mutex::default();
+        let image_presence = Mutex::default();
+        let image_health = Mutex::default();
         let devices = DeviceDiscovery::new(config.devices.clone());
         Self { runtime, view, devices, path_status, image_presence, image_health }
     }

@@ -140,7 +140,9 @@ impl Cgroup {
 
 /// The counters of the whole machine.
 pub(crate) fn of_machine() -> Counters {
-    let (stat, memory, paging) = (read("/proc/stat"), read("/proc/meminfo"), read("/proc/vmstat"));
+    let stat = read("/proc/stat");
+    let memory = read("/proc/meminfo");
+    let paging = read("/proc/vmstat");
     let ticks =
         stat.split_whitespace().skip(1).take(7).map(|ticks| ticks.parse::<u64>().unwrap_or(0));
     // The fourth and fifth column are the idle times.

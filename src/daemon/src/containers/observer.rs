@@ -100,7 +100,8 @@ impl Observer {
                 Disconnected::Node => return,
                 Disconnected::Runtime(why) => {
                     if has_connected {
-                        (retry_delay, last_reason) = (RETRY_DELAY_MIN, None);
+                        retry_delay = RETRY_DELAY_MIN;
+                        last_reason = None;
                     }
                     if last_reason.as_ref() != Some(&why) {
                         warn!(

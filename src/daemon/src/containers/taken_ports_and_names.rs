@@ -61,7 +61,8 @@ fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<Ho
     let local_services = view.state.containers().filter(|container| may_listen(container));
     let local_services: BTreeSet<&ServiceKey> =
         local_services.map(|container| &container.service).collect();
-    let (mut local_service_ports, mut required_ports) = (BTreeSet::new(), BTreeSet::new());
+    let mut local_service_ports = BTreeSet::new();
+    let mut required_ports = BTreeSet::new();
     for (name, project) in &view.projects {
         let uses_overlay = view.state.uses_overlay(name);
         for (service, spec) in &project.services {

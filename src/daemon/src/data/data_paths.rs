@@ -149,8 +149,8 @@ fn partition_paths(
     let mount_points = mount_points.filter(|mount_point| {
         *mount_point != "/" && fs_type_at(mount_point).is_some_and(is_network_file_system)
     });
-    let (mut network_paths, mut local_paths): (BTreeSet<String>, _) =
-        (mount_points.map(str::to_owned).collect(), vec![]);
+    let mut network_paths: BTreeSet<String> = mount_points.map(str::to_owned).collect();
+    let mut local_paths = vec![];
     for path in paths.into_iter().chain(known_network_paths.iter().cloned()) {
         match fs_type_at(&path) {
             // Not checked, as an unreachable server would block the thread.

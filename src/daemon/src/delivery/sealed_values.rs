@@ -135,7 +135,8 @@ impl SealedValues {
             owner.get_mut("environment").and_then(Value::as_object_mut).into_iter().flatten()
         {
             let Value::String(text) = value else { continue };
-            let (mut rest, mut replaced) = (text.as_str(), String::new());
+            let mut rest = text.as_str();
+            let mut replaced = String::new();
             while let Some(first) = rest.chars().next() {
                 // After a brace, a reference would not be recognized.
                 let found = self

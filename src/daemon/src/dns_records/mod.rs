@@ -142,7 +142,8 @@ impl DnsRecords {
         // An adoption applies once, or two clusters could take a host from each other for ever.
         let may_adopt =
             view.state.dns_statuses().get(zone).is_none_or(|it| it.revision != provider.revision);
-        let (mut changes, mut conflicts) = (vec![], BTreeMap::new());
+        let mut changes = vec![];
+        let mut conflicts = BTreeMap::new();
         for host in &desired.hosts {
             match listing.publish(
                 host,

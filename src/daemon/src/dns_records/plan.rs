@@ -178,7 +178,8 @@ mod tests {
         address: &str,
         is_adopted: bool,
     ) -> Result<Vec<String>, DnsConflict> {
-        let (zone, addresses) = ("z.test".parse().unwrap(), [address.parse().unwrap()].into());
+        let zone = "z.test".parse().unwrap();
+        let addresses = [address.parse().unwrap()].into();
         Listing::new(&zone, "me", sets)
             .publish(&host.parse().unwrap(), &addresses, is_adopted)
             .map(|it| words(&it))

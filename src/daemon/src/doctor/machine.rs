@@ -121,7 +121,8 @@ pub(super) async fn runtime_facts(
     let (probe, root) = match timeout(RUNTIME_TIMEOUT, runtime.info()).await {
         Ok(Ok(info)) => {
             let root = Some(PathBuf::from(info.root)).filter(|path| path.is_absolute());
-            let (name, version) = (info.name.to_owned(), info.version);
+            let name = info.name.to_owned();
+            let version = info.version;
             (RuntimeProbe::Running { name, version, live_restore: info.live_restore }, root)
         }
         Ok(Err(error)) => (classify_error(&error), None),

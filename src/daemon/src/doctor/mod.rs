@@ -107,7 +107,8 @@ impl Doctor {
     }
 
     async fn run_checks(&self) -> wire::Examination {
-        let (facts, daemon) = (self.collect_facts().await, self.daemon.as_ref());
+        let facts = self.collect_facts().await;
+        let daemon = self.daemon.as_ref();
         wire::Examination {
             node: daemon.map(|_| self.config.node.name.to_string()),
             id: daemon.map(|daemon| daemon.me.to_string()),

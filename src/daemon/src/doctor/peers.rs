@@ -45,7 +45,8 @@ impl DaemonChecks {
 
     /// The names of nodes, with the addresses of their copies that were seen recently.
     pub(super) fn refused_copies(&self) -> Vec<(String, IpAddr)> {
-        let (view, now) = (self.admin.view(), self.clock.now().monotonic);
+        let view = self.admin.view();
+        let now = self.clock.now().monotonic;
         let mut copies = vec![];
         for (node, contact) in view.cluster.iter().flat_map(|cluster| &cluster.contacts) {
             let recent = contact.duplicates.iter().filter(|(_, at)| now - **at <= REPLAY_AGE_MAX);
@@ -83,7 +84,8 @@ impl DaemonChecks {
     async fn add_handshake_ages(&self, peers: &mut [(NodeId, Peer)]) {
         let Some(mesh_controller) = &self.mesh else { return };
         let statuses = mesh_controller.peers().await.unwrap_or_default();
-        let (state, now) = (self.admin.view().state.clone(), self.clock.now().wall.0);
+        let state = self.admin.view().state.clone();
+        let now = self.clock.now().wall.0;
         for (id, peer) in peers {
             let mesh = state.nodes().get(id).and_then(|node| node.mesh.as_ref());
             let status =
@@ -180,8 +182,8 @@ impl DaemonChecks {
         let timeout_error = || Err(format!("no response within {} s", REPORT_TIMEOUT.as_secs()));
         let (peer_check, sent, received) = result.unwrap_or_else(|_| timeout_error())?;
         // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
-        let (request_offset, response_offset) =
-            (to_i64(peer_check.asked_ms) - sent, to_i64(peer_check.answers_ms) - received);
+        let request_offset = to_i64(peer_check.asked_ms) - sent;
+        let response_offset = to_i64(peer_check.answers_ms) - received;
         let processing_ms = peer_check.answers_ms.saturating_sub(peer_check.asked_ms);
         let round_trip_ms =
             u64::try_from(received - sent).unwrap_or(0).saturating_sub(processing_ms);

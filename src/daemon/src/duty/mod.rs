@@ -83,7 +83,8 @@ pub(crate) async fn run(
 async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, activity: &Activity) {
     activity.run(duty.recover()).await;
     let mut listed: BTreeMap<D::Item, Listed> = BTreeMap::new();
-    let (mut running, mut runs) = (Vec::new(), FuturesUnordered::new());
+    let mut running = Vec::new();
+    let mut runs = FuturesUnordered::new();
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let now = Instant::now();

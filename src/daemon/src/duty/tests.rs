@@ -91,7 +91,9 @@ async fn record<const DEBOUNCE_S: u64, const INTERVAL_S: u64>(
     let record = NodeRecord::without_machine_facts(name, NodeState::Alive, WallTime(0));
     let node = Node::new(NodeId(1), record, ClusterState::new(WriterId(1)), 1);
     let (sender, views) = watch::channel(Arc::new(node.view()));
-    let (start, tasks, (items, log)) = (Instant::now(), Tasks::new(1), <_>::default());
+    let start = Instant::now();
+    let tasks = Tasks::new(1);
+    let (items, log) = <_>::default();
     let duty = Arc::new(Recorder::<DEBOUNCE_S, INTERVAL_S> { start, items, log });
     let activity = Activities::default().add("recorder", None);
     tasks.spawn_graceful("recorder", run(Arc::clone(&duty), views, activity, tasks.stopping()));

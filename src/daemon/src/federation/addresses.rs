@@ -33,7 +33,8 @@ async fn resolve(address: &LinkAddress) -> Result<Vec<SocketAddr>, String> {
 
 /// The addresses of all names, and the errors for those that have none.
 pub(super) async fn resolve_all(names: &[LinkAddress]) -> (Vec<SocketAddr>, Vec<String>) {
-    let (mut addresses, mut errors) = (vec![], vec![]);
+    let mut addresses = vec![];
+    let mut errors = vec![];
     for name in names {
         match resolve(name).await {
             Ok(found) => addresses.extend(found),

@@ -103,8 +103,8 @@ impl GatewayLoop {
 
     /// Runs until the daemon stops. The relay continues after that.
     pub(crate) async fn run(self, views: watch::Receiver<Arc<NodeView>>, activity: Activity) {
-        let ((names, wanted), (found, resolved)) =
-            (watch::channel(<_>::default()), watch::channel(<_>::default()));
+        let (names, wanted) = watch::channel(<_>::default());
+        let (found, resolved) = watch::channel(<_>::default());
         tokio::join!(
             self.follow(views, names, resolved, &activity),
             addresses::follow(wanted, found)
@@ -134,8 +134,8 @@ impl GatewayLoop {
                     {
                         event_log::publish(&self.log, &self.name, event, now);
                     }
-                    (last, self.config) =
-                        (Some((Arc::clone(&view), observed, Instant::now())), None);
+                    last = Some((Arc::clone(&view), observed, Instant::now()));
+                    self.config = None;
                 }
                 let addresses = resolved.borrow_and_update().clone();
                 activity.run(self.reconcile(&view, &addresses)).await;
@@ -239,8 +239,8 @@ impl GatewayLoop {
         if let Some(error) = problem.as_ref().filter(|_| problem != self.error) {
             error!(%error, "the relay to other clusters has a problem; retrying");
         }
-        (self.error, self.retry_at) =
-            (problem, result.is_err().then(|| Instant::now() + RETRY_INTERVAL));
+        self.error = problem;
+        self.retry_at = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
         result.ok().map(|(report, _)| report)
     }
 
@@ -251,7 +251,8 @@ impl GatewayLoop {
                 .stop()
                 .await
                 .inspect_err(|error| warn!(%error, "can't stop the relay"));
-            (self.may_have_relay, self.has_connections) = (result.is_err(), false);
+            self.may_have_relay = result.is_err();
+            self.has_connections = false;
             self.controller.publish(None, None);
         }
     }

@@ -51,7 +51,8 @@ async fn send_rounds<View, Sent: Future<Output = Result<CopyCursor, String>>>(
     let holders = &holders;
     let send = &send;
     let rounds = KINDS.into_iter().enumerate().map(|(rank, kinds)| {
-        let (mut written, mut view) = (written.clone(), view.clone());
+        let mut written = written.clone();
+        let mut view = view.clone();
         async move {
             let holder = |view: &View| holders(view).get(rank).copied();
             let mut last = None;
@@ -135,9 +136,10 @@ mod tests {
     /// When each round starts, as milliseconds, node and number of kinds. The history is written every second. Node 1 is the
     /// first holder until `first_until`, and takes `first_takes` for a round. Node 2 answers at once.
     async fn rounds(first_takes: Duration, first_until: Duration) -> Vec<(u128, u128, usize)> {
-        let (written, view) =
-            (watch::Sender::new(()), watch::Sender::new(vec![NodeId(1), NodeId(2)]));
-        let (start, rounds) = (Instant::now(), RefCell::new(vec![]));
+        let written = watch::Sender::new(());
+        let view = watch::Sender::new(vec![NodeId(1), NodeId(2)]);
+        let start = Instant::now();
+        let rounds = RefCell::new(vec![]);
         let send = |node: NodeId, kinds: &[Kind], _| {
             rounds.borrow_mut().push((start.elapsed().as_millis(), node.0, kinds.len()));
             async move {
@@ -198,7 +200,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_holder_that_returns_is_asked_what_it_has() {
-        let (written, view) = (watch::Sender::new(()), watch::Sender::new(vec![]));
+        let written = watch::Sender::new(());
+        let view = watch::Sender::new(vec![]);
         let has_cursor = RefCell::new(vec![]);
         let send = |_, _, cursor: Option<CopyCursor>| {
             has_cursor.borrow_mut().push(cursor.is_some());

@@ -65,7 +65,8 @@ impl Recorder {
             exit_code: event.exit_code,
             ..self.exit_of(&view, record)
         };
-        let (project, runtime_id) = (record.service.project.clone(), record.runtime_id.clone());
+        let project = record.service.project.clone();
+        let runtime_id = record.runtime_id.clone();
         (record.node == view.me && record.one_off.is_none()).then_some(Failure {
             exit,
             project,

@@ -145,7 +145,8 @@ impl Readings {
             // A container that takes over the counting of a shared network has no earlier count of it.
             let mut previous = container.previous.replace(counters).unwrap_or(counters);
             if (previous.rx_bytes, previous.tx_bytes) == (0, 0) {
-                (previous.rx_bytes, previous.tx_bytes) = (counters.rx_bytes, counters.tx_bytes);
+                previous.rx_bytes = counters.rx_bytes;
+                previous.tx_bytes = counters.tx_bytes;
             }
             add(
                 sample.services.entry(container.service.clone()).or_default(),

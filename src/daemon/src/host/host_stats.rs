@@ -45,7 +45,8 @@ impl HostStats {
     }
 
     async fn disks(&self) -> Vec<DiskSpace> {
-        let (config, permit) = (Arc::clone(&self.config), Arc::clone(&self.disks));
+        let config = Arc::clone(&self.config);
+        let permit = Arc::clone(&self.disks);
         let measurement = async {
             let permit = permit.acquire_owned().await.ok()?;
             let measure = move || {

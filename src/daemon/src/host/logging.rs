@@ -82,7 +82,8 @@ pub(crate) fn start(logging: &LoggingSettings) -> FlushGuard {
     let registry = tracing_subscriber::registry().with(filter);
     let (queue, receiver) = sync_channel(LINES_QUEUED_MAX);
     let line_writer = LineWriter { queue, dropped_lines: Arc::default() };
-    let (writer, dropped_lines) = (line_writer.clone(), Arc::clone(&line_writer.dropped_lines));
+    let writer = line_writer.clone();
+    let dropped_lines = Arc::clone(&line_writer.dropped_lines);
     let layer = fmt::layer().with_writer(move || writer.clone()).with_target(false);
     let initialized = match logging.format {
         LogFormat::Text => {

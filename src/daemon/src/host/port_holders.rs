@@ -222,7 +222,8 @@ mod tests {
     fn a_socket_conflicts_with_the_addresses_it_listens_on() {
         let address = |text: &str| text.parse::<SocketAddr>().unwrap();
         let socket = |text: &str| {
-            let (address, port) = (address(text).ip(), address(text).port());
+            let port = address(text).port();
+            let address = address(text).ip();
             Listener { address, port, is_connected: false, inode: 0 }
         };
         let local = socket("127.0.0.1:7780");
@@ -250,7 +251,8 @@ mod tests {
     #[test]
     fn a_socket_that_was_closed_after_the_snapshot_has_no_holder() {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-        let (wanted, snapshot) = (socket.local_addr().unwrap(), Listeners::read());
+        let wanted = socket.local_addr().unwrap();
+        let snapshot = Listeners::read();
         drop(socket);
         // A program that another test starts has a copy of the socket for a moment.
         let is_closed =

@@ -70,11 +70,13 @@ impl ServedCertificates {
         let inputs = Inputs::of(view, now);
         if self.inputs.as_ref() != Some(&inputs) {
             let opener = Opener { view: Arc::clone(view), vault: Arc::clone(&self.vault) };
-            let (wanted, known) = (inputs.clone(), self.opened.clone());
+            let wanted = inputs.clone();
+            let known = self.opened.clone();
             let (opened, certificates) =
                 tasks::blocking(move || opener.open_all(&wanted, known)).await.ok()?.ok()?;
             self.current = Certificates { fallback: self.current.fallback.take(), ..certificates };
-            (self.inputs, self.opened) = (Some(inputs), opened);
+            self.inputs = Some(inputs);
+            self.opened = opened;
         }
         Some(&self.current)
     }
@@ -94,7 +96,8 @@ impl Opener {
         inputs: &Inputs,
         mut known: BTreeMap<SecretVersion, Certificate>,
     ) -> Result<(BTreeMap<SecretVersion, Certificate>, Certificates), VaultError> {
-        let (mut opened, mut all) = (BTreeMap::new(), Certificates::default());
+        let mut opened = BTreeMap::new();
+        let mut all = Certificates::default();
         for (key, version) in &inputs.certificates {
             let certificate = match known.remove(version) {
                 Some(certificate) => Some(certificate),

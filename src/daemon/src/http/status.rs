@@ -78,7 +78,8 @@ impl api::Http for HttpController {
             if process.is_some() {
                 match self.0.client.stats().await {
                     Ok(stats) => {
-                        (status.connections, status.unrouted) = (stats.connections, stats.unrouted);
+                        status.connections = stats.connections;
+                        status.unrouted = stats.unrouted;
                         status.routes = stats.routes.into_iter().map(traffic).collect();
                     }
                     Err(error) => status.error = Some(format!("it is not responding: {error}")),

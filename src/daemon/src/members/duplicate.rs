@@ -51,7 +51,8 @@ pub(crate) async fn find(
     state: &ClusterState,
 ) -> Option<Quarantine> {
     let credentials = data.credentials.as_ref()?;
-    let (identity, keys) = (Arc::clone(&data.identity), credentials.keys.clone());
+    let identity = Arc::clone(&data.identity);
+    let keys = credentials.keys.clone();
     let check = PresenceCheck::new(identity, credentials.id, keys, state);
     let copy = match held_copy(config) {
         Some(copy) => copy,

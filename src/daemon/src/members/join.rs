@@ -53,7 +53,8 @@ pub(super) async fn introduce(
     }
     let admin = &peers.admin;
     let credentials = admin.credentials().ok_or("this node is not in a cluster")?;
-    let (id, name) = (credentials.id.0, credentials.name.clone());
+    let id = credentials.id.0;
+    let name = credentials.name.clone();
     let secrets_key_file = admin.stored_vault().map_err(|error| error.to_string())?;
     let welcome = Welcome::new(id, name, &admin.keys(), &secrets_key_file);
     sync::send(&mut stream, &JoinResponse::Welcome(welcome)).await?;
@@ -133,7 +134,8 @@ pub(super) async fn join(
     let (credential, psk): (Credential, Key) = match &join_credential {
         JoinCredential::Token(token) => (Credential::Token(*token.fields()), token.psk()),
         JoinCredential::Secret(secret) => {
-            let (cluster, epoch) = (secret.cluster_hash(), secret.epoch);
+            let cluster = secret.cluster_hash();
+            let epoch = secret.epoch;
             (Credential::Secret { cluster, epoch }, secret.psk())
         }
     };

@@ -59,7 +59,8 @@ async fn ask_members<Response: Future<Output = Result<Key, String>>>(
     members: impl Fn() -> Option<Vec<NodeId>>,
     request: impl Fn(NodeId) -> Response,
 ) -> Option<Key> {
-    let (mut unasked, mut pending) = (vec![], BTreeSet::new());
+    let mut unasked = vec![];
+    let mut pending = BTreeSet::new();
     let mut responses = FuturesUnordered::new();
     let mut rounds = interval(RETRY_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);

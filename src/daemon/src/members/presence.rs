@@ -102,7 +102,8 @@ impl PresenceCheck {
         };
         tokio::pin!(direct, by_members);
         let mut deadline = Instant::now() + CHECK_TIMEOUT;
-        let (mut has_direct_result, mut has_answer) = (false, false);
+        let mut has_direct_result = false;
+        let mut has_answer = false;
         while !(has_direct_result && has_answer) {
             let found = tokio::select! {
                 found = &mut direct, if !has_direct_result => {

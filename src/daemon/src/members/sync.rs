@@ -90,7 +90,8 @@ pub(super) async fn send_state(
     seen: &VersionVector,
     is_full: bool,
 ) -> Result<(), String> {
-    let (mut batch, mut bytes) = (vec![], 0);
+    let mut batch = vec![];
+    let mut bytes = 0;
     let encoding_version = state.encoding_version_for(peer);
     for write in state.delta_since(seen) {
         let write = encode_write_in(&write, encoding_version).map_err(|error| error.to_string())?;

@@ -121,7 +121,8 @@ impl Peers {
         source: &Source,
         outgoing: &OutgoingPass<'_>,
     ) -> Result<Outcome, String> {
-        let (to, sent_bytes) = (outgoing.to, outgoing.sent_bytes);
+        let to = outgoing.to;
+        let sent_bytes = outgoing.sent_bytes;
         let pass = Pass {
             facts: source.facts.clone(),
             began_ms: outgoing.began.0,

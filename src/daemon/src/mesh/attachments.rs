@@ -67,7 +67,8 @@ impl Attachments {
 
     /// Creates or updates the link that is the containers' gateway, with its addresses.
     pub(super) async fn ensure_gateway(&self, mesh: &Mesh) -> Result<(), NetworkError> {
-        let (name, mut addresses) = (GATEWAY.to_owned(), mesh.gateways.clone());
+        let name = GATEWAY.to_owned();
+        let mut addresses = mesh.gateways.clone();
         addresses.insert(IpAddr::V4(RESOLVER).into());
         Gateway { name, addresses, mtu: self.mtu }.ensure(&self.host).await
     }

@@ -84,7 +84,8 @@ impl DnsService {
         view: &Arc<NodeView>,
         topology: &TopologyView<'_>,
     ) -> Result<(), DnsError> {
-        let (plan, mesh) = (topology.plan(), topology.mesh());
+        let plan = topology.plan();
+        let mesh = topology.mesh();
         let order = self.address_order;
         let gateways = mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]);
         let addresses: BTreeSet<IpAddr> = gateways.chain(mesh.addresses.iter().copied()).collect();

@@ -118,7 +118,8 @@ impl PeerStates {
                 set_endpoint(device, mesh, peer, endpoint).await;
             }
             if is_live && peer.relay.is_none() && state.needs_echo_request(now) {
-                let (from, to) = (plan.node_address(me), plan.node_address(peer.node));
+                let from = plan.node_address(me);
+                let to = plan.node_address(peer.node);
                 send_echo_request(from, to, peer.node).await;
             }
             let observed_endpoint = status
@@ -130,8 +131,8 @@ impl PeerStates {
             state.is_unreachable = unreachable.contains(&peer.node);
             let has_no_path = if state.is_unreachable {
                 // Once it is reachable again, it has as much time as a new peer.
-                (state.tracked_since, state.last_heard) =
-                    (now, state.last_heard.filter(|_| is_live));
+                state.tracked_since = now;
+                state.last_heard = state.last_heard.filter(|_| is_live);
                 had_no_path
             } else {
                 !is_live && (had_no_path || state.has_timed_out(mesh, peer, now))
@@ -190,8 +191,10 @@ impl PeerState {
     /// Updates the time of the last traffic, if the device has received anything since the last check.
     fn note_traffic(&mut self, status: &PeerStatus, now: Instant) {
         if (status.received_bytes, status.handshake) != (self.received_bytes, self.handshake) {
-            (self.last_heard, self.moved_at) = (Some(now), None);
-            (self.received_bytes, self.handshake) = (status.received_bytes, status.handshake);
+            self.last_heard = Some(now);
+            self.moved_at = None;
+            self.received_bytes = status.received_bytes;
+            self.handshake = status.handshake;
         }
     }
 
@@ -274,7 +277,8 @@ mod tests {
     async fn endpoints_are_tried_in_turn_until_one_answers() {
         let start = Instant::now();
         let peer = peer(&["192.0.2.1:1", "192.0.2.2:2"]);
-        let (first_status, second_status) = (status_at("192.0.2.1:1"), status_at("192.0.2.2:2"));
+        let first_status = status_at("192.0.2.1:1");
+        let second_status = status_at("192.0.2.2:2");
         let mut state = PeerState::new(&peer, &first_status, false, start);
         assert_eq!(state.next_endpoint(&peer, &first_status, false, start), None);
         let later = start + ENDPOINT_TIMEOUT;
@@ -287,7 +291,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn newly_published_endpoints_are_tried_at_once_unless_the_peer_is_connected() {
         let now = Instant::now();
-        let (old_peer, new_peer) = (peer(&["192.0.2.1:1"]), peer(&["192.0.2.9:1"]));
+        let old_peer = peer(&["192.0.2.1:1"]);
+        let new_peer = peer(&["192.0.2.9:1"]);
         let next_endpoint = |current: &str, is_live: bool| {
             let status = status_at(current);
             PeerState::new(&old_peer, &status, false, now)
@@ -308,15 +313,16 @@ mod tests {
         let state = PeerState::new(&peer, &status_at("192.0.2.1:1"), false, start);
         assert!(!state.has_timed_out(&mesh, &peer, start));
         assert!(state.has_timed_out(&mesh, &peer, start + FIRST_HANDSHAKE_TIMEOUT));
-        (peer.behind_nat, mesh.behind_nat) = (true, true);
+        peer.behind_nat = true;
+        mesh.behind_nat = true;
         assert!(state.has_timed_out(&mesh, &peer, start));
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_endpoint_observed_by_others_has_a_short_timeout() {
         let start = Instant::now();
-        let (old_peer, mut new_peer) =
-            (peer(&["192.0.2.1:1"]), peer(&["192.0.2.1:1", "192.0.2.9:1"]));
+        let old_peer = peer(&["192.0.2.1:1"]);
+        let mut new_peer = peer(&["192.0.2.1:1", "192.0.2.9:1"]);
         new_peer.behind_nat = true;
         let status = PeerStatus { handshake: Some(WallTime(1)), ..status_at("192.0.2.1:1") };
         let mut state = PeerState::new(&old_peer, &status, false, start);

@@ -34,7 +34,8 @@ impl MeshController {
         events: &mpsc::Sender<Event>,
         stop: &CancellationToken,
     ) {
-        let (mut reads, mut probes) = (new_interval(READ_INTERVAL), new_interval(PROBE_INTERVAL));
+        let mut reads = new_interval(READ_INTERVAL);
+        let mut probes = new_interval(PROBE_INTERVAL);
         let mut probe_offset = 0;
         let mut has_ports = self.0.has_published_ports.subscribe();
         loop {

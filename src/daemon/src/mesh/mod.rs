@@ -269,7 +269,9 @@ impl MeshController {
             let run = activity.begin_run();
             let view = views.borrow_and_update().clone();
             if self.0.device.renew_key(key_epoch(&view)).await {
-                (applied.mesh, applied.inputs, applied.next_underlay_check) = (None, None, None);
+                applied.mesh = None;
+                applied.inputs = None;
+                applied.next_underlay_check = None;
             }
             // Most views have no changes for the network.
             if applied.inputs.as_ref().is_none_or(|last| !last.has_same_topology(&view)) {
@@ -280,7 +282,8 @@ impl MeshController {
             }
             if !has_loaded_programs {
                 *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
-                (has_loaded_programs, applied.inputs) = (true, None);
+                has_loaded_programs = true;
+                applied.inputs = None;
                 continue;
             }
             if applied.next_underlay_check.is_none_or(|time| time <= Instant::now()) {
@@ -290,7 +293,8 @@ impl MeshController {
                 self.restore_forwarding().await;
                 // A sysctl for all links changes the mesh's device, too. The next resync finds any other change.
                 if underlay.has_lost_device() || host::has_lost_sysctls(MESH) {
-                    (applied.mesh, applied.inputs) = (None, None);
+                    applied.mesh = None;
+                    applied.inputs = None;
                 }
             }
             drop(run);
@@ -305,7 +309,10 @@ impl MeshController {
                 }
                 () = tokio::time::sleep_until(next_underlay_check) => {}
                 // The configuration depends on the host's addresses.
-                () = underlay.addresses_changed() => (applied.inputs, applied.next_underlay_check) = (None, None),
+                () = underlay.addresses_changed() => {
+                    applied.inputs = None;
+                    applied.next_underlay_check = None;
+                }
                 Ok(()) = import_ports.changed() => applied.inputs = None,
                 () = tokio::time::sleep(RETRY_DELAY), if applied.inputs.is_none() => {}
                 () = ruleset.next(firewall_check.tick()) => if applied.firewall.check_ruleset().await {
@@ -365,7 +372,8 @@ impl MeshController {
         if applied.mesh.as_ref() != Some(topology.mesh()) {
             inner.attachments.ensure_gateway(topology.mesh()).await?;
             inner.device.ensure(topology.mesh()).await?;
-            (applied.mesh, applied.next_underlay_check) = (Some(topology.mesh().clone()), None);
+            applied.mesh = Some(topology.mesh().clone());
+            applied.next_underlay_check = None;
         }
         let pools = topology.ingress();
         inner.has_published_ports.send_replace(!pools.is_empty());

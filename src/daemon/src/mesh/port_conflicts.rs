@@ -120,7 +120,8 @@ impl PortConflicts {
                     < port_holders::PORT_RESTART_GRACE
         });
         for (port, program) in find_holders(new_ports, daemon_ports, ignores_loopback).await {
-            let (number, protocol) = (port.port, port.protocol.name());
+            let number = port.port;
+            let protocol = port.protocol.name();
             let is_runtime = is_runtime(&port);
             if is_runtime {
                 debug!(port = number, protocol, %program, "a container outside the mesh holds a published port until it \

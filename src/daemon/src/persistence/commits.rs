@@ -131,7 +131,8 @@ impl<T> Commits<T> {
     /// after the attempt. If there is no outage then, the request can be accepted.
     pub(crate) fn retry_for_removal(&mut self) {
         if let Some(outage) = &mut self.outage {
-            (outage.has_pending_removal, outage.retry_at) = (true, Instant::now());
+            outage.has_pending_removal = true;
+            outage.retry_at = Instant::now();
         }
     }
 

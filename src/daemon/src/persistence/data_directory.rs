@@ -46,7 +46,8 @@ impl DataDirectory {
         let data_dir = &config.data_dir;
         let identity = Arc::new(identity::load_or_create_identity(data_dir)?);
         let (store, state) = Store::open(data_dir, config.cluster.name.as_deref())?;
-        let (cluster, credentials) = (store.cluster_name()?, store.credentials()?);
+        let cluster = store.cluster_name()?;
+        let credentials = store.credentials()?;
         if let Some(identity) = store.legacy_identity()? {
             identity::write_vault(data_dir, Some(&identity)).map_err(IdentityError::from)?;
             store.remove_legacy_identity()?;
@@ -59,7 +60,8 @@ impl DataDirectory {
             StoredVault::Locked(authority_key) => (None, authority_key),
         };
         let node_vault = Arc::new(identity::load_or_create_node_vault(data_dir, &cluster)?);
-        let (vault, store) = (Arc::new(SharedVault::new(cluster, vault)), Arc::new(store));
+        let vault = Arc::new(SharedVault::new(cluster, vault));
+        let store = Arc::new(store);
         Ok((Self { identity, node_vault, vault, authority_key, store, credentials }, state))
     }
 }

@@ -210,7 +210,9 @@ pub(crate) mod tests {
         }
 
         fn mount(&self, flags: MsFlags) {
-            let (name, kind, options) = (Some("fizz-test"), Some("tmpfs"), Some("size=16m"));
+            let name = Some("fizz-test");
+            let kind = Some("tmpfs");
+            let options = Some("size=16m");
             mount(name, &self.0.0, kind, flags, options).unwrap();
         }
 

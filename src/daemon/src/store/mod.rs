@@ -301,7 +301,8 @@ impl Store {
         if stored == configured {
             return Ok(());
         }
-        let (path, configured) = (self.path.clone(), configured.to_owned());
+        let path = self.path.clone();
+        let configured = configured.to_owned();
         Err(StoreError::OtherCluster { path, stored, configured })
     }
 

@@ -120,7 +120,8 @@ pub(super) fn replace_file(new: &Path, path: &Path) -> Result<(), StoreError> {
 
 /// The error for a database that could not be opened: a damaged file, or another error of the operating system.
 pub(super) fn open_error(path: &Path, error: DatabaseError) -> StoreError {
-    let (path, why) = (path.to_owned(), error.to_string());
+    let path = path.to_owned();
+    let why = error.to_string();
     let is_damaged = if let DatabaseError::Storage(StorageError::Io(error)) = &error {
         matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
     } else {

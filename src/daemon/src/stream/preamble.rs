@@ -310,12 +310,14 @@ mod tests {
     const EPOCH: Epoch = Epoch(7);
 
     fn token() -> TokenFields {
-        let (id, role) = (TokenId(8), Role::Member);
+        let id = TokenId(8);
+        let role = Role::Member;
         TokenFields { cluster: CLUSTER, id, epoch: EPOCH, expires: 9, uses: 10, role }
     }
 
     fn samples() -> [Preamble; 3] {
-        let (cluster, epoch) = (CLUSTER, EPOCH);
+        let cluster = CLUSTER;
+        let epoch = EPOCH;
         [
             Preamble { purpose: Purpose::Join, credential: Credential::Token(token()) },
             Preamble { purpose: Purpose::Join, credential: Credential::Secret { cluster, epoch } },

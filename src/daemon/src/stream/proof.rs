@@ -100,7 +100,8 @@ mod tests {
     fn a_weak_key_proves_nothing() {
         // The neutral element: as a key it makes a signature of nothing verify for every message.
         let mut proof = [0; KEY_BYTES + SIGNATURE_BYTES];
-        (proof[0], proof[KEY_BYTES]) = (1, 1);
+        proof[0] = 1;
+        proof[KEY_BYTES] = 1;
         assert_eq!(verify(Side::Initiator, &proof, &[1; 32]), None);
     }
 

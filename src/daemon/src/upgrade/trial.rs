@@ -77,8 +77,8 @@ pub(crate) fn encoding_version() -> EncodingVersion {
 /// Runs a binary as the daemon until it is ready, with at most [`TRIALS_MAX`] attempts. The child process has ended
 /// when this returns, also after a success.
 pub(crate) async fn run_trial(binary: &Path, config: &Config) -> io::Result<TrialResult> {
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let mut last_reason = String::new();
     for number in 1..=TRIALS_MAX {
         info!(binary = %binary.display(), number, "testing the new binary");

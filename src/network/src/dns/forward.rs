@@ -104,7 +104,8 @@ impl Forwarder {
         let deadline = Duration::from_secs(FORWARD_SECONDS_MAX);
         let response = match timeout(deadline, lookup).await {
             Ok(Ok(lookup)) => {
-                let (answers, authorities) = (lookup.answers(), lookup.authorities());
+                let answers = lookup.answers();
+                let authorities = lookup.authorities();
                 Response {
                     answers: answers.to_vec(),
                     authorities: authorities.to_vec(),

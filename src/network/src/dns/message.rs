@@ -328,7 +328,8 @@ fn soa(apex: SoaZone) -> Option<Record> {
         SoaZone::Reverse6 => "ip6.arpa",
         SoaZone::Root => "",
     };
-    let (server, mailbox) = (name(&format!("ns.{DOMAIN}"))?, name(&format!("nobody.{DOMAIN}"))?);
+    let server = name(&format!("ns.{DOMAIN}"))?;
+    let mailbox = name(&format!("nobody.{DOMAIN}"))?;
     let hour = 3600;
     let data = SOA::new(server, mailbox, 1, hour, hour, hour, NEGATIVE_TTL_SECONDS);
     Some(Record::from_rdata(name(owner)?, NEGATIVE_TTL_SECONDS, RData::SOA(data)))

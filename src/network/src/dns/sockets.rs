@@ -34,7 +34,8 @@ impl Sockets {
         inherited: Vec<OwnedFd>,
         addresses: &[SocketAddr],
     ) -> Result<Self, DnsError> {
-        let (mut udp_sockets, mut tcp_listeners) = (BTreeMap::new(), BTreeMap::new());
+        let mut udp_sockets = BTreeMap::new();
+        let mut tcp_listeners = BTreeMap::new();
         for socket in inherited {
             if getsockopt(&socket, SockType) == Ok(nix::sys::socket::SockType::Datagram) {
                 let socket = net::UdpSocket::from(socket);

@@ -122,7 +122,8 @@ fn input_rules(container_links: &str, mesh: &str) -> Vec<String> {
             dns::PORT
         )
     };
-    let (address, port) = (RELAY_ADDRESS.ip(), RELAY_ADDRESS.port());
+    let address = RELAY_ADDRESS.ip();
+    let port = RELAY_ADDRESS.port();
     let import_rule =
         |link| format!("INPUT -d {address}/32 -i {link} -p tcp -m tcp --dport {port} -j ACCEPT");
     [["udp", "tcp"].map(dns_rule), [container_links, mesh].map(import_rule)].concat()

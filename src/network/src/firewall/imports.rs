@@ -27,7 +27,8 @@ pub struct ImportRule {
 
 /// The NAT rules for connections that arrive at this node, and for its own.
 pub(super) fn redirections(imports: &[ImportRule]) -> (String, String) {
-    let (mut arriving, mut own) = (String::new(), String::new());
+    let mut arriving = String::new();
+    let mut own = String::new();
     for ImportRule { address, clients, ports } in imports {
         let ports = match ports {
             None => "meta l4proto tcp".to_owned(),
@@ -46,7 +47,8 @@ pub(super) fn redirections(imports: &[ImportRule]) -> (String, String) {
 
 /// The filter rule that accepts redirected connections.
 pub(super) fn acceptance() -> String {
-    let (address, port) = (RELAY_ADDRESS.ip(), RELAY_ADDRESS.port());
+    let address = RELAY_ADDRESS.ip();
+    let port = RELAY_ADDRESS.port();
     format!("    ip daddr {address} tcp dport {port} ct status dnat accept\n")
 }
 

@@ -139,9 +139,11 @@ impl Rules {
     /// Drops packets with a spoofed source address: a container may send only from its own addresses, and no host outside
     /// has an address of the cluster.
     fn source_filter(&self) -> String {
-        let (container_link, mesh, gateway) =
-            (self.any_container_link(), &self.mesh, &self.gateway_link);
-        let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
+        let container_link = self.any_container_link();
+        let mesh = &self.mesh;
+        let gateway = &self.gateway_link;
+        let v4 = self.plan.overlay();
+        let v6 = self.plan.cluster_ipv6_prefix();
         format!(
             r#"  chain antispoof {{
     type filter hook prerouting priority raw; policy accept;
@@ -166,8 +168,10 @@ impl Rules {
 
     /// The filter chains for forwarded packets and for packets to this node.
     fn filters(&self) -> String {
-        let (container_link, mesh) = (self.any_container_link(), &self.mesh);
-        let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
+        let container_link = self.any_container_link();
+        let mesh = &self.mesh;
+        let v4 = self.plan.overlay();
+        let v6 = self.plan.cluster_ipv6_prefix();
         let ports = list(self.member_ports.iter());
         let bridges = elements(self.bridges.iter().map(|bridge| format!("\"{bridge}\"")));
         let members = |is_v4| {
@@ -178,9 +182,10 @@ impl Rules {
                     .map(ToString::to_string),
             )
         };
-        let (members4, members6) = (members(true), members(false));
-        let (refuse_imports, accept_imports) =
-            (imports::refusal(&self.imports), imports::acceptance());
+        let members4 = members(true);
+        let members6 = members(false);
+        let refuse_imports = imports::refusal(&self.imports);
+        let accept_imports = imports::acceptance();
         let (accept_bridged, _) = bridged::rules(&self.isolation.bridged_connections, self.gateway);
         format!(
             r#"  set bridges {{ type ifname; {bridges} }}
@@ -243,7 +248,8 @@ impl Rules {
         let listen_port = dns::LISTEN_PORT;
         let v4 = format!("{{ {}, {} }}", self.plan.overlay(), topology::RESOLVER);
         let local_addresses = [("ip", v4), ("ip6", self.plan.cluster_ipv6_prefix().to_string())];
-        let (mut dns_queries, mut dns_answers) = (String::new(), String::new());
+        let mut dns_queries = String::new();
+        let mut dns_answers = String::new();
         for protocol in ["udp", "tcp"] {
             for (family, address) in &local_addresses {
                 let _ = writeln!(
@@ -271,13 +277,16 @@ impl Rules {
     /// of this host, and `bridge_masquerade` for datagrams from the runtimes' own bridges. The sets `hairpin4` and
     /// `hairpin6` are for containers that connect to themselves by a published port.
     fn nat_chains(&self) -> String {
-        let (published, static_addresses) = (self.published(), self.static_addresses());
+        let published = self.published();
+        let static_addresses = self.static_addresses();
         let udp_ports = elements(self.published_udp.iter().map(ToString::to_string));
         let (imports_for_others, imports_for_host) = imports::redirections(&self.imports);
         let masquerade_ports = self.masquerade_ports();
         let (_, snat_bridged) = bridged::rules(&self.isolation.bridged_connections, self.gateway);
-        let (container_link, mesh) = (self.any_container_link(), &self.mesh);
-        let (v4, v6) = (self.plan.overlay(), self.plan.cluster_ipv6_prefix());
+        let container_link = self.any_container_link();
+        let mesh = &self.mesh;
+        let v4 = self.plan.overlay();
+        let v6 = self.plan.cluster_ipv6_prefix();
         // Packets that must be answered through this node get its gateway address as their source.
         let snat_rules = self.gateway.map_or_else(String::new, |address| {
             let gateway_v6 = self.plan.v6(address);
@@ -321,8 +330,8 @@ impl Rules {
     /// The source ports for masqueraded datagrams: the largest range without a published port. So an answer to such a
     /// datagram is never mistaken for a client's packet to a published port.
     fn masquerade_ports(&self) -> String {
-        let (first, last) =
-            (u32::from(*NON_EPHEMERAL_PORTS.start()), u32::from(*NON_EPHEMERAL_PORTS.end()));
+        let first = u32::from(*NON_EPHEMERAL_PORTS.start());
+        let last = u32::from(*NON_EPHEMERAL_PORTS.end());
         let published = self.published_udp.range(NON_EPHEMERAL_PORTS).map(|port| u32::from(*port));
         let bounds: Vec<u32> = [first - 1].into_iter().chain(published).chain([last + 1]).collect();
         let gaps = bounds.windows(2).map(|window| (window[0] + 1, window[1] - 1));
@@ -382,7 +391,8 @@ impl Rules {
         let mut text = String::new();
         for (index, network) in self.isolation.networks.keys().enumerate() {
             let static_addresses = self.isolation.static_addresses.get(network);
-            let (mut v4_elements, mut v6_elements) = (vec![], vec![]);
+            let mut v4_elements = vec![];
+            let mut v6_elements = vec![];
             for (address, container) in static_addresses.into_iter().flatten() {
                 match address {
                     IpAddr::V4(v4) => v4_elements.push(format!("{v4} : {container}")),
@@ -409,8 +419,10 @@ impl Rules {
     /// queries go to the node itself, even if a service publishes their port.
     fn published(&self) -> String {
         let mut chains = String::new();
-        let (mut any_address4, mut any_address6, mut ports4, mut ports6) =
-            (vec![], vec![], vec![], vec![]);
+        let mut any_address4 = vec![];
+        let mut any_address6 = vec![];
+        let mut ports4 = vec![];
+        let mut ports6 = vec![];
         let active = self.published.iter().filter(|pair| !pair.1.active.is_empty());
         for (index, (port, pool)) in active.enumerate() {
             let verdict = format!("{} . {} : jump port{index}", port.protocol.name(), port.port);

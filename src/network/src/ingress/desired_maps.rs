@@ -275,11 +275,13 @@ impl DesiredMaps {
 
     /// The bits to set and the bits to clear, by the index of the word.
     pub(super) fn port_bitmap_changes(&self, old: &Self) -> BTreeMap<u32, (u64, u64)> {
-        let (old, new) = (old.port_bitmap(), self.port_bitmap());
+        let old = old.port_bitmap();
+        let new = self.port_bitmap();
         let words: BTreeSet<u32> = old.keys().chain(new.keys()).copied().collect();
         let word_of = |bitmap: &BTreeMap<u32, u64>, word| bitmap.get(&word).copied().unwrap_or(0);
         let change = |word| {
-            let (old, new) = (word_of(&old, word), word_of(&new, word));
+            let old = word_of(&old, word);
+            let new = word_of(&new, word);
             (word, (new & !old, old & !new))
         };
         words.into_iter().map(change).filter(|(_, bits)| *bits != (0, 0)).collect()

@@ -41,7 +41,8 @@ impl<K: Ord + Copy> IdAllocator<K> {
         let has_unused = (self.next as usize) < self.max;
         let id = if has_unused { Some(self.take_next()) } else { self.released.pop_front() };
         let Some(id) = id else {
-            let (items, max) = (self.items, self.max);
+            let items = self.items;
+            let max = self.max;
             return Err(IngressError::Full { items, max, needed: self.allocated.len() + 1 });
         };
         self.allocated.insert(key, id);

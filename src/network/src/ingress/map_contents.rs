@@ -79,7 +79,8 @@ impl MapContents {
                 ports.iter().filter_map(|port| ingress.pools.get_key_value(port)),
             )
         };
-        let (old, new) = (maps_of(applied)?, maps_of(desired)?);
+        let old = maps_of(applied)?;
+        let new = maps_of(desired)?;
         Ok(MapUpdate { partial: Some((old, ports)), new })
     }
 
@@ -114,7 +115,8 @@ impl MapContents {
                 }
             }
             _ => {
-                (self.current, self.applied) = (update.new, Some(desired.clone()));
+                self.current = update.new;
+                self.applied = Some(desired.clone());
                 self.ports_by_backend.clear();
                 desired
                     .pools
@@ -174,7 +176,8 @@ fn differing_keys<'a, K: Ord, V: PartialEq>(
     left: &'a BTreeMap<K, V>,
     right: &'a BTreeMap<K, V>,
 ) -> Vec<&'a K> {
-    let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+    let mut left = left.iter().peekable();
+    let mut right = right.iter().peekable();
     let mut keys = vec![];
     loop {
         let order = match (left.peek(), right.peek()) {

@@ -180,7 +180,8 @@ impl Ingress {
             let Some(protocol) = Protocol::from_number(key.protocol) else { continue };
             let address =
                 SocketAddr::from((layout::v4_from_be(key.address), u16::from_be(key.port)));
-            let (state, counts) = (self.maps.state(*index)?, self.maps.counts(*index)?);
+            let state = self.maps.state(*index)?;
+            let counts = self.maps.counts(*index)?;
             let stats = BackendStats {
                 health: BackendHealth::from_number(state.health),
                 open_connections: open_connections.get(index).copied().unwrap_or(0),

@@ -39,7 +39,9 @@ fn read_functions() -> BTreeMap<Address, Function> {
         let mut calls = vec![];
         let mut copies = [false; 16];
         for (address, bytes) in (symbol.address()..).step_by(8).zip(code.chunks(8)) {
-            let (opcode, to, from) = (bytes[0], bytes[1] & 15, bytes[1] >> 4);
+            let opcode = bytes[0];
+            let to = bytes[1] & 15;
+            let from = bytes[1] >> 4;
             let offset = i64::from(i16::from_le_bytes([bytes[2], bytes[3]]));
             let value = i64::from(i32::from_le_bytes(bytes[4..].try_into().unwrap()));
             let is_copy = &mut copies[usize::from(to)];

@@ -137,7 +137,8 @@ fn merge_peer(peers: &mut BTreeMap<PublicKey, PeerStatus>, message: WireguardPee
 }
 
 fn network(allowed_ip: &WireguardAllowedIp) -> Option<IpNet> {
-    let (mut address, mut prefix_len) = (None, None);
+    let mut address = None;
+    let mut prefix_len = None;
     for attribute in &allowed_ip.0 {
         if let WireguardAllowedIpAttr::IpAddr(value) = attribute {
             address = Some(*value);

@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn only_the_clients_of_a_removed_backend_move() {
-        let (before, after) = (balancer(&[1; 4]), balancer(&[1; 3]));
+        let before = balancer(&[1; 4]);
+        let after = balancer(&[1; 3]);
         for client in (0..1_000).map(Some) {
             assert!([3, select(&after, client)].contains(&select(&before, client)));
         }
@@ -199,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_standby_comes_before_an_ejected_backend_and_that_before_the_one_that_was_tried() {
-        let (balancer, now) = (balancer(&[1, 0]), Instant::now());
+        let balancer = balancer(&[1, 0]);
+        let now = Instant::now();
         let [active, standby] =
             [0, 1].map(|index| balancer.backends[index].upstream.endpoint.address);
         let select = |tried, now| balancer.select(None, tried, now).unwrap().endpoint.address;

@@ -205,8 +205,8 @@ mod tests {
     fn connect(protocol: Protocol) -> (&'static Server, DuplexStream) {
         let server = &*Box::leak(Box::new(Server::new(1).unwrap()));
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        let (permit, address) =
-            (ConnectionPermit::new(0, permit, Arc::default()), ([127, 0, 0, 1], 80).into());
+        let permit = ConnectionPermit::new(0, permit, Arc::default());
+        let address = ([127, 0, 0, 1], 80).into();
         let downstream = Arc::new(Downstream::new(permit, Scheme::Http, address, address));
         let (client, stream) = tokio::io::duplex(4_096);
         spawn(async move {
@@ -220,7 +220,8 @@ mod tests {
 
     /// All that the proxy sends, and the time until it closes.
     async fn read_to_end(client: &mut DuplexStream) -> (String, Duration) {
-        let (start, mut bytes) = (Instant::now(), vec![]);
+        let start = Instant::now();
+        let mut bytes = vec![];
         client.read_to_end(&mut bytes).await.unwrap();
         (String::from_utf8_lossy(&bytes).into_owned(), start.elapsed())
     }

@@ -169,8 +169,8 @@ impl Forward<'_> {
             let host = headers.remove(HOST).ok_or(Error::InvalidHost)?;
             let uri =
                 Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target);
-            (head.uri, head.version) =
-                (uri.build().map_err(|_| Error::InvalidHost)?, Version::HTTP_2);
+            head.uri = uri.build().map_err(|_| Error::InvalidHost)?;
+            head.version = Version::HTTP_2;
             return Ok(());
         }
         if head.version == Version::HTTP_2 {
@@ -184,7 +184,8 @@ impl Forward<'_> {
             // Without this, hyper drops the body of a GET.
             headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
-        (head.uri, head.version) = (target.into(), Version::HTTP_11);
+        head.uri = target.into();
+        head.version = Version::HTTP_11;
         Ok(())
     }
 

@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn requests_are_held_only_at_the_beginning_of_an_outage() {
-        let (outage, start) = (Outage::default(), Instant::now());
+        let outage = Outage::default();
+        let start = Instant::now();
         let is_held = |halves: u32| outage.record_failure(start + HOLD_TIMEOUT / 2 * halves);
         assert_eq!([0, 1, 2, 3].map(is_held), [true, true, false, false]);
         outage.end();

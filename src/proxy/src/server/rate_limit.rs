@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn a_client_gets_its_burst_and_then_the_average() {
-        let (limiter, start) = (RateLimiter::default(), Instant::now());
+        let limiter = RateLimiter::default();
+        let start = Instant::now();
         let admitted = |client: &str, after_ms| {
             let now = start + Duration::from_millis(after_ms);
             (0..9).filter(|_| limiter.admit(LIMIT, client.parse().unwrap(), now).is_ok()).count()
@@ -77,7 +78,8 @@ mod tests {
 
     #[test]
     fn clients_beyond_the_size_of_the_table_share_one_limit() {
-        let (limiter, now) = (RateLimiter::default(), Instant::now());
+        let limiter = RateLimiter::default();
+        let now = Instant::now();
         let clients = (0..).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits)));
         let clients = clients.take(RATE_LIMITED_CLIENTS_MAX + 100);
         let admitted = clients.filter(|client| limiter.admit(LIMIT, *client, now).is_ok());

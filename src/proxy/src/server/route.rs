@@ -137,7 +137,8 @@ impl Route {
         if self.filters.raw_path && raw != normalized {
             path::check_raw(raw)?;
             let is_stripped = stripped.is_some();
-            (path, stripped) = (raw, self.strip(raw)?);
+            path = raw;
+            stripped = self.strip(raw)?;
             if stripped.is_some() != is_stripped {
                 return Err(Error::AmbiguousPath);
             }

@@ -140,7 +140,8 @@ mod tests {
     use super::*;
 
     fn route(name: &str, host: Option<&str>, path: &str) -> config::Route {
-        let (name, host) = (name.to_owned(), host.map(str::to_owned));
+        let name = name.to_owned();
+        let host = host.map(str::to_owned);
         config::Route {
             name,
             host,
@@ -210,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_stripped_prefix_leaves_no_dot_segment() {
-        let (path, strip) = (PathMatch::Prefix("/app".to_owned()), Some("/app/".to_owned()));
+        let path = PathMatch::Prefix("/app".to_owned());
+        let strip = Some("/app/".to_owned());
         let router =
             router([config::Route { path, strip, ..Default::default() }], &Router::default());
         let strip = |path| router.any_host[0].strip(path).map(|parts| parts.unwrap().1).ok();

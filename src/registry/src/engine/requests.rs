@@ -173,7 +173,8 @@ impl Handler {
                 .with_header("content-range", format!("bytes */{size}")));
         }
         let range = asked.clone().unwrap_or(0..size);
-        let (text, length) = (digest.to_string(), (range.end - range.start).to_string());
+        let text = digest.to_string();
+        let length = (range.end - range.start).to_string();
         let etag = format!("\"{text}\"");
         let mut headers = vec![
             ("content-type", "application/octet-stream"),

@@ -46,7 +46,8 @@ impl Tar {
 
     /// Adds a blob of an OCI layout, and returns its descriptor.
     fn blob(&mut self, media_type: &str, content: impl AsRef<[u8]>) -> Value {
-        let (digest, size) = (Digest::of(content.as_ref()), content.as_ref().len());
+        let digest = Digest::of(content.as_ref());
+        let size = content.as_ref().len();
         self.file(&format!("blobs/sha256/{}", digest.hex()), content);
         json!({ "mediaType": media_type, "digest": digest, "size": size })
     }
@@ -108,7 +109,8 @@ async fn an_archive_of_docker_gives_the_same_image_on_every_node_gzipped_or_not(
         .link("2/layer.tar", "../1/layer.tar")
         .file("1/layer.tar", &layer)
         .finish_docker(&[&layer, &layer], &["1/layer.tar", "2/layer.tar"], &["docker.io/a", "b:2"]);
-    let (store, other) = (TestStore::new(), TestStore::new());
+    let store = TestStore::new();
+    let other = TestStore::new();
     let loaded = load(&store, archive.clone()).await.unwrap();
     assert_eq!(names(&loaded), [Some("a:latest".into()), Some("b:2".into())]);
     assert_eq!(load(&other, filter("gzip", &[], &archive)).await.unwrap(), loaded);
@@ -121,7 +123,8 @@ async fn an_archive_of_docker_gives_the_same_image_on_every_node_gzipped_or_not(
 
 #[tokio::test]
 async fn a_known_layer_is_not_compressed_again_until_it_is_collected() {
-    let (store, layer) = (TestStore::new(), noise(1, 1000));
+    let store = TestStore::new();
+    let layer = noise(1, 1000);
     let first = load(&store, saved(&layer)).await.unwrap();
     // Another compression of the layer can only appear in an image if the load has looked it up.
     let other = store.blobs.put(&filter("gzip", &[], &layer)).unwrap().digest().clone();
@@ -136,8 +139,10 @@ async fn a_known_layer_is_not_compressed_again_until_it_is_collected() {
 
 #[tokio::test]
 async fn an_oci_archive_of_several_platforms_keeps_its_digest() {
-    let (store, mut tar) = (TestStore::new(), Tar::new());
-    let (amd, arm) = (tar.oci_image("amd64", GZIP, b"a"), tar.oci_image("arm64", GZIP, b"b"));
+    let store = TestStore::new();
+    let mut tar = Tar::new();
+    let amd = tar.oci_image("amd64", GZIP, b"a");
+    let arm = tar.oci_image("arm64", GZIP, b"b");
     let attestation = annotated(
         tar.oci_image("unknown", "application/vnd.in-toto+json", b"{}"),
         json!({ "vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": amd["digest"] }),
@@ -159,9 +164,11 @@ async fn an_oci_archive_of_several_platforms_keeps_its_digest() {
 
 #[tokio::test]
 async fn plain_layers_of_an_oci_archive_are_gzipped_and_absent_platforms_are_left_out() {
-    let (store, mut tar, layer) = (TestStore::new(), Tar::new(), vec![7; 100_000]);
-    let (amd, absent) =
-        (tar.oci_image("amd64", PLAIN, &layer), Tar::new().oci_image("arm64", GZIP, b"b"));
+    let store = TestStore::new();
+    let mut tar = Tar::new();
+    let layer = vec![7; 100_000];
+    let amd = tar.oci_image("amd64", PLAIN, &layer);
+    let absent = Tar::new().oci_image("arm64", GZIP, b"b");
     let attestation = annotated(
         tar.oci_image("unknown", "application/vnd.in-toto+json", b"{}"),
         json!({ "vnd.docker.reference.digest": amd["digest"] }),
@@ -240,7 +247,8 @@ async fn an_archive_that_is_cut_short_is_refused() {
 
 #[tokio::test]
 async fn a_load_that_is_dropped_removes_its_files() {
-    let (store, (mut writer, reader)) = (TestStore::new(), duplex(1 << 20));
+    let store = TestStore::new();
+    let (mut writer, reader) = duplex(1 << 20);
     writer.write_all(&saved(&noise(1, 900_000))[..800_000]).await.unwrap();
     let partial_files = async |count| {
         while store.count("partial") != count {

@@ -186,7 +186,8 @@ impl Downloads {
                 None => 0,
             };
             let Some(mut source) = search.find(offset).await else { break };
-            let (node, size) = (source.node, source.size);
+            let node = source.node;
+            let size = source.size;
             if !expected.allows(size) {
                 search.exclude(node, format!("its blob has the wrong size ({size} bytes)"));
                 continue;

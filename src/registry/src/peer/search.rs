@@ -97,7 +97,8 @@ impl<'a> Search<'a> {
         let (known, mut unprobed): (Vec<_>, Vec<_>) =
             nodes.iter().partition(|node| known.contains(node));
         let mut queue: VecDeque<_> = known.into_iter().map(|node| (node, Method::Get)).collect();
-        let (mut referred, mut busy) = (BTreeSet::new(), Vec::new());
+        let mut referred = BTreeSet::new();
+        let mut busy = Vec::new();
         // Order of preference: holders and referred nodes (`queue`), nodes that answered with a referral (`busy`),
         // nodes that a probe finds, and nodes whose transfer broke earlier (`last`).
         loop {
@@ -138,7 +139,8 @@ impl<'a> Search<'a> {
     /// Probes nodes until one has the blob, and removes those that have answered from the list.
     async fn probe(&mut self, nodes: &mut Vec<NodeId>, offset: u64) -> Option<NodeId> {
         nodes.retain(|node| !self.excluded.contains(node));
-        let (peers, request) = (self.peers, self.request(Method::Probe, offset));
+        let peers = self.peers;
+        let request = self.request(Method::Probe, offset);
         let probes = stream::iter(nodes.clone()).map(move |node| {
             let request = request.clone();
             async move { (node, ask(peers, node, request).await.map(|(reply, _)| reply)) }

@@ -69,8 +69,8 @@ impl Network {
 
     /// Carries the bytes of one stream to the node that serves it, and back.
     async fn carry(&self, node: usize, client: DuplexStream, server: DuplexStream) {
-        let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-            (split(client), split(server));
+        let (mut from_client, mut to_client) = split(client);
+        let (mut from_server, mut to_server) = split(server);
         let replies = async {
             let mut buffer = vec![0; 64 << 10];
             while let Ok(count @ 1..) = from_server.read(&mut buffer).await {
@@ -115,13 +115,16 @@ impl Peers for Member {
     }
 
     fn connect(&self, node: NodeId) -> BoxFuture<'static, Result<PeerStream, String>> {
-        let (network, node) = (self.network.upgrade().unwrap(), node.0 as usize);
+        let network = self.network.upgrade().unwrap();
+        let node = node.0 as usize;
         if let refusals @ 1.. = &mut *lock(&network.refusals) {
             *refusals -= 1;
             return Box::pin(async { Err("it is busy".to_owned()) });
         }
-        let ((client, near), (far, server)) = (duplex(64 << 10), duplex(64 << 10));
-        let (registry, carrier) = (lock(&network.registries)[node].clone(), network.clone());
+        let (client, near) = duplex(64 << 10);
+        let (far, server) = duplex(64 << 10);
+        let registry = lock(&network.registries)[node].clone();
+        let carrier = network.clone();
         lock(&network.tasks).spawn(async move {
             tokio::join!(registry.serve_peer(Box::new(server)), carrier.carry(node, near, far));
         });
@@ -214,7 +217,8 @@ async fn ten_nodes_take_an_image_at_once_and_no_node_sends_it_more_than_twice() 
 #[tokio::test]
 async fn of_a_changed_image_only_the_changed_layer_is_sent() {
     let cluster = Cluster::new(3);
-    let (base, changed) = (noise(1, 4 * MIB), noise(3, MIB));
+    let base = noise(1, 4 * MIB);
+    let changed = noise(3, MIB);
     cluster.fetch([1], &cluster.add_image(&[0], &[&base, &noise(2, MIB)])).await;
     let before = cluster.network.sent(0) + cluster.network.sent(2);
     cluster.fetch([1], &cluster.add_image(&[0], &[&base, &changed])).await;

@@ -80,7 +80,8 @@ pub(super) enum Reply {
 
 impl Request {
     pub(super) async fn write(&self, stream: &mut PeerStream) -> io::Result<()> {
-        let (from, offset) = (self.from.0.to_be_bytes(), self.offset.to_be_bytes());
+        let from = self.from.0.to_be_bytes();
+        let offset = self.offset.to_be_bytes();
         let parts: [&[u8]; 4] = [&[VERSION, self.method as u8], &from, &self.digest.0.0, &offset];
         send(stream, &parts.concat()).await
     }
@@ -155,7 +156,8 @@ mod tests {
     }
 
     async fn written(write: impl AsyncFnOnce(&mut PeerStream) -> io::Result<()>) -> Vec<u8> {
-        let ((near, mut far), mut bytes) = (tokio::io::duplex(1024), Vec::new());
+        let (near, mut far) = tokio::io::duplex(1024);
+        let mut bytes = Vec::new();
         write(&mut (Box::new(near) as PeerStream)).await.unwrap();
         far.read_to_end(&mut bytes).await.unwrap();
         bytes
@@ -163,7 +165,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_messages_keep_their_bytes() {
-        let (from, digest) = (NodeId(7), Digest(BlobDigest([9; 32])));
+        let from = NodeId(7);
+        let digest = Digest(BlobDigest([9; 32]));
         let request = Request { method: Method::GetAfterReferral, from, digest, offset: 258 };
         let bytes = [&[1, 2][..], &[0; 15], &[7], &[9; 32], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
         assert_eq!(written(async |stream| request.write(stream).await).await, bytes);

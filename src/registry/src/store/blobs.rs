@@ -145,8 +145,10 @@ impl Blobs {
     pub(super) fn sweep(&self, is_needed: impl Fn(&Digest) -> bool) -> Result<u64, RegistryError> {
         let mut bytes = 0;
         for digest in self.list(BLOBS)?.iter().filter(|digest| !is_needed(digest)) {
+            let path = self.path(digest);
             // Removing a large file takes long, so it happens after the rename, outside the lock.
-            let (path, removed, size) = (self.path(digest), self.temporary(), self.size(digest)?);
+            let removed = self.temporary();
+            let size = self.size(digest)?;
             if let Some(renamed) = self.pins.unless_held(digest, || fs::rename(&path, &removed.0)) {
                 if_found(renamed).map_err(RegistryError::file("remove", &path))?;
                 bytes += size.unwrap_or(0);

@@ -80,7 +80,8 @@ impl Store {
     pub async fn images(&self) -> Result<Vec<StoredImage>, RegistryError> {
         self.run(|store| {
             let catalog = lock(&store.catalog).clone();
-            let (mut images, mut children) = (Vec::new(), BTreeSet::new());
+            let mut images = Vec::new();
+            let mut children = BTreeSet::new();
             for (digest, entry) in &catalog.images {
                 let mut contents = Contents::read_leniently(&store.blobs, digest)?;
                 images.push(store.describe(digest, entry, &contents));
@@ -113,7 +114,8 @@ impl Store {
         digest: &Digest,
         at: WallTime,
     ) -> Result<(), RegistryError> {
-        let (name, digest) = (name.to_string(), digest.clone());
+        let name = name.to_string();
+        let digest = digest.clone();
         self.run(move |store| {
             store.change(|catalog| {
                 for entry in catalog.images.values_mut() {

@@ -131,7 +131,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_holds_while_any_push_is_unfinished_and_at_most_an_hour() {
-        let (pins, shared, own) = (Pins::default(), Digest::of(b"shared"), Digest::of(b"own"));
+        let pins = Pins::default();
+        let shared = Digest::of(b"shared");
+        let own = Digest::of(b"own");
         pins.lease(&shared);
         assert!(pins.holds(&shared));
         pins.settle(std::slice::from_ref(&shared));

@@ -61,7 +61,8 @@ impl Partial {
     /// Ends the blob. It enters the store only if it has this digest.
     pub(crate) async fn commit(&self, digest: &Digest) -> Result<Pin, RegistryError> {
         let mut writer = self.writer.clone().lock_owned().await;
-        let (blobs, digest) = (self.blobs.clone(), digest.clone());
+        let blobs = self.blobs.clone();
+        let digest = digest.clone();
         blocking(move || {
             let staged = writer.take().ok_or_else(ended)?.0.finish();
             if staged.digest != digest {
@@ -183,7 +184,8 @@ impl BlobReader {
             Ok((chunk, check))
         })
         .await?;
-        (self.range.start, self.check) = (end, check);
+        self.range.start = end;
+        self.check = check;
         Ok(Some(chunk.into()))
     }
 }

@@ -17,7 +17,8 @@ async fn collect_all(store: &Store, keep: &[&Digest]) -> Collected {
 #[tokio::test]
 async fn a_name_moves_to_its_newest_image_and_survives_a_restart() {
     let store = TestStore::new();
-    let (old, new) = (store.add_image("amd64", &[b"old"]), store.add_image("amd64", &[b"new"]));
+    let old = store.add_image("amd64", &[b"old"]);
+    let new = store.add_image("amd64", &[b"new"]);
     store.set_name(&name("app"), &old, WallTime(1)).await.unwrap();
     store.set_name(&name("app:1"), &old, WallTime(2)).await.unwrap();
     store.set_name(&name("app"), &new, WallTime(3)).await.unwrap();
@@ -36,7 +37,8 @@ async fn a_name_moves_to_its_newest_image_and_survives_a_restart() {
 #[tokio::test]
 async fn an_index_is_one_image_with_all_platforms() {
     let store = TestStore::new();
-    let (amd, arm) = (store.add_image("amd64", &[b"a"]), store.add_image("arm64", &[b"a", b"b"]));
+    let amd = store.add_image("amd64", &[b"a"]);
+    let arm = store.add_image("arm64", &[b"a", b"b"]);
     let index = store.add_index(&[&amd, &arm]);
     let [image] = store.images().await.unwrap().try_into().unwrap();
     assert_eq!((&image.digest, image.config, image.is_complete), (&index, None, true));
@@ -92,7 +94,8 @@ async fn a_damaged_catalog_costs_the_names_but_not_the_kept_images() {
 async fn a_corrupt_blob_is_removed_before_its_last_chunk_is_read() {
     let store = TestStore::new();
     let layer = noise(1, CHUNK_BYTES + 1);
-    let (image, digest) = (store.add_image("amd64", &[&layer]), Digest::of(&layer));
+    let image = store.add_image("amd64", &[&layer]);
+    let digest = Digest::of(&layer);
     store.corrupt(&digest);
     let mut reader = BlobReader::open(&store.blobs, &digest).await.unwrap().unwrap();
     assert_eq!(reader.next().await.unwrap().unwrap().len(), CHUNK_BYTES);
@@ -133,7 +136,8 @@ fn a_store_that_could_not_create_its_folders_takes_blobs_once_it_can() {
 #[tokio::test]
 async fn the_catalog_keeps_its_format_and_a_newer_one_is_refused() {
     let store = TestStore::new();
-    let (image, path) = (store.add_image("amd64", &[]), store.directory.join("images.json"));
+    let image = store.add_image("amd64", &[]);
+    let path = store.directory.join("images.json");
     store.set_name(&name("app"), &image, WallTime(5)).await.unwrap();
     let used = store.image(&image).await.unwrap().unwrap().used.0;
     let entry = format!(r#"{{"names":{{"app:latest":5}},"used":{used}}}"#);

@@ -119,7 +119,8 @@ impl CreateAttempt<'_> {
         lease: &Lease,
         context: &ErrorContext,
     ) -> Result<RuntimeId, RuntimeError> {
-        let (snapshotter, key) = (SNAPSHOTTER.to_owned(), self.id.clone());
+        let snapshotter = SNAPSHOTTER.to_owned();
+        let key = self.id.clone();
         let prepare =
             PrepareSnapshotRequest { snapshotter, key, parent, labels: Default::default() };
         let prepared = connection.call_with_timeout(prepare, CHANGE_TIMEOUT, Some(&lease.id)).await;
@@ -159,7 +160,8 @@ impl CreateAttempt<'_> {
     /// Removes the files and volumes of a failed attempt. Errors are ignored, so that the caller sees why the attempt
     /// failed.
     async fn clean_up(&self, connection: &Connection) {
-        let (snapshotter, key) = (SNAPSHOTTER.to_owned(), self.id.clone());
+        let snapshotter = SNAPSHOTTER.to_owned();
+        let key = self.id.clone();
         let _ = connection.call_with_long_timeout(RemoveSnapshotRequest { snapshotter, key }).await;
         let _ = mounts::remove(&connection.container_directory(&self.id)).await;
         for volume in &self.volumes {
@@ -195,7 +197,8 @@ async fn prepare_container(
     rootfs_mounts: Vec<Mount>,
     context: &ErrorContext,
 ) -> Result<Container, RuntimeError> {
-    let (request, id) = (attempt.request, attempt.id.clone());
+    let request = attempt.request;
+    let id = attempt.id.clone();
     let directory = connection.container_directory(&id);
     tokio::fs::create_dir_all(&directory).await.map_err(|error| context.failed(error))?;
     let joined_namespaces = joined_namespaces(connection, request).await?;
@@ -434,7 +437,8 @@ async fn service_mounts(
                 ContainerMount { mount: mount_value, ..ContainerMount::default() }
             }
             MountKind::Volume { name, no_copy, subpath, labels } => {
-                let (key, subpath) = (name.as_deref(), subpath.as_deref());
+                let key = name.as_deref();
+                let subpath = subpath.as_deref();
                 let volume_request = VolumeRequest { key, no_copy: *no_copy, subpath, labels };
                 let target = (mount.target.as_str(), mount.read_only);
                 volume_mount(connection, attempt, target, volume_request, rootfs).await?

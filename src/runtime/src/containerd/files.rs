@@ -109,7 +109,8 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, directory: &Path) -> io::
         // The path leads out of the directory, so the entry was skipped.
         return Ok(());
     }
-    let (uid, gid) = (entry.header().uid(), entry.header().gid());
+    let uid = entry.header().uid();
+    let gid = entry.header().gid();
     let number =
         |id: io::Result<u64>| id.ok().and_then(|number| u32::try_from(number).ok()).unwrap_or(0);
     lchown(&path, Some(number(uid)), Some(number(gid)))?;

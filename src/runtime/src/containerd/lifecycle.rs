@@ -411,7 +411,8 @@ pub(super) async fn inspect(connection: &Connection, id: &str) -> Result<Value, 
 /// A volume mount in the format of `docker inspect`. The daemon reads it to pass anonymous volumes on to a
 /// replacement container.
 fn volume_mount(mount: &ContainerMount) -> Option<Value> {
-    let (name, target) = (mount.volume.as_ref()?, &mount.mount["destination"]);
+    let name = mount.volume.as_ref()?;
+    let target = &mount.mount["destination"];
     Some(json!({ "Type": "volume", "Name": name, "Destination": target }))
 }
 

@@ -198,7 +198,8 @@ impl Runtime for Containerd {
     }
 
     fn tag_image(&self, reference: &str, name: &str) -> Reply<'_, ()> {
-        let (reference, name) = (reference.to_owned(), name.to_owned());
+        let reference = reference.to_owned();
+        let name = name.to_owned();
         Box::pin(async move { images::tag(&self.connection, &reference, &name).await })
     }
 
@@ -268,7 +269,8 @@ impl Runtime for Containerd {
     }
 
     fn kill(&self, id: &RuntimeId, signal: &str) -> Reply<'_, ()> {
-        let (id, signal) = (id.clone(), signal.to_owned());
+        let id = id.clone();
+        let signal = signal.to_owned();
         Box::pin(async move { lifecycle::kill(&self.connection, &id.0, &signal).await })
     }
 
@@ -292,7 +294,8 @@ impl Runtime for Containerd {
     }
 
     fn rename(&self, id: &RuntimeId, name: &ContainerName) -> Reply<'_, ()> {
-        let (id, name) = (id.clone(), name.clone());
+        let id = id.clone();
+        let name = name.clone();
         Box::pin(async move { lifecycle::rename(&self.connection, &id.0, &name).await })
     }
 
@@ -326,7 +329,8 @@ impl Runtime for Containerd {
     }
 
     fn top(&self, id: &RuntimeId, ps_arguments: &str) -> Reply<'_, ProcessList> {
-        let (id, arguments) = (id.clone(), ps_arguments.to_owned());
+        let id = id.clone();
+        let arguments = ps_arguments.to_owned();
         Box::pin(async move { lifecycle::top(&self.connection, &id.0, &arguments).await })
     }
 
@@ -344,7 +348,8 @@ impl Runtime for Containerd {
         directory: &str,
         tar: BoxStream<'static, Result<Bytes, std::io::Error>>,
     ) -> Reply<'_, ()> {
-        let (id, directory) = (id.clone(), directory.to_owned());
+        let id = id.clone();
+        let directory = directory.to_owned();
         Box::pin(async move { files::copy_in(&self.connection, &id, &directory, tar).await })
     }
 

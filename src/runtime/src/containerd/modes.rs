@@ -38,7 +38,8 @@ mod tests {
     fn files_for_containers_are_world_readable_regardless_of_the_umask() {
         let root = std::env::temp_dir().join(format!("fizz-modes-{}", std::process::id()));
         fs::create_dir_all(&root).unwrap();
-        let (file, directory) = (root.join("file"), root.join("a/b"));
+        let file = root.join("file");
+        let directory = root.join("a/b");
         // The umask belongs to the whole process, so its effect is simulated here.
         fs::write(&file, "").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();

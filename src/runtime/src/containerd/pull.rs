@@ -223,7 +223,8 @@ impl Pull<'_> {
         let total_bytes = u64::try_from(blob.size).unwrap_or(0);
         let chunks = self.registry.blob(&blob.digest, total_bytes).await;
         let chunks = chunks.map_err(|error| self.registry_error(error))?;
-        let (mut received_bytes, mut next_report_bytes) = (0, 0);
+        let mut received_bytes = 0;
+        let mut next_report_bytes = 0;
         let reporter = Arc::clone(&self.reporter);
         let digest = layer.map(str::to_owned);
         let chunks = chunks.inspect_ok(move |bytes| {

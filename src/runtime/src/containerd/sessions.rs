@@ -126,7 +126,8 @@ pub(super) async fn exec(
         connection: connection.clone(),
     };
     let spec = exec_spec(&connection, &id.0, &request, &context).await?;
-    let (is_attached, tty) = (!request.detach, request.tty.is_some());
+    let is_attached = !request.detach;
+    let tty = request.tty.is_some();
     let pipes = Pipes::create(connection.temporary_directory().join(&process.exec_id));
     let pipes = pipes.map_err(|error| context.failed(error))?;
     let stdin = request.stdin && is_attached;
@@ -149,10 +150,8 @@ pub(super) async fn exec(
     // The pipes are open before the command starts, so that no output is lost.
     let receivers = [log::STDOUT_PIPE, log::STDERR_PIPE].map(|name| pipes.receiver(name));
     let [stdout, stderr] = receivers;
-    let (stdout, stderr) = (
-        stdout.map_err(|error| context.failed(error))?,
-        stderr.map_err(|error| context.failed(error))?,
-    );
+    let stdout = stdout.map_err(|error| context.failed(error))?;
+    let stderr = stderr.map_err(|error| context.failed(error))?;
     let start = StartRequest {
         container_id: process.container_id.clone(),
         exec_id: process.exec_id.clone(),

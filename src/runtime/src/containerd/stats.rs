@@ -141,10 +141,8 @@ async fn next(
     let Some(current) = current else { return Ok(None) };
     let Some(pid) = metadata::pid(connection, &id.0).await? else { return Ok(None) };
     let (rx, tx) = crate::traffic::of_process(pid);
-    let (cpu_ns, elapsed_ns) = (
-        current.cpu_ns.saturating_sub(previous.cpu_ns),
-        current.at_ns.saturating_sub(previous.at_ns).max(1),
-    );
+    let cpu_ns = current.cpu_ns.saturating_sub(previous.cpu_ns);
+    let elapsed_ns = current.at_ns.saturating_sub(previous.at_ns).max(1);
     let share = u128::from(cpu_ns) * 10_000 / u128::from(elapsed_ns);
     let stats = ContainerStats {
         cpu_hundredths_percent: u64::try_from(share).unwrap_or(0),

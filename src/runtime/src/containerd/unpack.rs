@@ -65,7 +65,8 @@ pub(super) async fn unpack(
     }
     let context = error_context("unpack", "image", &*image.id);
     if image.layers.len() != chain_ids.len() {
-        let (layers, ids) = (image.layers.len(), chain_ids.len());
+        let layers = image.layers.len();
+        let ids = chain_ids.len();
         return Err(context.failed(format!("it has {layers} layers but {ids} layer IDs")));
     }
     let lease =

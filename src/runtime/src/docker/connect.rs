@@ -284,7 +284,8 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
     let client = bollard::Docker::connect_with_unix(&address, BOLLARD_TIMEOUT_SECONDS, &version)
         .map_err(|error| identity.unreachable(error.to_string()))?
         .with_request_modifier(move |request| fix_request(request, api, ""));
-    let (flavour, version) = (engine_version.flavour, engine_version.version);
+    let flavour = engine_version.flavour;
+    let version = engine_version.version;
     let stale = AtomicBool::new(false);
     let default_log_config = OnceCell::new();
     Ok(Engine {

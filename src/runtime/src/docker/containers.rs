@@ -172,7 +172,8 @@ async fn try_create(
 ) -> Result<Option<RuntimeId>, RuntimeError> {
     let entrypoint = image_entrypoint(engine, request).await?;
     let plan = create::plan(engine, request, entrypoint).await?;
-    let (endpoints, additional) = (plan.endpoints.clone(), plan.additional.clone());
+    let endpoints = plan.endpoints.clone();
+    let additional = plan.additional.clone();
     let name = request.name.as_str();
     match send_create_request(engine, request, plan).await {
         Ok(id) => {

@@ -49,7 +49,8 @@ pub(super) fn events(
             let events = engine.client.events(Some(options));
             let to_runtime_error = to_runtime_error.clone();
             events.filter_map(move |message| {
-                let (engine, to_runtime_error) = (engine.clone(), to_runtime_error.clone());
+                let engine = engine.clone();
+                let to_runtime_error = to_runtime_error.clone();
                 async move {
                     match message {
                         Ok(message) => disconnection(&engine, node, message).await.map(Ok),

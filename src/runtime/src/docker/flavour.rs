@@ -79,7 +79,8 @@ impl EngineSelector {
 
     /// An error if the engine that answered at `address` cannot be used.
     pub(super) fn check(&self, address: &str, engine: &EngineVersion) -> Result<(), RuntimeError> {
-        let (flavour, version) = (engine.flavour, &engine.version);
+        let flavour = engine.flavour;
+        let version = &engine.version;
         if let Some(required) = self.flavour.filter(|required| *required != flavour) {
             return Err(RuntimeError::Unsupported(format!(
                 "found {flavour} {version} at {address}, but {required} is configured; set `runtime.kind: {}`, or point \
@@ -170,7 +171,8 @@ mod tests {
             let selected = EngineSelector::new(flavour, socket.map(PathBuf::from)).sockets;
             selected.iter().map(|path| path.display().to_string()).collect::<Vec<_>>()
         };
-        let (docker, podman) = ("/var/run/docker.sock", "/run/podman/podman.sock");
+        let docker = "/var/run/docker.sock";
+        let podman = "/run/podman/podman.sock";
         assert_eq!(sockets(None, None), [docker, podman]);
         assert_eq!(sockets(Some(Flavour::Podman), None), [podman]);
         assert_eq!(sockets(Some(Flavour::Docker), None), [docker]);

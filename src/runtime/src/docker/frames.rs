@@ -95,7 +95,9 @@ mod tests {
         .concat();
         for cut in 0..input.len() {
             let mut decoder = FrameDecoder::new();
-            let (mut stdout, mut stderr, mut first_chunks) = (Vec::new(), Vec::new(), 0);
+            let mut stdout = Vec::new();
+            let mut stderr = Vec::new();
+            let mut first_chunks = 0;
             for chunk in [&input[..cut], &input[cut..]] {
                 for frame_chunk in decoder.decode(Bytes::copy_from_slice(chunk)).unwrap() {
                     first_chunks += usize::from(frame_chunk.is_first);

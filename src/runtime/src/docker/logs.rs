@@ -43,7 +43,8 @@ pub(super) fn logs(
     let opened = async move {
         let engine = connection.engine().await?;
         let to_runtime_error = {
-            let (engine, id) = (engine.clone(), id.clone());
+            let engine = engine.clone();
+            let id = id.clone();
             move |error| engine.error(error, error_context("read logs of", "container", &*id.0))
         };
         let container = containers::inspect(&engine, &id.0).await.map_err(&to_runtime_error)?;
@@ -193,7 +194,8 @@ impl LineDecoder {
 
 impl StreamDecoder {
     fn new(stream: StreamKind, tty: bool, is_framed: bool) -> Self {
-        let (buffer, line) = (BytesMut::new(), BytesMut::new());
+        let buffer = BytesMut::new();
+        let line = BytesMut::new();
         Self {
             stream,
             tty,

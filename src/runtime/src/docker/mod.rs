@@ -214,7 +214,8 @@ impl Runtime for Docker {
     }
 
     fn tag_image(&self, reference: &str, name: &str) -> Reply<'_, ()> {
-        let (reference, name) = (reference.to_owned(), name.to_owned());
+        let reference = reference.to_owned();
+        let name = name.to_owned();
         Box::pin(
             async move { images::tag(&*self.connection.engine().await?, &reference, &name).await },
         )
@@ -230,7 +231,8 @@ impl Runtime for Docker {
         spec: &NetworkSpec,
         labels: &BTreeMap<String, String>,
     ) -> Reply<'_, ()> {
-        let (spec, labels) = (spec.clone(), labels.clone());
+        let spec = spec.clone();
+        let labels = labels.clone();
         Box::pin(async move {
             networks::ensure(&*self.connection.engine().await?, &spec, &labels).await
         })
@@ -242,7 +244,8 @@ impl Runtime for Docker {
     }
 
     fn networks(&self, label: &str, value: &str) -> Reply<'_, Vec<String>> {
-        let (label, value) = (label.to_owned(), value.to_owned());
+        let label = label.to_owned();
+        let value = value.to_owned();
         Box::pin(
             async move { networks::list(&*self.connection.engine().await?, &label, &value).await },
         )
@@ -253,7 +256,8 @@ impl Runtime for Docker {
     }
 
     fn ensure_volume(&self, spec: &VolumeSpec, labels: &BTreeMap<String, String>) -> Reply<'_, ()> {
-        let (spec, labels) = (spec.clone(), labels.clone());
+        let spec = spec.clone();
+        let labels = labels.clone();
         Box::pin(
             async move { volumes::ensure(&*self.connection.engine().await?, &spec, &labels).await },
         )
@@ -281,7 +285,8 @@ impl Runtime for Docker {
     }
 
     fn connect(&self, id: &RuntimeId, request: &CreateContainer) -> Reply<'_, ()> {
-        let (id, request) = (id.clone(), request.clone());
+        let id = id.clone();
+        let request = request.clone();
         Box::pin(async move {
             containers::connect(&*self.connection.engine().await?, &id.0, &request).await
         })
@@ -314,7 +319,8 @@ impl Runtime for Docker {
     }
 
     fn kill(&self, id: &RuntimeId, signal: &str) -> Reply<'_, ()> {
-        let (id, signal) = (id.clone(), signal.to_owned());
+        let id = id.clone();
+        let signal = signal.to_owned();
         Box::pin(async move {
             containers::kill(&*self.connection.engine().await?, &id.0, &signal).await
         })
@@ -342,7 +348,8 @@ impl Runtime for Docker {
     }
 
     fn rename(&self, id: &RuntimeId, name: &ContainerName) -> Reply<'_, ()> {
-        let (id, name) = (id.clone(), name.clone());
+        let id = id.clone();
+        let name = name.clone();
         Box::pin(async move {
             containers::rename(&*self.connection.engine().await?, &id.0, &name).await
         })
@@ -382,7 +389,8 @@ impl Runtime for Docker {
     }
 
     fn top(&self, id: &RuntimeId, ps_arguments: &str) -> Reply<'_, ProcessList> {
-        let (id, arguments) = (id.clone(), ps_arguments.to_owned());
+        let id = id.clone();
+        let arguments = ps_arguments.to_owned();
         Box::pin(async move {
             containers::top(&*self.connection.engine().await?, &id.0, arguments).await
         })
@@ -402,7 +410,8 @@ impl Runtime for Docker {
         directory: &str,
         tar: BoxStream<'static, Result<Bytes, std::io::Error>>,
     ) -> Reply<'_, ()> {
-        let (id, directory) = (id.clone(), directory.to_owned());
+        let id = id.clone();
+        let directory = directory.to_owned();
         Box::pin(async move { archive::copy_in(&self.connection, &id, &directory, tar).await })
     }
 

@@ -475,7 +475,8 @@ mod tests {
         spec.ipam.pools[1] = pool("fd01::/64");
         assert_eq!(differences(Flavour::Docker, &spec, &actual).len(), 1);
         // Without IPv6, Docker 29 does not show its pools.
-        (spec.enable_ipv6, actual.enable_ipv6) = (None, Some(false));
+        spec.enable_ipv6 = None;
+        actual.enable_ipv6 = Some(false);
         assert_eq!(differences(Flavour::Docker, &spec, &actual), Vec::<String>::new());
     }
 

@@ -39,7 +39,8 @@ pub(super) fn convert_inspect_response(
         return serde_json::from_value(response);
     };
     let text = |key: &str| state.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let (status, started) = (text("Status"), text("StartedAt"));
+    let status = text("Status");
+    let started = text("StartedAt");
     let has_started = !started.is_empty() && !started.starts_with("0001-");
     // It was running when the machine lost power. Its end was not recorded, so its start is the last known time.
     if has_started && matches!(status.as_str(), "created" | "configured") {
@@ -212,7 +213,8 @@ mod tests {
 
     #[test]
     fn a_container_that_ran_at_a_power_loss_has_exited() {
-        let (zero_time, start_time) = ("0001-01-01T00:00:00Z", "2026-07-01T12:00:00.5Z");
+        let zero_time = "0001-01-01T00:00:00Z";
+        let start_time = "2026-07-01T12:00:00.5Z";
         assert_eq!(converted("created", zero_time), (Some(Status::CREATED), Some(0)));
         assert_eq!(converted("created", start_time), (Some(Status::EXITED), Some(255)));
         assert_eq!(converted("stopped", start_time), (Some(Status::EXITED), Some(0)));

@@ -90,7 +90,8 @@ pub(super) async fn exec(
         started.map_err(|error| engine.error(error, error_context()))?;
         let (input, _) = mpsc::channel(1);
         let session = Session { output: stream::empty().boxed(), input };
-        let (exit_code, kill) = (ready(Ok(None)).boxed(), ready(Ok(())).boxed());
+        let exit_code = ready(Ok(None)).boxed();
+        let kill = ready(Ok(())).boxed();
         return Ok(ExecSession { session, exit_code, kill });
     }
     let body = serde_json::json!({
@@ -223,7 +224,8 @@ async fn forward_input(
 
 /// Sets a terminal's size. Errors are ignored: the process may have ended.
 async fn resize(engine: &Engine, process: &Process, (columns, rows): (u16, u16)) {
-    let (h, w) = (i32::from(rows), i32::from(columns));
+    let h = i32::from(rows);
+    let w = i32::from(columns);
     let _ = match process {
         Process::Exec(id) => {
             engine

@@ -251,7 +251,8 @@ impl Launcher {
         progress: Option<&AtomicU64>,
     ) -> Result<Output, ResticError> {
         let mut child = self.spawn(arguments, stdout)?;
-        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+        let mut stdout = Vec::new();
+        let mut stderr = Vec::new();
         let read_stdout = read_bounded(child.stdout.take(), &mut stdout, STDOUT_BYTES_MAX);
         let read_stderr = read_bounded(child.stderr.take(), &mut stderr, STDERR_BYTES_MAX);
         let watched = child.id().zip(progress);
@@ -352,7 +353,8 @@ mod tests {
     #[tokio::test]
     async fn restic_is_killed_before_containers_if_memory_runs_out() {
         let credentials = [(BackupCredential::Password, b"word".to_vec().into())].into();
-        let (repository, directory) = ("/unused".parse().unwrap(), std::env::temp_dir());
+        let repository = "/unused".parse().unwrap();
+        let directory = std::env::temp_dir();
         let launcher = Launcher::new(&repository, &credentials, &directory, &directory).unwrap();
         // The process keeps its entry in `/proc` until it is waited for.
         let mut child = launcher.command(&["version"]).stdout(Stdio::null()).spawn().unwrap();

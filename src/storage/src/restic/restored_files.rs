@@ -51,7 +51,8 @@ pub fn copy_label(replaced: &Path, restored: &Path) -> io::Result<()> {
 
 /// Frees the disk space of the runs of zeros in the files at or below `root`. Blocks.
 pub(super) fn punch_holes(root: &Path) -> io::Result<()> {
-    let (zeros, mut block) = (vec![0; HOLE_BYTES], vec![0; HOLE_BYTES]);
+    let zeros = vec![0; HOLE_BYTES];
+    let mut block = vec![0; HOLE_BYTES];
     let block_bytes = HOLE_BYTES as u64;
     walk(root, |path, metadata| {
         // The kernel takes privileges from a file that is written to.

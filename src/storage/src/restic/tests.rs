@@ -34,8 +34,10 @@ impl Testbed {
     }
 
     async fn pass(&self, restic: &Restic, volume: &str, parent: Option<&str>) -> Summary {
-        let (path, labels) = (self.0.join("data"), &BTreeMap::new());
-        let (path, is_last) = (path.to_str().unwrap(), parent.is_some());
+        let path = self.0.join("data");
+        let labels = &BTreeMap::new();
+        let path = path.to_str().unwrap();
+        let is_last = parent.is_some();
         let pass = Pass { volume, path, host: "a", labels, parent, is_last, pause_timeout: None };
         restic.backup(pass).await.unwrap()
     }
@@ -123,7 +125,8 @@ for line in sys.stdin.buffer:
     print(flush=True)
 ";
     let (testbed, restic) = Testbed::new("mmap").await;
-    let (data, file) = (testbed.0.join("data"), testbed.0.join("data/db"));
+    let data = testbed.0.join("data");
+    let file = testbed.0.join("data/db");
     fs::write(&file, "---").unwrap();
     let mut python = Command::new("python3");
     python.args(["-c", WRITER]).arg(&file).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -149,7 +152,8 @@ for line in sys.stdin.buffer:
 #[tokio::test]
 async fn a_restore_keeps_holes_and_takes_the_label_of_the_data_that_it_replaces() {
     let (testbed, restic) = Testbed::new("holes").await;
-    let (data, original) = (testbed.0.join("data"), testbed.0.join("data/sparse"));
+    let data = testbed.0.join("data");
+    let original = testbed.0.join("data/sparse");
     let file = fs::File::create(&original).unwrap();
     for offset in [0, (16 << 20) - 1, 32 << 20] {
         file.write_all_at(b"row", offset).unwrap();
@@ -162,7 +166,8 @@ async fn a_restore_keeps_holes_and_takes_the_label_of_the_data_that_it_replaces(
         let length = lgetxattr(path, name, &mut value).unwrap_or(0);
         String::from_utf8_lossy(&value[..length]).into_owned()
     };
-    let (old_label, new_label) = ("system_u:object_r:var_t:s0\0", "system_u:object_r:tmp_t:s0\0");
+    let old_label = "system_u:object_r:var_t:s0\0";
+    let new_label = "system_u:object_r:tmp_t:s0\0";
     set(&original, SELINUX_ATTRIBUTE, old_label);
     set(&original, "user.note", "kept");
     let id = testbed.pass(&restic, "v", None).await.snapshot_id;

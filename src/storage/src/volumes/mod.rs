@@ -218,7 +218,8 @@ impl LockedVolume<'_> {
 
     /// The files of the copy in the directory from [`Self::begin_pass`].
     pub async fn copy_tree(&self, directory: &Path) -> Result<Tree, String> {
-        let (root, directory) = (directory.join(DATA), directory.to_owned());
+        let root = directory.join(DATA);
+        let directory = directory.to_owned();
         let inode = self.blocking("read the copy of", move || directory.metadata()).await?.ino();
         Ok(Tree {
             root,

@@ -57,7 +57,8 @@ fn is_shared(old: &ComposeMount, launch: &Launch) -> bool {
             request::find_volume(launch, key).is_ok_and(|volume| volume.name == old.source)
         }
         MountKind::Bind(bind) => {
-            let (new, old_path) = (Path::new(&bind.source), Path::new(&old.source));
+            let new = Path::new(&bind.source);
+            let old_path = Path::new(&old.source);
             old.kind == ComposeMountKind::Bind
                 && (new.starts_with(old_path) || old_path.starts_with(new))
         }

@@ -70,7 +70,8 @@ impl MountFiles {
         let configs = self.read_configs(launch)?;
         let secrets = self.open_secrets(launch, view, vault)?;
         let files = configs.iter().chain(&secrets).map(|content| content.file.clone()).collect();
-        let (configs_dir, secrets_dir) = (self.configs_dir.clone(), self.secrets_dir.clone());
+        let configs_dir = self.configs_dir.clone();
+        let secrets_dir = self.secrets_dir.clone();
         let container = launch.container;
         let write_task = tasks::blocking(move || -> Result<(), String> {
             if !configs.is_empty() {

@@ -184,7 +184,8 @@ impl ExecutorState {
         source: Source,
     ) -> Result<ImageId, Failure> {
         self.report_activity(launch, Activity::Pulling).await;
-        let (image, platform) = (image.to_owned(), launch.spec.platform.clone());
+        let image = image.to_owned();
+        let platform = launch.spec.platform.clone();
         let key = (image.clone(), platform.clone());
         let inner = Arc::clone(self);
         let project = launch.service.project.clone();

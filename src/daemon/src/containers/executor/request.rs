@@ -206,7 +206,9 @@ mod tests {
         let mounts = vec![volume_mount(Some("data"), "/data"), volume_mount(None, "/cache")];
         let launch = launch(ContainerSpec { mounts, ..ContainerSpec::default() });
         let mut request = container_request(NodeId(1), &launch, vec![]).unwrap();
-        let (cache, image, data) = ("c".repeat(64), "d".repeat(32), "e".repeat(64));
+        let cache = "c".repeat(64);
+        let image = "d".repeat(32);
+        let data = "e".repeat(64);
         let replaced = serde_json::json!({ "Mounts": [
             { "Type": "volume", "Name": cache, "Destination": "/cache" },
             { "Type": "volume", "Name": image, "Destination": "/from-the-image" },

@@ -74,7 +74,8 @@ impl ExecutorState {
                 request.spec.dns_search.clear();
                 request.spec.dns_options.clear();
                 request.spec.extra_hosts.clear();
-                (request.spec.hostname, request.spec.domain_name) = (None, None);
+                request.spec.hostname = None;
+                request.spec.domain_name = None;
             }
         }
         Ok(())

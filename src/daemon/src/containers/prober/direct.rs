@@ -194,8 +194,9 @@ mod tests {
 
     /// Direct checks in which the command of container `web` has just passed.
     fn after_pass() -> (DirectChecks, RuntimeId, LocalRequest) {
-        let (checks, id, request) =
-            (DirectChecks::default(), RuntimeId("web".into()), request("curl -f localhost"));
+        let checks = DirectChecks::default();
+        let id = RuntimeId("web".into());
+        let request = request("curl -f localhost");
         let process = MainProcess::of(&id, &json!({"State": {"Pid": 1}}));
         let pass = Pass { request: request.clone(), at: Instant::now(), process, direct_checks: 0 };
         checks.passes().insert(id.clone(), pass);

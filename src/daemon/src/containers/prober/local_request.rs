@@ -110,7 +110,8 @@ impl LocalRequest {
         let [url] = operands else { return None };
         let url = url.strip_prefix("http://").unwrap_or(url);
         let url: Uri = format!("http://{url}").parse().ok()?;
-        let (host, port) = (url.host()?, url.port_u16());
+        let host = url.host()?;
+        let port = url.port_u16();
         let path = url.path_and_query()?.clone();
         // curl expands brackets and braces, and both programs resolve dot segments.
         let is_literal = !path.as_str().contains(['[', '{']) && !path.as_str().contains("/.");
@@ -128,7 +129,8 @@ impl LocalRequest {
 }
 
 fn loopback_addresses(host: &str) -> Option<Vec<IpAddr>> {
-    let (v4, v6) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
+    let v4 = Ipv4Addr::LOCALHOST.into();
+    let v6 = Ipv6Addr::LOCALHOST.into();
     match host {
         "localhost" => Some(vec![v4, v6]),
         "127.0.0.1" | "0.0.0.0" => Some(vec![v4]),
@@ -162,7 +164,8 @@ fn parse_arguments<'a>(
     arguments: &[&'a str],
     known: &[KnownOption],
 ) -> Option<(Vec<&'static str>, Vec<&'a str>)> {
-    let (mut options, mut operands) = (vec![], vec![]);
+    let mut options = vec![];
+    let mut operands = vec![];
     // The only short option of wget with two letters.
     let mut arguments =
         arguments.iter().map(|&word| if word == "-nv" { "--no-verbose" } else { word });

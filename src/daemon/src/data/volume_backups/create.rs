@@ -71,7 +71,8 @@ pub(super) async fn create(
     let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
     let path = data.path.to_str().ok_or_else(not_text)?;
     let restic = &target.restic;
-    let (volume, host) = (source.as_str(), context.node_name.as_str());
+    let volume = source.as_str();
+    let host = context.node_name.as_str();
     if let Some(name) = &order.description.name
         && let Some(other) =
             selection::named(&selection::list_related(context, restic, source).await?, name).next()
@@ -206,7 +207,8 @@ impl Backup<'_> {
         let runtime = &self.context.runtime;
         let container = hook_container(self.context, self.source, project, hook).await?;
         let failed = |why: String| BackupError::Other(format!("`before` failed: {why}"));
-        let (command, user) = (hook.command.clone(), hook.user.clone());
+        let command = hook.command.clone();
+        let user = hook.user.clone();
         let request = ExecRequest { command, user, ..ExecRequest::default() };
         let exec = runtime.exec(&container.runtime_id, request).await?;
         let redactors = Redactors::new(&self.context.node.views, &self.context.vault);
@@ -236,7 +238,8 @@ impl Backup<'_> {
         if self.order.requires_data {
             self.judge().await?;
         }
-        let (flushed, path) = (self.context.clock.now().wall, self.data.path.clone());
+        let flushed = self.context.clock.now().wall;
+        let path = self.data.path.clone();
         let flush = tasks::blocking(move || written_files::flush(&path)).await?;
         flush.map_err(BackupError::io("flush", &self.data.path))?;
         let mut parent = self.pass.parent.map(str::to_owned);

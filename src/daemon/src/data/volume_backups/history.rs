@@ -88,7 +88,8 @@ impl Entry {
     pub(super) fn set_repository(&mut self, location: &str, id: &str) {
         let previous = self.repository.replace((location.to_owned(), id.to_owned()));
         if previous.is_some_and(|(_, previous_id)| previous_id != id) {
-            (self.last_success_ms, self.last_verified_ms) = (None, None);
+            self.last_success_ms = None;
+            self.last_verified_ms = None;
         }
         self.is_replicated = false;
     }
@@ -125,7 +126,8 @@ impl Entry {
                 Step::Verification => self.last_verified_ms = Some(now.0),
             }
         }
-        (self.has_failed, self.is_replicated) = (self.failure.is_some(), false);
+        self.has_failed = self.failure.is_some();
+        self.is_replicated = false;
     }
 
     /// Records a snapshot of data that is rightly empty. It is no backup, but it proves that backups work again.
@@ -176,7 +178,8 @@ impl Entry {
             step: Step::Backup,
             reason: reason.to_string(),
         });
-        (self.has_failed, self.is_replicated) = (self.failure.is_some(), true);
+        self.has_failed = self.failure.is_some();
+        self.is_replicated = true;
     }
 }
 
@@ -202,13 +205,15 @@ impl History {
         let own = ConfiguredBackup::all(view).filter(|b| {
             b.source.holders(view).contains(&view.me) && !b.is_left_to_other_member(view, view.me)
         });
-        let (mut entries, mut due) = (BTreeMap::new(), Vec::new());
+        let mut entries = BTreeMap::new();
+        let mut due = Vec::new();
         for backup in own {
             let mut entry = self.entry(view, &backup.source).clone();
             let schedule = format!("{:?}", backup.spec.schedule.as_ref().map(ToString::to_string));
             // A new schedule has missed no tick, and the clock may have been set back.
             if entry.schedule != schedule || now.0 < entry.handled_until_ms {
-                (entry.schedule, entry.handled_until_ms) = (schedule, now.0);
+                entry.schedule = schedule;
+                entry.handled_until_ms = now.0;
             }
             entry.project = backup.project.name.to_string();
             let has_first_data = entry.awaits_data
@@ -324,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_node_that_gets_the_data_expects_the_same_repository() {
-        let (mut previous, mut next) = (Entry::default(), Entry::default());
+        let mut previous = Entry::default();
+        let mut next = Entry::default();
         previous.set_repository("/r", "a");
         previous.record(Step::Backup, None, day(1));
         next.adopt(&previous.status());

@@ -332,7 +332,8 @@ impl Restore<'_> {
         if fs::canonicalize(&staged).ok().as_ref() != Some(&staged) {
             return Err(not_ours());
         }
-        let (from, to) = (replaced.to_owned(), staged.clone());
+        let from = replaced.to_owned();
+        let to = staged.clone();
         let labelled = tasks::blocking(move || restored_files::copy_label(&from, &to)).await?;
         labelled.map_err(BackupError::io("set the SELinux labels in", staging))?;
         let flushed = tasks::blocking(move || written_files::flush(&root)).await?;

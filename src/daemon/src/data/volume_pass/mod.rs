@@ -158,7 +158,8 @@ impl Sender<'_> {
 
     async fn run_rsync(&self, stream: &mut impl Stream) -> Result<Outcome, PassError> {
         let mode: WriteMode = frames::receive(stream).await?;
-        let (root, is_directory) = (self.tree.root(), self.pass.facts.is_directory);
+        let root = self.tree.root();
+        let is_directory = self.pass.facts.is_directory;
         let sender = rsync::Sender::start_with(self.programs, root, is_directory, mode).await;
         let sender = sender.map_err(PassError::Local)?;
         frames::send(stream, &sender.receiver_options).await?;
@@ -300,7 +301,8 @@ impl Receiver<'_> {
 
     /// Starts to write the copy to the disk, and to hash it meanwhile.
     fn flush_and_hash(&self) -> impl Future<Output = Result<Listing, String>> + Send + use<> {
-        let (flushing, hashing) = (self.tree.flush(), self.tree.list_and_hash(Writers::OnlyRsync));
+        let flushing = self.tree.flush();
+        let hashing = self.tree.list_and_hash(Writers::OnlyRsync);
         async { Ok(tokio::try_join!(flushing, hashing)?.1) }
     }
 }

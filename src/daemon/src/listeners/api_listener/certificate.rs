@@ -131,7 +131,8 @@ fn issue(
 async fn load_files(files: &TlsFiles) -> Result<Arc<ServerConfig>, String> {
     let file_error =
         |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let (certificate, key) = (&files.certificate, &files.key);
+    let certificate = &files.certificate;
+    let key = &files.key;
     let text = fs::read(certificate).await.map_err(|error| file_error(certificate, &error))?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let chain = chain.map_err(|error| file_error(certificate, &error))?;

@@ -153,7 +153,8 @@ fn find_unique_data(
                     && !is_elsewhere(resource)
                     && !rules.is_disposable(resource)
             });
-            let (project, service) = (&project.name, &service.name);
+            let project = &project.name;
+            let service = &service.name;
             unique_data.extend(
                 unique.map(|resource| {
                     format!("{} of {project}/{service}", describe_resource(resource))

@@ -31,7 +31,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 impl ClusterAdmin {
     /// Opens the vault of the cluster's secrets, and updates its file on the disk.
     pub(in crate::members) async fn open_vault(&self, opened: SetSecretsKey) -> Result<(), String> {
-        let (vault, data_dir) = (Arc::clone(&self.vault), self.config.data_dir.clone());
+        let vault = Arc::clone(&self.vault);
+        let data_dir = self.config.data_dir.clone();
         let result = tasks::blocking(move || vault.unlock(&opened, &data_dir)).await;
         let result: Result<(), OpenError> = result.map_err(|error| error.to_string())?;
         result.map_err(|error| error.to_string())

@@ -28,9 +28,11 @@ use peers::{
 
 #[tokio::test]
 async fn every_credential_authenticates_both_sides() {
-    let (token, cluster_secret) = (token(), cluster_secret());
+    let token = token();
+    let cluster_secret = cluster_secret();
     let joining = |credential| Preamble { purpose: Purpose::Join, credential };
-    let (cluster, epoch) = (cluster_secret.cluster_hash(), cluster_secret.epoch);
+    let cluster = cluster_secret.cluster_hash();
+    let epoch = cluster_secret.epoch;
     let all = [
         (joining(Credential::Token(*token.fields())), token.psk()),
         (joining(Credential::Secret { cluster, epoch }), cluster_secret.psk()),
@@ -40,8 +42,8 @@ async fn every_credential_authenticates_both_sides() {
         let server = Server::start().await;
         let opened = server.connect_with(preamble, psk, Some(bob().id()));
         let (dialled, accepted) = tokio::join!(opened, server.accept());
-        let ((_, responder), (_, initiator, accepted_preamble)) =
-            (dialled.unwrap(), accepted.unwrap());
+        let (_, responder) = dialled.unwrap();
+        let (_, initiator, accepted_preamble) = accepted.unwrap();
         assert_eq!(
             (responder.id, initiator.id, accepted_preamble),
             (bob().id(), alice().id(), preamble)
@@ -58,7 +60,9 @@ async fn a_handshake_moves_between_threads_and_holds_little() {
     fn bytes_of(future: &(impl Send + ?Sized)) -> usize {
         size_of_val(future)
     }
-    let (server, identity, key) = (Server::start().await, alice(), member_key());
+    let server = Server::start().await;
+    let identity = alice();
+    let key = member_key();
     let connecting = connect(&server.address, member_preamble(), &key, &identity, None);
     let tcp = TcpStream::connect(&server.address).await.unwrap();
     let replies = accept(tcp, &identity, |_| Err(Refusal::Busy));
@@ -73,7 +77,8 @@ async fn data_of_any_chunk_size_arrives_in_both_directions() {
         let (alice, bob) = connected_pair().await;
         let (from_bob, to_bob) = tokio::io::split(alice);
         let (from_alice, to_alice) = tokio::io::split(bob);
-        let (one, other) = (random_bytes(seed, 1 << 20), random_bytes(!seed, 1 << 20));
+        let one = random_bytes(seed, 1 << 20);
+        let other = random_bytes(!seed, 1 << 20);
         let (_, _, at_bob, at_alice) = tokio::join!(
             send_in_chunks(to_bob, &one, seed),
             send_in_chunks(to_alice, &other, seed + 10),
@@ -128,7 +133,8 @@ async fn a_slow_reader_blocks_the_writer_after_one_frame() {
 async fn a_stream_truncated_at_any_point_is_an_error() {
     // Between frames, and within the last one.
     for missing in [18, 17, 16, 1] {
-        let (sent, whole) = (b"all of it", Proxy::default());
+        let sent = b"all of it";
+        let whole = Proxy::default();
         let (_, all) = exchange_through(&whole, sent).await;
         assert_eq!(all.unwrap(), sent);
         let length = whole.byte_count(Direction::ToBob);
@@ -167,7 +173,8 @@ async fn a_broken_stream_stays_broken() {
     exchange_through(&unchanged, b"hello").await.1.unwrap();
     let at = unchanged.byte_count(Direction::ToBob) - 20;
     let proxy = Proxy { flipped_bits: Some((Direction::ToBob, at, 1)), ..Proxy::default() };
-    let (server, running_proxy) = (Server::start().await, proxy.start().await);
+    let server = Server::start().await;
+    let running_proxy = proxy.start().await;
     let alice = async {
         let (mut stream, _) = running_proxy.connect().await.unwrap();
         stream.write_all(b"hello").await.unwrap();
@@ -265,7 +272,8 @@ async fn a_client_with_the_secret_but_without_an_identity_is_refused() {
 
 #[tokio::test]
 async fn the_longest_frame_is_read_and_nothing_after_the_end() {
-    let (server, longest) = (Server::start().await, random_bytes(1, FRAME_BYTES_MAX - 16));
+    let server = Server::start().await;
+    let longest = random_bytes(1, FRAME_BYTES_MAX - 16);
     let alice = async {
         let proof = |hash: &[u8]| proof::prove(Side::Initiator, &alice(), hash);
         let (mut tcp, mut noise) = connect_manually(&server.address, proof).await;

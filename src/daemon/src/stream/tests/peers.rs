@@ -153,7 +153,8 @@ pub(super) async fn exchange_through(
     proxy: &Proxy,
     sent: &[u8],
 ) -> (Result<Vec<u8>, String>, Result<Vec<u8>, String>) {
-    let (server, running_proxy) = (Server::start().await, proxy.start().await);
+    let server = Server::start().await;
+    let running_proxy = proxy.start().await;
     let exchange = async |mut stream: SecureStream| {
         let exchange = async {
             stream.write_all(sent).await?;
@@ -242,7 +243,8 @@ pub(super) async fn receive_in_chunks(
     mut stream: impl AsyncRead + Unpin,
     seed: u64,
 ) -> io::Result<Vec<u8>> {
-    let (mut random, mut bytes) = (Random::new(seed), vec![]);
+    let mut random = Random::new(seed);
+    let mut bytes = vec![];
     loop {
         let chunk_max = [10, 1_000, 100_000][random.below(3)];
         let mut chunk = vec![0; 1 + random.below(chunk_max)];
@@ -283,13 +285,18 @@ pub(super) fn keyring() -> Keyring {
 }
 
 pub(super) fn token() -> Token {
-    let (cluster, id, epoch) = (cluster_secret().cluster_hash(), TokenId(8), Epoch(7));
-    let (expires, uses, role) = (1_800_000_000, 1, Role::Member);
+    let cluster = cluster_secret().cluster_hash();
+    let id = TokenId(8);
+    let epoch = Epoch(7);
+    let expires = 1_800_000_000;
+    let uses = 1;
+    let role = Role::Member;
     Token::mint(&keyring(), TokenFields { cluster, id, epoch, expires, uses, role }).unwrap()
 }
 
 pub(super) fn member_preamble() -> Preamble {
-    let (cluster, epoch) = (cluster_secret().cluster_hash(), cluster_secret().epoch);
+    let cluster = cluster_secret().cluster_hash();
+    let epoch = cluster_secret().epoch;
     Preamble { purpose: Purpose::Sync, credential: Credential::Member { cluster, epoch } }
 }
 

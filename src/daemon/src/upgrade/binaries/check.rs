@@ -42,7 +42,9 @@ impl BinaryStore {
                 "the binary is not signed, and this node requires a signature (`upgrades.trusted_keys`); sign it with \
                  `minisign -S`",
             )?;
-            let (text, keys, path) = (text.to_owned(), keys.to_vec(), path.clone());
+            let text = text.to_owned();
+            let keys = keys.to_vec();
+            let path = path.clone();
             let checked = tasks::blocking(move || {
                 let file = File::open(&path).map_err(|error| error.to_string())?;
                 check_signature(file, &text, &keys)

@@ -163,7 +163,8 @@ impl BinaryStore {
         self.make_directory().map_err(failed)?;
         let mut file =
             tokio::fs::File::from_std(atomic_file::create(&path, 0o700).map_err(failed)?);
-        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        let mut hash = Sha256::new();
+        let mut bytes = 0;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(failed)?;
             bytes += chunk.len() as u64;

@@ -142,8 +142,8 @@ async fn serve_device(
     tun: &Tun,
     listener: &UnixListener,
 ) -> io::Result<()> {
-    let (mut link_check, mut handshakes) =
-        (interval(LINK_CHECK_INTERVAL), interval(HANDSHAKE_INTERVAL));
+    let mut link_check = interval(LINK_CHECK_INTERVAL);
+    let mut handshakes = interval(HANDSHAKE_INTERVAL);
     link_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     handshakes.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

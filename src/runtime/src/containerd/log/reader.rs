@@ -139,7 +139,8 @@ impl LineReader {
         while self.line(stream).bytes.len() > LINE_BYTES_MAX {
             let line = self.line(stream);
             let part_bytes = complete_utf8_bytes(&line.bytes[..LINE_BYTES_MAX]);
-            let (at_ns, part) = (line.at_ns, line.bytes.split_to(part_bytes).freeze());
+            let at_ns = line.at_ns;
+            let part = line.bytes.split_to(part_bytes).freeze();
             self.lines.push_back(LogLine { stream, at_ns, line: part, partial: true });
         }
         match entry.tag {
@@ -163,7 +164,8 @@ impl LineReader {
             return;
         }
         line.is_open = false;
-        let (at_ns, mut bytes) = (line.at_ns, line.bytes.split().freeze());
+        let at_ns = line.at_ns;
+        let mut bytes = line.bytes.split().freeze();
         // A terminal's lines end with a carriage return before the line feed.
         if bytes.ends_with(b"\r") {
             bytes.truncate(bytes.len() - 1);

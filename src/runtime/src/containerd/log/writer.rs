@@ -90,7 +90,8 @@ fn run(directory: &Path, from_pipes: bool) -> io::Result<()> {
     let (stdout, stderr) = if from_pipes {
         (File::open(directory.join(STDOUT_PIPE))?, File::open(directory.join(STDERR_PIPE))?)
     } else {
-        let (stdout, stderr) = (inherited_file(STDOUT_FD)?, inherited_file(STDERR_FD)?);
+        let stdout = inherited_file(STDOUT_FD)?;
+        let stderr = inherited_file(STDERR_FD)?;
         drop(inherited_file(READY_FD)?);
         (stdout, stderr)
     };

@@ -97,7 +97,8 @@ impl Download {
                 Some(Err(error)) => error.to_string(),
                 None => "the connection closed".to_owned(),
             };
-            let (offset, size) = (self.offset_bytes, self.size_bytes);
+            let offset = self.offset_bytes;
+            let size = self.size_bytes;
             let why = format!("{why}, after {offset} of {size} bytes of {}", self.digest);
             self.retries.wait_after(RegistryError::Temporary { why, retry_after: None }).await?;
             self.connect().await?;

@@ -201,7 +201,8 @@ impl RegistryClient {
 
     fn uri(&self, uses_tls: bool, path: &str) -> Result<Uri, RegistryError> {
         let scheme = if uses_tls { "https" } else { "http" };
-        let (host, repository) = (self.reference.host(), &self.reference.repository);
+        let host = self.reference.host();
+        let repository = &self.reference.repository;
         let uri = format!("{scheme}://{host}/v2/{repository}/{path}");
         uri.parse().map_err(|error| RegistryError::Failed(format!("{uri}: {error}")))
     }

@@ -185,7 +185,8 @@ fn capabilities(
     drop: &[String],
     bounding_set: u64,
 ) -> Result<Vec<String>, RuntimeError> {
-    let (add, drop) = (parse_capabilities(add)?, parse_capabilities(drop)?);
+    let add = parse_capabilities(add)?;
+    let drop = parse_capabilities(drop)?;
     let mut granted: Vec<&str> = match &add {
         None => capabilities_in(bounding_set).collect(),
         Some(_) => DEFAULT_CAPABILITIES.to_vec(),

@@ -221,7 +221,9 @@ fn device_rules(limits: &ResourceLimits, privileged: bool) -> Result<Vec<Value>,
 /// Parses a rule such as `c 42:* rmw`.
 fn parse_rule(text: &str) -> Option<Value> {
     let mut fields = text.split_whitespace();
-    let (kind, numbers, access) = (fields.next()?, fields.next()?, fields.next()?);
+    let kind = fields.next()?;
+    let numbers = fields.next()?;
+    let access = fields.next()?;
     let (major, minor) = numbers.split_once(':')?;
     let number = |text: &str| match text {
         "*" => Some(-1),

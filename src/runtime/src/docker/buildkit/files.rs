@@ -179,7 +179,8 @@ fn entry_of(
     } else if kind.is_hard_link() {
         earlier.get(&components(&link_target)).cloned()
     } else if kind == EntryType::Regular {
-        let (start, size) = (member.raw_file_position(), member.size());
+        let start = member.raw_file_position();
+        let size = member.size();
         let modified_ns = modified_ns.saturating_add(fingerprint(member)?);
         Some(Entry { stat: Stat { size, modified_ns, ..stat }, content: start..start + size })
     } else {
@@ -248,7 +249,8 @@ mod tests {
     async fn a_change_within_one_second_changes_the_time_but_not_its_seconds() {
         let time =
             async |text| receive(&[("ci/Web", None, text)]).await.dockerfile.stat.modified_ns;
-        let (first, second) = (time("FROM a").await, time("FROM b").await);
+        let first = time("FROM a").await;
+        let second = time("FROM b").await;
         assert!(first != second && first / NANOS_PER_SECOND == 7 && second / NANOS_PER_SECOND == 7);
     }
 }

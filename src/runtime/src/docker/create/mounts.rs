@@ -23,7 +23,8 @@ pub(super) async fn set(
     engine: &Engine,
     request: &CreateContainer,
 ) -> Result<(), RuntimeError> {
-    let (mut mounts, mut binds) = (Vec::new(), Vec::new());
+    let mut mounts = Vec::new();
+    let mut binds = Vec::new();
     for mount in &request.spec.mounts {
         let engine_mount = match &mount.kind {
             MountKind::Volume { name, no_copy, subpath, labels } => {
@@ -72,7 +73,8 @@ fn bind_without_copy(flavour: Flavour, mount: &EngineMount, no_copy: bool) -> Op
     if flavour == Flavour::Docker || !no_copy {
         return None;
     }
-    let (source, target) = (mount.source.as_deref()?, mount.target.as_deref()?);
+    let source = mount.source.as_deref()?;
+    let target = mount.target.as_deref()?;
     let access = if mount.read_only == Some(true) { "ro" } else { "rw" };
     Some(format!("{source}:{target}:{access},nocopy"))
 }
