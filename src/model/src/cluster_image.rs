@@ -38,8 +38,10 @@ impl ClusterImage {
         let (digest, list) = text.split_once(':').unwrap_or((text, ""));
         let architectures: Vec<String> =
             list.split('+').filter(|text| !text.is_empty()).map(str::to_owned).collect();
-        let is_valid = architectures.iter().all(|text| is_architecture(text));
-        Some(Self { digest: digest.parse().ok().filter(|_| is_valid)?, architectures })
+        if !architectures.iter().all(|text| is_architecture(text)) {
+            return None;
+        }
+        Some(Self { digest: digest.parse().ok()?, architectures })
     }
 
     /// Whether a pin claims to be an image of the cluster, valid or not.

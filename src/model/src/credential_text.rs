@@ -156,16 +156,17 @@ pub fn encode(kind: CredentialKind, content: &[u8]) -> Zeroizing<String> {
     let prefix = kind.prefix();
     let mut text = Zeroizing::new(String::with_capacity(text_length(kind, content.len())));
     text.push_str(prefix);
-    let (mut bits, mut bit_count) = (0_u32, 0);
+    let mut bits = 0_u32;
+    let mut bit_count = 0;
     for byte in bytes.iter() {
         bits = bits << 8 | u32::from(*byte);
         bit_count += 8;
-        while 5 <= bit_count {
+        while bit_count >= 5 {
             bit_count -= 5;
             text.push(digit(bits >> bit_count));
         }
     }
-    if 0 < bit_count {
+    if bit_count > 0 {
         text.push(digit(bits << (5 - bit_count)));
     }
     text
@@ -179,7 +180,7 @@ pub fn decode<const LENGTH: usize>(
     let text = text.trim();
     let found = text.chars().count();
     let expected = text_length(kind, LENGTH);
-    if TEXT_BYTES_MAX < text.len() {
+    if text.len() > TEXT_BYTES_MAX {
         return Err(CredentialTextError::TooLong { kind, found, expected });
     }
     let digits = strip_prefix(kind, text)?;
@@ -239,7 +240,8 @@ fn decode_base32(
     digits: &str,
 ) -> Result<(Zeroizing<Vec<u8>>, u32), CredentialTextError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(digits.len()));
-    let (mut bits, mut bit_count) = (0_u32, 0);
+    let mut bits = 0_u32;
+    let mut bit_count = 0;
     for (index, character) in digits.chars().enumerate() {
         let lower = character.to_ascii_lowercase();
         let value = ALPHABET.iter().position(|digit| char::from(*digit) == lower);
@@ -248,13 +250,13 @@ fn decode_base32(
             value.ok_or(CredentialTextError::InvalidCharacter { kind, character, position })?;
         bits = bits << 5 | value as u32;
         bit_count += 5;
-        if 8 <= bit_count {
+        if bit_count >= 8 {
             bit_count -= 8;
             bytes.push((bits >> bit_count & 0xff) as u8);
         }
         bits &= (1 << bit_count) - 1;
     }
-    Ok((bytes, if 5 <= bit_count { 1 } else { bits }))
+    Ok((bytes, if bit_count >= 5 { 1 } else { bits }))
 }
 
 fn digit(bits: u32) -> char {

@@ -55,7 +55,10 @@ impl DeviceRequest {
     /// The number of devices to choose. `None` if it asks for all, or names them.
     #[must_use]
     pub fn number_to_choose(&self) -> Option<usize> {
-        self.count.filter(|_| self.device_ids.is_empty())?.try_into().ok()
+        if !self.device_ids.is_empty() {
+            return None;
+        }
+        self.count?.try_into().ok()
     }
 
     /// The devices of a node that it may get: those that it names, or else all of one kind. None if one that it names is

@@ -38,9 +38,9 @@ impl GitUrl {
     pub fn ssh_server(&self) -> Option<(&str, u16)> {
         let ("ssh", authority, _) = self.parts() else { return None };
         let server = authority.rsplit('@').next()?;
-        let (host, port) = match server.rsplit_once(':').filter(|_| !server.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().ok()?),
-            None => (server, 22),
+        let (host, port) = match server.rsplit_once(':') {
+            Some((host, port)) if !server.ends_with(']') => (host, port.parse().ok()?),
+            _ => (server, 22),
         };
         Some((host.trim_matches(['[', ']']), port))
     }
@@ -87,12 +87,13 @@ impl FromStr for GitUrl {
             && is_plain(user, ".-_")
             && is_plain(server, ".-_:[]")
             && is_plain(path, ".-_/~%+@");
-        match is_valid {
-            true => Ok(url),
-            false => Err(
+        if is_valid {
+            Ok(url)
+        } else {
+            Err(
                 "it is not the URL of a Git repository; write it as `https://HOST/PATH`, `git@HOST:PATH` or \
                  `ssh://git@HOST:PORT/PATH`",
-            ),
+            )
         }
     }
 }

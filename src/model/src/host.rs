@@ -72,7 +72,7 @@ impl FromStr for HostName {
             "write an international name in its ASCII form, which begins with `xn--`"
         } else if name.contains([':', '/']) {
             "write the name alone, without a scheme, a port or a path"
-        } else if NAME_BYTES_MAX < name.len()
+        } else if name.len() > NAME_BYTES_MAX
             || !name.strip_prefix("*.").unwrap_or(&name).split('.').all(is_label)
         {
             "use dot-separated labels of 1 to 63 letters, digits and `-`, with a leading `*.` for a wildcard"

@@ -12,7 +12,10 @@ pub const PUBLIC_ADDRESS_LABEL: &str = "fizz.public-address";
 /// Parses the value of [`PUBLIC_ADDRESS_LABEL`].
 #[doc(hidden)]
 pub fn parse_public_addresses(value: &str) -> Result<Vec<IpAddr>, String> {
-    let parts = value.split(',').filter(|_| value != "none");
+    if value == "none" {
+        return Ok(Vec::new());
+    }
+    let parts = value.split(',');
     parts.map(|part| part.trim().parse()).collect::<Result<_, _>>().map_err(|_| {
         format!(
             "label `{PUBLIC_ADDRESS_LABEL}` must be `none`, or IP addresses separated by commas"
@@ -29,7 +32,7 @@ pub fn check_label(key: &str, value: Option<&str>) -> Result<(), String> {
         ));
     }
     match value {
-        Some(value) if VALUE_BYTES_MAX < value.len() || value.contains(char::is_control) => {
+        Some(value) if value.len() > VALUE_BYTES_MAX || value.contains(char::is_control) => {
             Err(format!(
                 "the value of label `{key}` is over {VALUE_BYTES_MAX} bytes or is not plain text: shorten it"
             ))

@@ -65,7 +65,7 @@ impl ScheduledTime {
     /// The tick of a run, from the run's slot. `None`: the slot is that of a replica.
     #[must_use]
     pub fn from_slot(slot: Slot) -> Option<Self> {
-        (TICK_MIN <= slot.0).then_some(Self(slot.0))
+        (slot.0 >= TICK_MIN).then_some(Self(slot.0))
     }
 
     /// The slot of the tick's run.
@@ -169,9 +169,12 @@ impl Schedule {
     /// The first tick after a minute.
     #[must_use]
     pub fn next_after(&self, zone: &TimeZone, after: ScheduledTime) -> Option<ScheduledTime> {
-        let step = |time: DateTime, skips_day: bool| match skips_day {
-            true => Some(time.date().tomorrow().ok()?.at(0, 0, 0, 0)),
-            false => time.checked_add(1.hour()).ok(),
+        let step = |time: DateTime, skips_day: bool| {
+            if skips_day {
+                Some(time.date().tomorrow().ok()?.at(0, 0, 0, 0))
+            } else {
+                time.checked_add(1.hour()).ok()
+            }
         };
         let start_offset = -i64::try_from(CLOCK_CHANGE_HOURS).unwrap_or(0);
         self.nearest_tick(zone, after, start_offset, step, |tick| after < tick, |a, b| a < b)
@@ -180,9 +183,12 @@ impl Schedule {
     /// The last tick until a minute, including that minute.
     #[must_use]
     pub fn last_until(&self, zone: &TimeZone, until: ScheduledTime) -> Option<ScheduledTime> {
-        let step = |time: DateTime, skips_day: bool| match skips_day {
-            true => Some(time.date().yesterday().ok()?.at(23, 0, 0, 0)),
-            false => time.checked_sub(1.hour()).ok(),
+        let step = |time: DateTime, skips_day: bool| {
+            if skips_day {
+                Some(time.date().yesterday().ok()?.at(23, 0, 0, 0))
+            } else {
+                time.checked_sub(1.hour()).ok()
+            }
         };
         let start_offset = i64::try_from(CLOCK_CHANGE_HOURS).unwrap_or(0);
         self.nearest_tick(zone, until, start_offset, step, |tick| tick <= until, |a, b| b < a)
@@ -254,10 +260,10 @@ impl Schedule {
                 AmbiguousOffset::Unambiguous { offset } => (Some(offset), None),
                 // With the offset before the gap, the run is delayed by the length of the gap.
                 AmbiguousOffset::Gap { before, .. } => {
-                    (Some(before).filter(|_| !self.follows_elapsed_time), None)
+                    ((!self.follows_elapsed_time).then_some(before), None)
                 }
                 AmbiguousOffset::Fold { before, after } => {
-                    (Some(before), Some(after).filter(|_| self.follows_elapsed_time))
+                    (Some(before), self.follows_elapsed_time.then_some(after))
                 }
             };
             let offsets = [first, second].into_iter().flatten();
@@ -390,8 +396,8 @@ mod tests {
 
     /// The next ticks in local time, each as day, hour and minute.
     fn next_ticks(schedule: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
-        let (schedule, zone): (Schedule, TimeZone) =
-            (schedule.parse().unwrap(), zone.parse().unwrap());
+        let schedule: Schedule = schedule.parse().unwrap();
+        let zone: TimeZone = zone.parse().unwrap();
         let mut last = tick(after);
         let mut local_times = vec![];
         for _ in 0..count {

@@ -95,8 +95,10 @@ impl Millis {
 impl fmt::Display for Millis {
     /// Writes the span as in Compose files: `1m30s`, `250ms`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hours, minutes) = (self.0 / 3_600_000, self.0 / 60_000 % 60);
-        let (seconds, millis) = (self.0 / 1000 % 60, self.0 % 1000);
+        let hours = self.0 / 3_600_000;
+        let minutes = self.0 / 60_000 % 60;
+        let seconds = self.0 / 1000 % 60;
+        let millis = self.0 % 1000;
         for (count, unit) in [(hours, "h"), (minutes, "m"), (seconds, "s"), (millis, "ms")] {
             if count != 0 {
                 write!(f, "{count}{unit}")?;

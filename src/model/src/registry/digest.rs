@@ -26,8 +26,10 @@ impl Digest {
 
     /// Parses 64 digits in lower case.
     pub fn from_hex(hex: &str) -> Option<Self> {
-        let is_lowercase = !hex.bytes().any(|digit| digit.is_ascii_uppercase());
-        hex.parse().ok().filter(|_| is_lowercase).map(Self)
+        if hex.bytes().any(|digit| digit.is_ascii_uppercase()) {
+            return None;
+        }
+        hex.parse().ok().map(Self)
     }
 }
 

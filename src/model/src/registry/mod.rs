@@ -188,7 +188,8 @@ mod tests {
             ("localhost/b:1", "localhost/b", "1", "localhost"),
             ("r.io/b:1@sha256:00", "r.io/b", "sha256:00", "r.io"),
         ] {
-            let (parts, (domain, _)) = (ReferenceParts::of(reference), split_domain(reference));
+            let parts = ReferenceParts::of(reference);
+            let (domain, _) = split_domain(reference);
             assert_eq!((parts.name, parts.version(), domain), (name, tag, host), "{reference}");
         }
     }

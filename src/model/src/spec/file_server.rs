@@ -81,7 +81,8 @@ impl FileServer {
 /// `NFS server 10.0.0.9`, with the port if the options set one.
 impl fmt::Display for FileServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (protocol, host) = (self.protocol.name(), &self.host);
+        let protocol = self.protocol.name();
+        let host = &self.host;
         match self.port {
             Some(port) if host.contains(':') => write!(f, "{protocol} server [{host}]:{port}"),
             Some(port) => write!(f, "{protocol} server {host}:{port}"),

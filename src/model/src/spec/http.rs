@@ -80,7 +80,7 @@ impl HttpRoute {
     /// may be private, and public CAs publish the names in their certificates.
     #[must_use]
     pub fn certificate_host(&self) -> Option<&HostName> {
-        self.host.as_ref().filter(|_| self.tls.serves_https() && self.forwards())
+        if self.tls.serves_https() && self.forwards() { self.host.as_ref() } else { None }
     }
 
     /// Whether clients need a password or a session.

@@ -112,9 +112,10 @@ impl ProjectSpec {
     /// The keys under which the Compose file has the HTTP routes of a service or an import.
     #[must_use]
     pub fn routes_path<'a>(&self, target: &'a ServiceName) -> [&'a str; 4] {
-        match self.x_fizz.imports.contains_key(target) {
-            true => ["x-fizz", "import", target.as_str(), "http"],
-            false => ["services", target.as_str(), "x-fizz", "http"],
+        if self.x_fizz.imports.contains_key(target) {
+            ["x-fizz", "import", target.as_str(), "http"]
+        } else {
+            ["services", target.as_str(), "x-fizz", "http"]
         }
     }
 }

@@ -87,7 +87,8 @@ impl FromStr for Constraint {
             });
         let (attribute, must_be_equal, value) =
             parts.ok_or_else(|| InvalidPlacement::Operator(text.to_owned()))?;
-        let (attribute, value) = (attribute.trim(), value.trim());
+        let attribute = attribute.trim();
+        let value = value.trim();
         if !is_attribute(attribute) {
             return Err(InvalidPlacement::Attribute(attribute.to_owned()));
         }

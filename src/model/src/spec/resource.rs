@@ -69,7 +69,7 @@ pub fn is_node_local_volume(driver: Option<&str>, options: &BTreeMap<String, Str
 #[must_use]
 pub fn bind_source(options: &BTreeMap<String, String>) -> Option<&str> {
     let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
-    options.get("device").filter(|_| is_bind).map(String::as_str)
+    if is_bind { options.get("device").map(String::as_str) } else { None }
 }
 
 /// A volume of a project.
@@ -93,7 +93,7 @@ impl VolumeSpec {
     /// The host path that the volume bind-mounts. The options of an external volume are not known.
     #[must_use]
     pub fn bind_source(&self) -> Option<&str> {
-        bind_source(&self.driver_options).filter(|_| !self.external)
+        if self.external { None } else { bind_source(&self.driver_options) }
     }
 
     /// Whether each replica has a volume of its own.
@@ -105,7 +105,7 @@ impl VolumeSpec {
     /// The replica whose own volume has this name in the runtime.
     #[must_use]
     pub fn replica_of(&self, name: &str) -> Option<Slot> {
-        replica_of_volume(&self.name, name).filter(|_| self.is_per_replica())
+        if self.is_per_replica() { replica_of_volume(&self.name, name) } else { None }
     }
 
     /// Whether this is its name in the runtime, for one replica or for all.

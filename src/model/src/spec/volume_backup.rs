@@ -134,7 +134,8 @@ impl BackupRepository {
         let is_region = |name: &str| {
             !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
         };
-        let (region, lookup) = (s3_options.region.as_deref(), s3_options.bucket_lookup.as_deref());
+        let region = s3_options.region.as_deref();
+        let lookup = s3_options.bucket_lookup.as_deref();
         if self.kind != BackupRepositoryKind::S3 && s3_options != S3Options::default() {
             Err("these options need a repository that begins with `s3:`".to_owned())
         } else if let Some(region) = region.filter(|name| !is_region(name)) {
