@@ -24,9 +24,10 @@ pub(super) fn check(model: &Node, scale: &BTreeMap<String, u32>, problems: &mut 
                 let Some(address) = node.as_text().and_then(|text| text.parse().ok()) else {
                     continue;
                 };
-                let owner = match has_no_replicas(service, scale.get(name)) {
-                    true => None,
-                    false => owners.insert((network.as_str(), address), name),
+                let owner = if has_no_replicas(service, scale.get(name)) {
+                    None
+                } else {
+                    owners.insert((network.as_str(), address), name)
                 };
                 let service = services.key(name);
                 let networks = service.key("networks");

@@ -21,7 +21,8 @@ pub fn check_scaled(
     support::check(model, problems);
     support::check_swarm_templates(model, problems);
     addresses::check(model, scale, problems);
-    decode::project(model, problems).filter(|_| !problems.has_errors())
+    let project = decode::project(model, problems);
+    if problems.has_errors() { None } else { project }
 }
 
 /// Like [`check_scaled`], for a model that already has errors. References to names that may be missing because of those

@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn an_inserted_or_removed_item_is_one_change() {
-        let (old, new) = (json!({"l": ["a", "b", "c"]}), json!({"l": ["a", "c"]}));
+        let old = json!({"l": ["a", "b", "c"]});
+        let new = json!({"l": ["a", "c"]});
         assert_eq!(lines(&old, &new), ["l[1]: \"b\" -> -"]);
         assert_eq!(lines(&new, &old), ["l[1]: - -> \"b\""]);
         let new = json!({"l": ["a", "b", "c", "c"]});

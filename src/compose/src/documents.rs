@@ -66,9 +66,10 @@ impl Reader<'_> {
             return Node::new(Value::Map(Map::new()), Position::default());
         }
         let mut problems = Problems::default();
-        match self.options.interpolate {
-            true => schema::check(&mut merged, &mut problems),
-            false => schema::check_uninterpolated(&mut merged, &mut problems),
+        if self.options.interpolate {
+            schema::check(&mut merged, &mut problems);
+        } else {
+            schema::check_uninterpolated(&mut merged, &mut problems);
         }
         problems.split_into(&mut self.problems, &mut self.deferred_warnings);
         self.drop_version(&mut merged);
@@ -100,9 +101,10 @@ impl Reader<'_> {
 
     fn expand_short_syntax(&mut self, model: &mut Node) {
         let mut problems = Problems::default();
-        match self.options.interpolate {
-            true => transform::canonical(model, &mut problems),
-            false => transform::canonical_uninterpolated(model, &mut problems),
+        if self.options.interpolate {
+            transform::canonical(model, &mut problems);
+        } else {
+            transform::canonical_uninterpolated(model, &mut problems);
         }
         problems.split_into(&mut self.problems, &mut self.deferred_warnings);
     }
@@ -110,12 +112,10 @@ impl Reader<'_> {
     /// Reports the deferred warnings about those values that the merged model still has. Each unset variable is
     /// reported once.
     pub(super) fn report_deferred_warnings(&mut self, model: &Node) {
-        let (syntax_warnings, unset_variable_warnings) = (
-            std::mem::take(&mut self.deferred_warnings),
-            std::mem::take(&mut self.unset_variable_warnings),
-        );
-        let (syntax_warnings, unset_variable_warnings) =
-            (syntax_warnings.sorted(), unset_variable_warnings.sorted());
+        let syntax_warnings = std::mem::take(&mut self.deferred_warnings);
+        let unset_variable_warnings = std::mem::take(&mut self.unset_variable_warnings);
+        let syntax_warnings = syntax_warnings.sorted();
+        let unset_variable_warnings = unset_variable_warnings.sorted();
         if syntax_warnings.is_empty() && unset_variable_warnings.is_empty() {
             return;
         }

@@ -87,6 +87,13 @@ fn is_blank(c: char) -> bool {
     c != '\n' && c.is_whitespace()
 }
 
+/// The name of the variable in a statement.
+enum Name<'a> {
+    /// No value follows, so the variable takes its value from the environment.
+    Alone(&'a str),
+    BeforeValue(&'a str),
+}
+
 struct Parser<'a> {
     text: &'a str,
     offset: usize,
@@ -100,15 +107,17 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn parse_statements(&mut self) -> Result<(), String> {
         while self.skip_to_statement() {
-            let (key, has_value) = self.parse_name()?;
-            if !has_value {
-                if let Some(value) = (self.environment)(key) {
+            match self.parse_name()? {
+                Name::Alone(key) => {
+                    if let Some(value) = (self.environment)(key) {
+                        self.variables.insert(key.into(), value);
+                    }
+                }
+                Name::BeforeValue(key) => {
+                    let value = self.parse_value()?;
                     self.variables.insert(key.into(), value);
                 }
-                continue;
             }
-            let value = self.parse_value()?;
-            self.variables.insert(key.into(), value);
         }
         Ok(())
     }
@@ -134,8 +143,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses a name. Also returns whether a value follows it.
-    fn parse_name(&mut self) -> Result<(&'a str, bool), String> {
+    /// Parses a name, and moves to the value if one follows.
+    fn parse_name(&mut self) -> Result<Name<'a>, String> {
         if let Some(rest) = self.rest().strip_prefix("export")
             && rest.starts_with(char::is_whitespace)
         {
@@ -163,11 +172,13 @@ impl<'a> Parser<'a> {
         if key.is_empty() {
             return Err("missing variable name; write NAME=value".into());
         }
-        self.offset += end + usize::from(has_value);
-        if has_value {
-            self.skip_while(is_blank);
+        self.offset += end;
+        if !has_value {
+            return Ok(Name::Alone(key));
         }
-        Ok((key, has_value))
+        self.offset += 1;
+        self.skip_while(is_blank);
+        Ok(Name::BeforeValue(key))
     }
 
     fn parse_value(&mut self) -> Result<String, String> {
@@ -297,7 +308,10 @@ fn unescape(text: &str) -> String {
 fn parse_octal(digits: &str) -> Option<char> {
     let value = digits.strip_prefix('0')?;
     let is_octal = value.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
-    u8::from_str_radix(value, 8).ok().filter(|_| is_octal).map(char::from)
+    if !is_octal {
+        return None;
+    }
+    u8::from_str_radix(value, 8).ok().map(char::from)
 }
 
 #[cfg(test)]

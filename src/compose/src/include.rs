@@ -158,9 +158,10 @@ fn load_included(
         None => scope.folder.folder_of(main),
         Some(name) => {
             let path = scope.folder.locate(name);
-            let prefix = match name.starts_with('/') {
-                true => name.clone(),
-                false => relative_path(&scope.folder.path, &path),
+            let prefix = if name.starts_with('/') {
+                name.clone()
+            } else {
+                relative_path(&scope.folder.path, &path)
             };
             Folder { path, prefix }
         }

@@ -74,8 +74,8 @@ pub fn with_jobs(model: &Value) -> Option<Value> {
             }
             job_dependencies.insert(name.clone(), completed());
         }
-        if let Some(Value::Object(service)) =
-            services_with_jobs.get_mut(service).filter(|_| !names.is_empty())
+        if !names.is_empty()
+            && let Some(Value::Object(service)) = services_with_jobs.get_mut(service)
         {
             let depends_on = service.entry("depends_on").or_insert(Value::Null);
             if depends_on.is_null() {
@@ -118,7 +118,7 @@ fn job(name: &str, service: &Value, step: &Value, dependencies: &Map<String, Val
     let uses_service_image = step
         .get("image")
         .is_none_or(|image| image.is_null() || Some(image) == service.get("image"));
-    let image_keys = IMAGE_KEYS.iter().filter(|_| uses_service_image);
+    let image_keys: &[&str] = if uses_service_image { &IMAGE_KEYS } else { &[] };
     let mut job = Map::new();
     let inherited = INHERITED_KEYS.iter().chain(image_keys).map(|key| (key, service));
     for (key, source) in inherited.chain(STEP_KEYS.iter().map(|key| (key, step))) {

@@ -39,10 +39,12 @@ pub fn clean_local(path: &str) -> String {
 #[must_use]
 pub fn linux_path(path: &str) -> String {
     let path = clean_local(path);
-    match path.split_once(':').filter(|_| has_drive(&path)) {
-        Some((drive, rest)) => clean(&format!("/{}{rest}", drive.to_ascii_lowercase())),
-        None => clean(&path),
+    if has_drive(&path)
+        && let Some((drive, rest)) = path.split_once(':')
+    {
+        return clean(&format!("/{}{rest}", drive.to_ascii_lowercase()));
     }
+    clean(&path)
 }
 
 /// Whether the files are loaded on Windows. The path of a local directory shows that in tests, too.

@@ -57,8 +57,12 @@ pub fn load(request: &LoadRequest, files: &dyn Files) -> Result<LoadedProject, P
 pub fn load_to_check(request: &LoadRequest, files: &dyn Files) -> Result<LoadedProject, Problems> {
     let (mut loaded, mut problems) = try_load(request, files);
     let is_canonical = request.options.produces_canonical_model();
-    if let Some(loaded) = loaded.as_mut().filter(|_| is_canonical && problems.has_errors()) {
-        let (model, variables) = (&mut loaded.model, &loaded.content_variables);
+    if is_canonical
+        && problems.has_errors()
+        && let Some(loaded) = &mut loaded
+    {
+        let model = &mut loaded.model;
+        let variables = &loaded.content_variables;
         let mut unreadable = problems.empty_for_same_files();
         decode::inline_config_contents(model, files, variables, &mut unreadable);
         decode::secret_values(model, files, variables, &mut unreadable);
@@ -197,9 +201,10 @@ fn select_services(loaded: &mut LoadedProject, request: &LoadRequest, reader: &m
     }
     // This includes active services that are not selected below: their missing files are errors, too.
     variables::read_service_files(reader, model, &loaded.environment, |name| active.contains(name));
-    let selected = match options.all_services {
-        true => active.clone(),
-        false => selection.selected_services(model, &mut reader.problems),
+    let selected = if options.all_services {
+        active.clone()
+    } else {
+        selection.selected_services(model, &mut reader.problems)
     };
     variables::read_service_files(reader, model, &loaded.environment, |name| {
         selected.contains(name)

@@ -146,11 +146,11 @@ fn volume_name_error(root: &Node, key: &str, volume: &Node) -> Option<&'static s
         && text_of(volume, "external") != Some("true");
     let sharing = volume.get("x-fizz").and_then(|settings| text_of(settings, "sharing"));
     let rest = Placeholder::expand(name, |it| is_allowed(it).then(String::new));
-    if rest.contains("{{") || 1 < slots {
+    if rest.contains("{{") || slots > 1 {
         Some(
             "may contain only `{{.Service.Name}}` and one `{{.Task.Slot}}`; remove the other placeholders",
         )
-    } else if 1 < users.count() {
+    } else if users.count() > 1 {
         Some(
             "has a placeholder, but several services mount the volume; declare a volume for each of them",
         )

@@ -146,7 +146,7 @@ impl Problems {
         let reported: Vec<Path> = self.errors().map(|problem| problem.path.clone()).collect();
         let is_reported = |path: &Path| {
             let covers = |other: &Path| {
-                COVERING_PATH_LENGTH_MIN <= other.segments().len()
+                other.segments().len() >= COVERING_PATH_LENGTH_MIN
                     && path.segments().starts_with(other.segments())
             };
             reported.iter().any(|other| other == path || covers(other))
@@ -210,8 +210,8 @@ impl Problems {
     #[must_use]
     pub fn format_line(&self, problem: &Problem) -> String {
         let mut line = String::new();
-        if let Some(name) =
-            self.source_name(problem.position.source).filter(|_| problem.position.line != 0)
+        if problem.position.line != 0
+            && let Some(name) = self.source_name(problem.position.source)
         {
             line = format!("{name}:{}:{}: ", problem.position.line, problem.position.column);
         }
@@ -227,9 +227,10 @@ impl Problems {
 fn escape_control_characters(text: &str) -> String {
     let mut escaped = String::new();
     for c in text.chars() {
-        match c.is_control() && c != '\n' {
-            true => escaped.extend(c.escape_default()),
-            false => escaped.push(c),
+        if c.is_control() && c != '\n' {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
         }
     }
     escaped

@@ -161,7 +161,8 @@ impl<'a> Reader<'a> {
         for path in paths {
             let Some(bytes) = self.read_bytes(path, position, tree_path) else { continue };
             let source = self.add_source(path);
-            let (warned_variables, problems) = (&mut self.warned_variables, &mut self.problems);
+            let warned_variables = &mut self.warned_variables;
+            let problems = &mut self.problems;
             dotenv::parse(&bytes, source, &lookup, &mut variables, warned_variables, problems);
         }
         variables

@@ -63,8 +63,10 @@ pub(crate) fn is_generated(secret: &Node) -> bool {
 /// Makes the generated secrets external. Those with a source are reported when they are decoded.
 pub(crate) fn mark_generated(root: &mut Node) {
     tree_query::visit_each(root, "secrets.*", &mut |secret, _| {
-        let (is_generated, position) = (is_generated(secret), secret.position);
-        if let Some(map) = secret.as_map_mut().filter(|_| is_generated) {
+        let position = secret.position;
+        if is_generated(secret)
+            && let Some(map) = secret.as_map_mut()
+        {
             let entry = Entry { key_position: position, node: Node::bool(true, position) };
             map.entry("external".to_owned()).or_insert(entry);
         }
@@ -75,11 +77,14 @@ pub(crate) fn mark_generated(root: &mut Node) {
 pub(crate) fn grant_referenced(root: &mut Node) {
     let declared: Vec<String> = section(root, "secrets").map(|(key, _)| key.to_owned()).collect();
     tree_query::visit_each(root, "services.*", &mut |service, _| {
-        let texts = variables(service).filter_map(Node::as_text);
+        let texts = variables(service).into_iter().filter_map(Node::as_text);
         let keys = texts.flat_map(SecretReference::all_in).map(|it| it.key.to_owned());
         let keys: Vec<String> = keys.filter(|key| declared.contains(key)).collect();
+        if keys.is_empty() {
+            return;
+        }
         let position = service.position;
-        let Some(map) = service.as_map_mut().filter(|_| !keys.is_empty()) else { return };
+        let Some(map) = service.as_map_mut() else { return };
         let entry = |node| Entry { key_position: position, node };
         let mounts = map
             .entry("secrets".to_owned())
@@ -101,16 +106,19 @@ pub(crate) fn grant_referenced(root: &mut Node) {
 }
 
 /// The values in which a service's references are expanded.
-fn variables(service: &Node) -> impl Iterator<Item = &Node> {
+fn variables(service: &Node) -> Vec<&Node> {
     let setting = service.get("x-fizz").and_then(|it| it.get("placeholders")?.as_text());
+    if setting == Some("false") {
+        return Vec::new();
+    }
     let steps = service.get("pre_start").and_then(Node::as_list).unwrap_or_default();
-    let owners = steps.iter().chain([service]).filter(move |_| setting != Some("false"));
-    owners.flat_map(|owner| section(owner, "environment")).map(|(_, value)| value)
+    let owners = steps.iter().chain([service]);
+    owners.flat_map(|owner| section(owner, "environment")).map(|(_, value)| value).collect()
 }
 
 /// Reports the references of a service that are malformed, or not in its variables.
 pub(crate) fn check_places(service: &Node, path: &PathRef<'_>, problems: &mut Problems) {
-    let expanded: Vec<&Node> = variables(service).collect();
+    let expanded = variables(service);
     warn_below(service, &expanded, path, problems);
 }
 

@@ -42,7 +42,8 @@ fn distance(from: &str, to: &str) -> usize {
             .map(|byte| if byte == b'-' { b'_' } else { byte.to_ascii_lowercase() })
             .collect()
     };
-    let (from, to) = (normalise(from), normalise(to));
+    let from = normalise(from);
+    let to = normalise(to);
     let mut previous_row = vec![0; to.len() + 1];
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for i in 1..=from.len() {

@@ -90,7 +90,8 @@ pub fn format_duration(nanoseconds: i64) -> String {
         };
         return format!("{sign}{}{name}", format_quotient(total, unit));
     }
-    let (hours, minutes) = (total / (3_600 * SECOND), total / (60 * SECOND) % 60);
+    let hours = total / (3_600 * SECOND);
+    let minutes = total / (60 * SECOND) % 60;
     let seconds = format_quotient(total % (60 * SECOND), SECOND);
     match (hours, minutes) {
         (0, 0) => format!("{sign}{seconds}s"),
@@ -117,7 +118,8 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
         return Some(number);
     }
     let split = text.rfind(|c: char| c.is_ascii_digit() || c == '.' || c == ' ')?;
-    let (number, suffix) = (&text[..=split], text[split + 1..].to_ascii_lowercase());
+    let number = &text[..=split];
+    let suffix = text[split + 1..].to_ascii_lowercase();
     let number = number.strip_suffix(' ').unwrap_or(number);
     if !number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return None;

@@ -125,8 +125,11 @@ fn with_tag(image: &str) -> String {
 /// Reports each volume that would have the name of another project's for one of its replicas.
 fn check_replica_volumes(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
     for ((kind, name), owner) in owners.resources.iter().filter(|it| *it.1 != project.name) {
+        if *kind != ResourceKind::Volume {
+            continue;
+        }
         let keys = project.volumes.iter().filter(|(_, volume)| volume.replica_of(name).is_some());
-        for (key, _) in keys.filter(|_| *kind == ResourceKind::Volume) {
+        for (key, _) in keys {
             let message = format!(
                 "reaches outside the project: volume `{name}` belongs to project `{owner}`; use another name, or ask \
                  for an access token that was created with `--trusted`"
@@ -142,9 +145,10 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
     let mut problems = Problems::default();
     for ResourceName { kind, name, path, .. } in resource_names(project) {
         let is_reserved = kind == ResourceKind::Image && registry::is_reserved_name(&name);
-        let owner = match is_reserved {
-            true => registry::project_of_image(&name),
-            false => owners.resources.get(&(kind, name.clone())).cloned(),
+        let owner = if is_reserved {
+            registry::project_of_image(&name)
+        } else {
+            owners.resources.get(&(kind, name.clone())).cloned()
         };
         let why = match owner {
             Some(owner) if owner != project.name => format!("belongs to project `{owner}`"),
@@ -170,9 +174,12 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
     let owner_of = |host: &HostName| {
         let mut others = owners.hosts.iter().filter(|(_, owner)| *owner != project.name);
         // A wildcard must not reveal the hosts that it covers.
-        others.find_map(|(other, owner)| match other.covers(host.as_str()) {
-            true => Some((other.clone(), owner)),
-            false => host.covers(other.as_str()).then(|| (host.clone(), owner)),
+        others.find_map(|(other, owner)| {
+            if other.covers(host.as_str()) {
+                Some((other.clone(), owner))
+            } else {
+                host.covers(other.as_str()).then(|| (host.clone(), owner))
+            }
         })
     };
     for service in project.services.values() {

@@ -220,9 +220,10 @@ fn settings_beyond_the_project_are_refused() {
     }
     for (resource, path, message) in REFUSED_RESOURCE_SETTINGS {
         let text = "services: {web: {image: i, volumes: ['data:/data']}}\n".to_owned();
-        let text = match resource.starts_with("volumes") {
-            true => text + resource,
-            false => format!("{text}volumes: {{data: {{}}}}\n{resource}"),
+        let text = if resource.starts_with("volumes") {
+            text + resource
+        } else {
+            format!("{text}volumes: {{data: {{}}}}\n{resource}")
         };
         assert_refused(&text, path, message);
     }

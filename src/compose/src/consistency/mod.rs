@@ -82,11 +82,10 @@ fn value_at<'a>(node: &'a Node, keys: &[&str]) -> Option<&'a Node> {
 fn check_container_names(project: &ProjectNames<'_>, problems: &mut Problems) {
     let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
     for (name, service) in &project.services {
-        let Some(container_name) =
-            service.get("container_name").filter(|_| project.active_services.contains(*name))
-        else {
+        if !project.active_services.contains(*name) {
             continue;
-        };
+        }
+        let Some(container_name) = service.get("container_name") else { continue };
         let Some(text) = container_name.as_text().filter(|text| !text.is_empty()) else { continue };
         if let Some(other) = owners.insert(text, name) {
             let path = Path::default().key("services").key(*name).key("container_name");

@@ -155,9 +155,8 @@ impl<'a> Service<'a> {
             self.problems.error(entry.node.position, &contexts.key(name), message);
         }
         let platforms = build.get("platforms").and_then(Node::as_list).unwrap_or_default();
-        let platform = self.text("platform").filter(|text| !text.is_empty());
-        let Some(platform) = platform.filter(|_| !platforms.is_empty()) else { return };
-        if !platforms.iter().any(|item| item.as_text() == Some(platform)) {
+        let Some(platform) = self.text("platform").filter(|text| !text.is_empty()) else { return };
+        if !platforms.is_empty() && !platforms.iter().any(|item| item.as_text() == Some(platform)) {
             let message =
                 format!("`build.platforms` must include the service's platform {platform:?}");
             self.problems.error(build.position, &path.key("platforms"), message);
@@ -267,10 +266,8 @@ impl<'a> Service<'a> {
 
     fn check_scale(&mut self) {
         let count = |node: Option<&Node>| node.and_then(Node::as_text)?.parse::<i64>().ok();
-        let (scale, replicas) = (
-            count(self.get("scale")),
-            count(self.get("deploy").and_then(|node| node.get("replicas"))),
-        );
+        let scale = count(self.get("scale"));
+        let replicas = count(self.get("deploy").and_then(|node| node.get("replicas")));
         if scale.is_some() && replicas.is_some() && scale != replicas {
             self.error("scale", "`scale` and `deploy.replicas` have different values; keep one");
         }

@@ -69,7 +69,7 @@ pub fn inline_seccomp_profiles(root: &mut Node, files: &dyn Files, problems: &mu
 fn seccomp_profile(files: &dyn Files, path: &FilePath) -> Result<String, String> {
     let name = path.display();
     let bytes = files.read(path).map_err(|error| format!("cannot read `{name}`: {error}"))?;
-    if CONTENT_BYTES_MAX < bytes.len() {
+    if bytes.len() > CONTENT_BYTES_MAX {
         return Err(format!("`{name}` is larger than {CONTENT_BYTES_MAX} bytes"));
     }
     let profile: serde_json::Map<String, serde_json::Value> =
@@ -204,11 +204,10 @@ mod tests {
             let mut problems = Problems::default();
             inline_seccomp_profiles(&mut root, &files, &mut problems);
             let model = json::from_tree(&root);
-            match problems.has_errors() {
-                true => Err(problems.to_string()),
-                false => {
-                    Ok(model["services"]["web"]["security_opt"][0].as_str().unwrap().to_owned())
-                }
+            if problems.has_errors() {
+                Err(problems.to_string())
+            } else {
+                Ok(model["services"]["web"]["security_opt"][0].as_str().unwrap().to_owned())
             }
         };
         let inline = r#"seccomp={"defaultAction":"SCMP_ACT_ALLOW"}"#;

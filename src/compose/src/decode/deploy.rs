@@ -30,7 +30,8 @@ pub(crate) fn decode(service: &Cursor<'_>) -> DeploySpec {
 
 fn mode(service: &Cursor<'_>, cursor: &Cursor<'_>) -> DeployMode {
     let count = |cursor: &Cursor<'_>| cursor.integer::<u32>(0, REPLICAS_MAX.into());
-    let (scale, replicas) = (count(&service.key("scale")), count(&cursor.key("replicas")));
+    let scale = count(&service.key("scale"));
+    let replicas = count(&cursor.key("replicas"));
     if scale.is_some() && replicas.is_some() && scale != replicas {
         service.key("scale").error("differs from `deploy.replicas`; keep only one");
     }

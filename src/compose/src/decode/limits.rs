@@ -12,7 +12,8 @@ use crate::suggest;
 pub(super) fn decode(service: &Cursor<'_>) -> ResourceLimits {
     let deploy = service.key("deploy");
     let resources = deploy.key("resources");
-    let (limits, reservations) = (resources.key("limits"), resources.key("reservations"));
+    let limits = resources.key("limits");
+    let reservations = resources.key("reservations");
     let service_key = |key: &'static str| service.key(key);
     let number =
         |key: &'static str| service_key(key).integer(i64::MIN, i64::MAX).filter(|n| *n != 0);
@@ -53,7 +54,8 @@ fn matching_setting<T: PartialEq>(
     deploy_cursor: &Cursor<'_>,
     decode: impl Fn(&Cursor<'_>) -> Option<T>,
 ) -> Option<T> {
-    let (first, second) = (decode(service_cursor), decode(deploy_cursor));
+    let first = decode(service_cursor);
+    let second = decode(deploy_cursor);
     if first.is_some() && second.is_some() && first != second {
         service_cursor
             .error("differs from the same setting under `deploy.resources`; keep only one");
@@ -101,7 +103,8 @@ fn ulimit(name: &str, cursor: &Cursor<'_>) -> Option<(String, Ulimit)> {
     let (soft, hard) = match cursor.node()?.as_map() {
         None => (limit(cursor)?, limit(cursor)?),
         Some(_) => {
-            let (soft, hard) = (limit(&cursor.key("soft")), limit(&cursor.key("hard")));
+            let soft = limit(&cursor.key("soft"));
+            let hard = limit(&cursor.key("hard"));
             (soft.or(hard)?, hard.or(soft)?)
         }
     };

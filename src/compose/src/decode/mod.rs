@@ -59,7 +59,7 @@ fn decode_with_problems(
     let shared_problems = RefCell::new(mem::take(problems));
     let spec = decode(&Cursor::root(root, &shared_problems), mode);
     *problems = shared_problems.into_inner();
-    spec.filter(|_| had_errors || !problems.has_errors())
+    if problems.has_errors() && !had_errors { None } else { spec }
 }
 
 fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
@@ -159,7 +159,7 @@ fn dependency_path(
         path.push(predecessor);
     }
     let names: Vec<&str> = path.iter().rev().map(|name| name.as_str()).collect();
-    (1 < names.len()).then(|| names.join(" -> "))
+    (names.len() > 1).then(|| names.join(" -> "))
 }
 
 #[cfg(test)]

@@ -87,10 +87,8 @@ pub(crate) fn is_mac(text: &str) -> bool {
 pub(crate) fn ports(text: &str) -> Option<(u16, u16)> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let is_number = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    let (first, last) = (
-        is_number(first).then(|| first.parse().ok())??,
-        is_number(last).then(|| last.parse().ok())??,
-    );
+    let first = is_number(first).then(|| first.parse().ok())??;
+    let last = is_number(last).then(|| last.parse().ok())??;
     (first <= last).then_some((first, last))
 }
 

@@ -95,11 +95,11 @@ impl Variables for Lookup<'_> {
     }
 
     fn report_unset(&mut self, name: &str) {
-        if self
-            .warned_variables
-            .as_mut()
-            .is_none_or(|warned_variables| warned_variables.insert(name.into()))
-        {
+        let is_first_use = match &mut self.warned_variables {
+            Some(warned_variables) => warned_variables.insert(name.into()),
+            None => true,
+        };
+        if is_first_use {
             self.unset_variables.push(name.into());
         }
     }

@@ -48,7 +48,8 @@ impl Merger<'_> {
         for side in [&mut base, &mut overriding] {
             rules::prepare(rule, side);
         }
-        let (position, tag) = (base.position, base.tag);
+        let position = base.position;
+        let tag = base.tag;
         match (base.value, overriding.value) {
             (Value::Map(base), Value::Map(overriding)) => {
                 Node { value: Value::Map(self.merge_maps(base, overriding, rule)), position, tag }
@@ -94,11 +95,15 @@ impl Merger<'_> {
         match rule {
             Rule::Hosts => {
                 let mut known_hosts: BTreeSet<_> = merged.iter().filter_map(rules::host).collect();
-                merged.extend(
-                    overriding.into_iter().filter(|node| {
-                        rules::host(node).is_none_or(|host| known_hosts.insert(host))
-                    }),
-                );
+                for node in overriding {
+                    let is_new = match rules::host(&node) {
+                        Some(host) => known_hosts.insert(host),
+                        None => true,
+                    };
+                    if is_new {
+                        merged.push(node);
+                    }
+                }
             }
             Rule::Subnets => self.merge_address_pools(&mut merged, overriding),
             Rule::Merge

@@ -77,7 +77,9 @@ fn write_node(out: &mut String, node: &Node, order: OrderRule, depth: usize) {
 fn start_line(out: &mut String, text: &str, depth: usize) {
     out.push_str(text);
     out.push('\n');
-    (0..depth).for_each(|_| out.push_str("  "));
+    for _ in 0..depth {
+        out.push_str("  ");
+    }
 }
 
 pub(super) fn write_quoted(out: &mut String, text: &str) {

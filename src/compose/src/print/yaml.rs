@@ -64,7 +64,9 @@ fn write_node(out: &mut String, node: &Node, order: OrderRule, depth: usize, pre
 }
 
 fn indent(out: &mut String, depth: usize) {
-    (0..depth).for_each(|_| out.push_str("  "));
+    for _ in 0..depth {
+        out.push_str("  ");
+    }
 }
 
 fn write_leaf(out: &mut String, node: &Node, depth: usize) {
@@ -89,14 +91,14 @@ fn write_text(out: &mut String, text: &str, depth: usize, is_key: bool) {
     if !plain_is_string(text) || text.contains(is_special) || text.contains(" \n") {
         return write_quoted(out, text);
     }
-    match fits_plain(text) {
-        true => out.push_str(text),
-        false if text.starts_with(' ') || text.ends_with(' ') || !text.contains('\n') => {
-            out.push('\'');
-            out.push_str(&text.replace('\'', "''"));
-            out.push('\'');
-        }
-        false => write_quoted(out, text),
+    if fits_plain(text) {
+        out.push_str(text);
+    } else if text.starts_with(' ') || text.ends_with(' ') || !text.contains('\n') {
+        out.push('\'');
+        out.push_str(&text.replace('\'', "''"));
+        out.push('\'');
+    } else {
+        write_quoted(out, text);
     }
 }
 

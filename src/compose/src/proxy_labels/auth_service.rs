@@ -8,22 +8,23 @@ use crate::{tree::Node, x_fizz::http::values};
 
 /// The forward authentication at `http://HOST[:PORT][/PATH]`. The error completes a sentence about the setting.
 pub(super) fn at_url(url: &str, services: &[Service<'_>]) -> Result<ForwardAuth, String> {
-    let parse = || {
-        let rest = url.strip_prefix("http://")?;
-        let (authority, path) = rest.find('/').map_or((rest, "/"), |index| rest.split_at(index));
-        let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));
-        let mut named =
-            services.iter().filter(|service| service.is_active && has_name(**service, host));
-        let service = named.next().filter(|_| named.next().is_none())?;
-        Some(ForwardAuth {
-            service: service.name.to_owned(),
-            port: port.parse().ok().filter(|port| *port != 0)?,
-            path: values::request_target(path)?,
-            ..ForwardAuth::default()
-        })
-    };
-    parse().ok_or_else(|| {
+    parse_url(url, services).ok_or_else(|| {
         "its address is not `http://SERVICE:PORT/PATH` with a service of this project".to_owned()
+    })
+}
+
+fn parse_url(url: &str, services: &[Service<'_>]) -> Option<ForwardAuth> {
+    let rest = url.strip_prefix("http://")?;
+    let (authority, path) = rest.find('/').map_or((rest, "/"), |index| rest.split_at(index));
+    let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));
+    let named: Vec<_> =
+        services.iter().filter(|service| service.is_active && has_name(**service, host)).collect();
+    let [service] = named[..] else { return None };
+    Some(ForwardAuth {
+        service: service.name.to_owned(),
+        port: port.parse().ok().filter(|port| *port != 0)?,
+        path: values::request_target(path)?,
+        ..ForwardAuth::default()
     })
 }
 

@@ -95,6 +95,6 @@ impl<'a> Findings<'a> {
 
     /// Whether claims may be missing, among them those that protect others.
     pub(super) fn has_overflowed(&self) -> bool {
-        CLAIMS_MAX < self.claims.len()
+        self.claims.len() > CLAIMS_MAX
     }
 }

@@ -36,8 +36,8 @@ fn encode(route: &HttpRoute) -> Json {
         PathMatch::Prefix(_) => "path_prefix",
         PathMatch::Exact(_) => "path_exact",
     };
-    let protocol = keyword(&PROTOCOLS, route.protocol)
-        .filter(|_| route.protocol != BackendProtocol::default());
+    let is_default_protocol = route.protocol == BackendProtocol::default();
+    let protocol = if is_default_protocol { None } else { keyword(&PROTOCOLS, route.protocol) };
     let users: Vec<String> =
         route.basic_auth.iter().map(|(name, hash)| format!("{name}:{hash}")).collect();
     let entries = [
@@ -61,7 +61,8 @@ fn encode_filters(filters: &RouteFilters) -> [(&'static str, Json); 11] {
         json!({"requests": limit.requests, "period": format!("{}ms", limit.period_ms), "burst": limit.burst})
     });
     let redirects = filters.redirects.iter().map(|redirect| {
-        let (from, to) = (json!(redirect.pattern), json!(redirect.replacement));
+        let from = json!(redirect.pattern);
+        let to = json!(redirect.replacement);
         mapping([("from", from), ("to", to), ("permanent", json!(redirect.is_permanent))])
     });
     let cors = filters.cors.as_ref().map(|cors| {

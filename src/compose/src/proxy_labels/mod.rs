@@ -146,7 +146,7 @@ impl<'a> Project<'a> {
                 .resolve(claims)?;
             routes.extend(derived);
         }
-        if ROUTES_MAX < routes.len() {
+        if routes.len() > ROUTES_MAX {
             return Err(TooManyCells);
         }
         for (service, route) in routes.into_iter().skip(written) {
@@ -181,7 +181,7 @@ impl<'a> Project<'a> {
             return Err(TooManyCells);
         }
         let private = proxies.iter().copied().find_map(original_proxy::private_reason);
-        let obstacle = private.or(unread.filter(|_| !self.trusts_labels));
+        let obstacle = if self.trusts_labels { private } else { private.or(unread) };
         let by_name: BTreeMap<&str, Service<'a>> =
             self.services.iter().map(|service| (service.name, *service)).collect();
         let has_other_labels = |name: &str| {
@@ -244,11 +244,12 @@ fn is_project_proxy(service: Service<'_>) -> bool {
 
 /// Why a service cannot have derived routes, if it cannot.
 fn unroutable_reason(service: Service<'_>) -> Option<&'static str> {
-    match service.takes_derived_routes() {
-        true => values::unroutable_reason(service.node),
-        false => Some(
+    if service.takes_derived_routes() {
+        values::unroutable_reason(service.node)
+    } else {
+        Some(
             "its target service has its own routes in `x-fizz.http`, or is not in an active profile",
-        ),
+        )
     }
 }
 

@@ -79,11 +79,12 @@ fn read_service<'a>(
         return findings.add(Claim { label, service, matcher, scheme, priority, action });
     }
     let label = variables["VIRTUAL_HOST"];
-    let checked = match has_password_files {
-        true => Err(label.unsupported(
+    let checked = if has_password_files {
+        Err(label.unsupported(
             "the files in `/etc/nginx/htpasswd` may restrict access, and Fizz does not read them",
-        )),
-        false => check_host_access(service, &variables),
+        ))
+    } else {
+        check_host_access(service, &variables)
     };
     // What cannot be limited to one path is denied for the whole host, whichever services have its other paths.
     let path = checked.and_then(|()| path(&variables));

@@ -45,7 +45,10 @@ pub fn remove_derived_filters(model: &mut Json) -> bool {
         let is_derived = is_derived(route);
         let Some(route) = route.as_object_mut() else { continue };
         route.retain(|key, value| !has_no_effect(key, value));
-        for key in FILTER_KEYS.into_iter().filter(|_| is_derived) {
+        if !is_derived {
+            continue;
+        }
+        for key in FILTER_KEYS {
             let is_removed = route.shift_remove(key).is_some();
             has_changed |= is_removed;
             if is_removed && !HARMLESS_FILTERS.contains(&key) {

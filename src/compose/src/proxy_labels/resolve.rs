@@ -70,7 +70,8 @@ impl<'a> Resolver<'a, '_> {
             named_hosts.into_iter().map(Some).chain([None]).collect();
         hosts.sort_by_key(|host| host_rank(*host));
         let mut budget = CELLS_MAX.checked_sub(hosts.len()).ok_or(TooManyCells)?;
-        let (mut table, mut followed) = (Table::new(), BTreeSet::new());
+        let mut table = Table::new();
+        let mut followed = BTreeSet::new();
         for host in hosts {
             let may_match = |claim: &&Claim<'a>| claim.matcher.matches(host, None) != Match::No;
             let claims: Vec<&Claim<'a>> = claims.iter().filter(may_match).collect();
@@ -181,7 +182,8 @@ impl<'a> Resolver<'a, '_> {
             return None;
         }
         if let (Verdict::Deny(claim), Some(_)) = (verdict, exposing) {
-            let (other, owner) = (claim.label.name, claim.label.service);
+            let other = claim.label.name;
+            let owner = claim.label.service;
             let message = format!(
                 "does not apply to {url}, which is denied: Fizz can't follow `{other}` of `{owner}`, which may restrict \
                  those requests; change that, or define the service's routes in `x-fizz.http`"

@@ -86,7 +86,8 @@ fn has_restrictions_of(route: &HttpRoute, other: &HttpRoute) -> bool {
     fn has<T: Default + PartialEq>(own: &T, other: &T) -> bool {
         *other == T::default() || own == other
     }
-    let (filters, others) = (&route.filters, &other.filters);
+    let filters = &route.filters;
+    let others = &other.filters;
     has(&route.basic_auth, &other.basic_auth)
         && has(&filters.allow, &others.allow)
         && has(&filters.forward_auth, &others.forward_auth)

@@ -141,7 +141,7 @@ impl AllowedValues {
             Self::Services => items(&|text| !text.starts_with("container:")),
             Self::Port => text(&|text| {
                 let mut ends = text.split('-').map(str::parse::<u16>);
-                text == "0" || ends.all(|port| port.is_ok_and(|port| PORT_MIN <= port))
+                text == "0" || ends.all(|port| port.is_ok_and(|port| port >= PORT_MIN))
             }),
             Self::PublicAddresses => {
                 items(&|text| text.parse().is_ok_and(fizz_model::is_public_address))

@@ -68,9 +68,8 @@ pub fn check_without_overlay(root: &Node, problems: &mut Problems) {
 
 /// Checks the keys whose paths `is_checked` accepts, and treats all others as honoured.
 fn check_keys(root: &Node, is_checked: impl Fn(&str) -> bool, problems: &mut Problems) {
-    let keys = table::keys().map(|key| match is_checked(key.path) {
-        true => key,
-        false => Key { support: Support::Honoured, ..key },
+    let keys = table::keys().map(|key| {
+        if is_checked(key.path) { key } else { Key { support: Support::Honoured, ..key } }
     });
     check_value(root, &KeyTree::of(keys), &PathRef::default(), problems);
 }
@@ -160,8 +159,11 @@ fn check_value(node: &Node, keys: &KeyTree, path: &PathRef<'_>, problems: &mut P
             check_value(item, items, &path.index(index), problems);
         }
     }
-    let map = node.as_map().filter(|_| !keys.is_empty());
-    for (name, entry) in map.into_iter().flatten() {
+    if keys.is_empty() {
+        return;
+    }
+    let Some(map) = node.as_map() else { return };
+    for (name, entry) in map {
         let path = path.key(name);
         let subtree = keys.names.get(name.as_str());
         let Some((subtree, key)) = subtree.and_then(|subtree| Some((subtree, subtree.key?))) else {

@@ -41,7 +41,7 @@ pub fn check_project_files(
         let is_pinned = constraints.is_some_and(|constraint| !constraint.is_empty());
         let volumes = service.get("volumes").and_then(Node::as_list).unwrap_or_default();
         let project_mounts = volumes.iter().enumerate().filter_map(|(index, volume)| {
-            let source = volume.get("source").filter(|_| has_text(volume, "type", "bind"))?;
+            let source = bind_source(volume)?;
             let path = source.as_text().filter(|path| Path::new(path).starts_with(folder))?;
             Some((index, source.position, path, is_read_only(volume)))
         });
@@ -94,11 +94,16 @@ fn data_mounts(service: &Node) -> Vec<DataMount> {
     }
     let volumes = service.get("volumes").and_then(Node::as_list).unwrap_or_default();
     let mounts = volumes.iter().enumerate().filter_map(|(index, volume)| {
-        let source = volume.get("source").filter(|_| has_text(volume, "type", "bind"))?;
+        let source = bind_source(volume)?;
         let path = lexical::clean(source.as_text()?);
         Some(DataMount { index, position: source.position, path, read_only: is_read_only(volume) })
     });
     mounts.filter(|mount| may_have_data(&mount.path)).collect()
+}
+
+/// The `source` of a mount, if it is a bind mount.
+fn bind_source(volume: &Node) -> Option<&Node> {
+    if has_text(volume, "type", "bind") { volume.get("source") } else { None }
 }
 
 /// The paths that services write to. Each pins all services that mount it to one node.
@@ -138,11 +143,13 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
     for_each_service(root, |service, service_path| {
         let volumes = service.get("volumes").and_then(Node::as_list).unwrap_or_default();
         let socket = volumes.iter().enumerate().find_map(|(index, volume)| {
-            let source = volume.get("source").filter(|_| has_text(volume, "type", "bind"))?;
+            let source = bind_source(volume)?;
             let name = Path::new(source.as_text()?).file_name()?.to_str()?;
             SOCKETS.contains(&name).then_some((index, source.position))
         });
-        if let Some((index, position)) = socket.filter(|_| !is_global(service)) {
+        if !is_global(service)
+            && let Some((index, position)) = socket
+        {
             mounts.push((position, source_path(service_path, index)));
         }
     });

@@ -67,16 +67,19 @@ fn parse_host_ip(text: &str) -> Result<String, String> {
     Ok(address.to_owned())
 }
 
+fn parse_port(text: &str) -> Result<u16, String> {
+    if text.bytes().all(|byte| byte.is_ascii_digit())
+        && let Ok(port) = text.parse()
+    {
+        return Ok(port);
+    }
+    Err(format!("{text:?} is not a port; use a number up to 65535"))
+}
+
 fn parse_range(text: &str) -> Result<(u16, u16), String> {
-    let parse_port = |port: &str| {
-        let is_number = port.bytes().all(|byte| byte.is_ascii_digit());
-        port.parse::<u16>()
-            .ok()
-            .filter(|_| is_number)
-            .ok_or_else(|| format!("{port:?} is not a port; use a number up to 65535"))
-    };
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (parse_port(first)?, parse_port(last)?);
+    let first = parse_port(first)?;
+    let last = parse_port(last)?;
     if last < first {
         return Err(format!("the range {text} ends before it begins"));
     }

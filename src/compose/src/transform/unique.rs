@@ -128,7 +128,8 @@ fn port_key(item: &Node) -> Option<Cow<'_, str>> {
         return text_key(item);
     }
     let text_or = |key, default| text(item, key).unwrap_or(Cow::Borrowed(default));
-    let (ip, published) = (text_or("host_ip", "0.0.0.0"), text_or("published", ""));
+    let ip = text_or("host_ip", "0.0.0.0");
+    let published = text_or("published", "");
     Some(
         format!("{ip}:{published}:{}/{}", text(item, "target")?, text_or("protocol", "tcp")).into(),
     )

@@ -36,12 +36,17 @@ pub(super) fn parse(text: &str) -> Result<Mount, String> {
     }
     let mut fields = fields.into_iter();
     let mut mount = Mount::default();
-    let (first, second, options) = (fields.next(), fields.next(), fields.next());
+    let first = fields.next();
+    let second = fields.next();
+    let options = fields.next();
     if fields.next().is_some() {
         return Err(format!("{text:?} has too many colons; write SOURCE:TARGET:OPTIONS"));
     }
     match (first, second) {
-        (Some(source), Some(target)) => (mount.source, mount.target) = (Some(source), target),
+        (Some(source), Some(target)) => {
+            mount.source = Some(source);
+            mount.target = target;
+        }
         (Some(target), None) => mount.target = target,
         (None, _) => {}
     }

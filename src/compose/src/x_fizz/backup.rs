@@ -23,7 +23,8 @@ const KEYS: [&str; 8] =
 pub(super) fn decode(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupSpec> {
     let cursor = mapping_with_keys(cursor, &KEYS);
     cursor.node()?.as_map()?;
-    let (to, schedule) = (cursor.key("to"), cursor.key("schedule"));
+    let to = cursor.key("to");
+    let schedule = cursor.key("schedule");
     if !to.is_set() {
         to.error("is missing; specify a restic repository, such as `/srv/backups`");
     }
@@ -127,7 +128,8 @@ fn keep(cursor: &Cursor<'_>) -> BTreeMap<&'static str, u32> {
 fn hook(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<BackupHook> {
     let cursor = mapping_with_keys(cursor, &["command", "service", "user"]);
     cursor.node()?;
-    let (service, command) = (cursor.key("service"), cursor.key("command"));
+    let service = cursor.key("service");
+    let command = cursor.key("command");
     // As in `healthcheck.test`, a string is for the container's shell.
     let words = match command.node().and_then(Node::as_text) {
         Some("") => Vec::new(),

@@ -33,7 +33,9 @@ pub(crate) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
     if tcp.is_set() && !http.is_set() {
         return port(&tcp).map(|port| HealthTest::Tcp(TcpCheck { port }));
     }
-    http.is_set().then_some(())?;
+    if !http.is_set() {
+        return None;
+    }
     let parse_visible =
         |text: &str| text.bytes().all(|b| b.is_ascii_graphic()).then(|| text.to_owned());
     let parse_path = |text: &str| parse_visible(text).filter(|path| path.starts_with('/'));

@@ -33,7 +33,8 @@ pub(super) fn export(service: &Cursor<'_>) -> Option<ExportSpec> {
             "gateways can't reach a container with `network_mode: host`; remove one of the two",
         );
     }
-    let (to, ports) = (cursor.key("to"), cursor.key("ports"));
+    let to = cursor.key("to");
+    let ports = cursor.key("ports");
     let neighbour = |item: &Cursor<'_>| match item.name()? {
         ImportSource::Neighbour(name) => Some(name),
         ImportSource::Here => {
@@ -70,7 +71,8 @@ pub(super) fn imports(
 
 fn import(cursor: &Cursor<'_>, name: ServiceName, names: &DeclaredNames<'_>) -> Option<ImportSpec> {
     let cursor = mapping_with_keys(cursor, &["from", "http", "networks", "service"]);
-    let (service, sources) = (cursor.key("service"), cursor.key("from"));
+    let service = cursor.key("service");
+    let sources = cursor.key("from");
     if service.string().is_none() {
         service.error("is missing; name the exported service as `PROJECT/SERVICE`");
     }

@@ -49,7 +49,10 @@ mod tests {
         let service = json!({"image": "db", "x-fizz": {"primary": primary}});
         let model = to_tree(&json!({"name": "shop", "services": {"db": service}}));
         let mut problems = Problems::default();
-        let project = decode::project(&model, &mut problems).filter(|_| !problems.has_errors());
+        let project = decode::project(&model, &mut problems);
+        if problems.has_errors() {
+            return Err(problems.to_string());
+        }
         let service = project.and_then(|project| project.services.into_values().next());
         service.and_then(|it| it.x_fizz.primary.clone()).ok_or_else(|| problems.to_string())
     }

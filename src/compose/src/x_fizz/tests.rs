@@ -253,7 +253,10 @@ fn a_pre_deploy_job_must_complete_and_not_depend_on_its_service() {
         let root = json!({"name": "p", "services": {"web": web, "first": pre_deploy_job, "more": indirect}});
         let mut problems = Problems::default();
         let project = decode::project(&to_tree(&root), &mut problems);
-        project.filter(|_| !problems.has_errors()).ok_or_else(|| problems.to_string())
+        match project {
+            Some(project) if !problems.has_errors() => Ok(project),
+            _ => Err(problems.to_string()),
+        }
     };
     let error = decode_with_pre_deploy(json!({"image": "first"})).unwrap_err();
     assert!(

@@ -80,7 +80,7 @@ fn disposable(settings: &Cursor<'_>) -> bool {
     let cursor = settings.key("disposable");
     let is_disposable = cursor.flag().unwrap_or(false);
     let protection = ["backup", "standby"].into_iter().find(|key| settings.key(key).is_set());
-    if let Some(key) = protection.filter(|_| is_disposable) {
+    if is_disposable && let Some(key) = protection {
         cursor.error(format!(
             "cannot be combined with `{key}`, which protects the data; remove one of them"
         ));
@@ -92,7 +92,7 @@ fn standby(cursor: &Cursor<'_>) -> Option<StandbyCopySpec> {
     let cursor = mapping_with_keys(cursor, &["copies", "every"]);
     cursor.node()?.as_map()?;
     let every = cursor.key("every").parse("a duration of at least `5s`, such as `5m`", |text| {
-        text::duration(text).filter(|duration| INTERVAL_MIN <= *duration)
+        text::duration(text).filter(|duration| *duration >= INTERVAL_MIN)
     });
     let copies = cursor.key("copies").integer(1, COPIES_MAX);
     Some(StandbyCopySpec { copies: copies.unwrap_or(1), every: every.unwrap_or(INTERVAL_DEFAULT) })

@@ -128,10 +128,7 @@ impl<'a> Constructor<'a> {
     fn construct_scalar(&mut self, raw: &RawNode<'_>, text: &str, plain: bool) -> Value {
         let string = |text: &str| Scalar { text: text.into(), kind: ScalarKind::String };
         let Some(tag) = raw.tag.as_deref() else {
-            return match plain {
-                true => scalar::resolve(text),
-                false => Value::Scalar(string(text)),
-            };
+            return if plain { scalar::resolve(text) } else { Value::Scalar(string(text)) };
         };
         let expected = match tag.core_suffix() {
             Some(suffix @ ("null" | "bool" | "int" | "float")) => suffix,

@@ -145,9 +145,10 @@ impl<'a> Composer<'a> {
         let (anchor, tag, value, is_collection) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain;
-                let text = match plain && !text.is_ascii() {
-                    true => self.trim_space_lookalikes(text, position, problems)?,
-                    false => text,
+                let text = if plain && !text.is_ascii() {
+                    self.trim_space_lookalikes(text, position, problems)?
+                } else {
+                    text
                 };
                 (anchor, tag, RawValue::Scalar { text, plain }, false)
             }

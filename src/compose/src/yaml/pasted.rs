@@ -30,10 +30,8 @@ pub(super) fn find_in_structure(text: &str) -> Option<(usize, char)> {
     let item = text.trim_start_matches([' ', '-']);
     let is_key = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     let after_key = item.trim_start_matches(is_key);
-    let remaining = match after_key.len() == item.len() {
-        true => item,
-        false => after_key.strip_prefix(':')?,
-    };
+    let remaining =
+        if after_key.len() == item.len() { item } else { after_key.strip_prefix(':')? };
     let c = remaining.chars().next().filter(|c| is_space_lookalike(*c))?;
     Some((text[..text.len() - remaining.len()].chars().count(), c))
 }

@@ -34,7 +34,8 @@ impl<'a> Directive<'a> {
                 };
                 let directive = siblings.entry(part).or_insert_with(new);
                 if parts.peek().is_none() {
-                    (directive.label, directive.value) = (label, label.value);
+                    directive.label = label;
+                    directive.value = label.value;
                 }
                 siblings = &mut directive.children;
             }
@@ -45,6 +46,13 @@ impl<'a> Directive<'a> {
     /// The directives in its block.
     pub(super) fn children(&self) -> impl Iterator<Item = &Self> {
         self.children.values()
+    }
+
+    /// The directive with this name in its block. `None` if there are several.
+    pub(super) fn only_child(&self, name: &str) -> Option<&Self> {
+        let mut named = self.children().filter(|child| child.name == name);
+        let first = named.next();
+        if named.next().is_some() { None } else { first }
     }
 
     /// Its first argument if that is a matcher, and the other arguments.

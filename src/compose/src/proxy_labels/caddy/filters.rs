@@ -26,9 +26,12 @@ pub(super) fn add(
             let url = format!("http://{}{path}", upstream.trim_start_matches("http://"));
             let mut auth = auth_service::at_url(&url, services).ok()?;
             for option in children.iter().filter(|option| option.name != "uri") {
-                let is_list = option.name == "copy_headers" && option.children().next().is_none();
-                let names = option.value.split_whitespace().map(values::header_name);
-                auth.copy_headers.extend(names.collect::<Option<Vec<_>>>().filter(|_| is_list)?);
+                if option.name != "copy_headers" || option.children().next().is_some() {
+                    return None;
+                }
+                for name in option.value.split_whitespace() {
+                    auth.copy_headers.push(values::header_name(name)?);
+                }
             }
             filters.forward_auth = Some(auth);
         }
@@ -92,12 +95,16 @@ pub(super) fn add_allow_list(
     directive: &Directive<'_>,
     route: &mut HttpRoute,
 ) -> Option<()> {
-    let name = directive.split_matcher().0.filter(|_| route.filters.allow.is_empty())?;
-    let mut definitions = site.children().filter(|other| other.name == name);
-    let mut definition = definitions.next().filter(|_| definitions.next().is_none())?;
+    if !route.filters.allow.is_empty() {
+        return None;
+    }
+    let name = directive.split_matcher().0?;
+    let mut definition = site.only_child(name)?;
     let mut words = definition.value.to_owned();
     while let Some(inner) = definition.children().next() {
-        (definition.children().count() == 1).then_some(())?;
+        if definition.children().count() != 1 {
+            return None;
+        }
         words = format!("{words} {} {}", inner.name, inner.value);
         definition = inner;
     }

@@ -70,7 +70,8 @@ fn read_site<'a>(
             })
             .collect(),
         Err(unsupported) => {
-            let (name, service) = (unsupported.label.name, unsupported.label.service);
+            let name = unsupported.label.name;
+            let service = unsupported.label.service;
             let reason = format!(
                 "Fizz does not support `{name}` of `{service}`, which is for the same site"
             );

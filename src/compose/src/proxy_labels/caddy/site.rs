@@ -143,7 +143,8 @@ fn inner_proxy<'a, 'b>(
     block: &'b Directive<'a>,
     route: &mut HttpRoute,
 ) -> Result<(&'b Directive<'a>, &'a str, Option<&'a str>), Unsupported<'a>> {
-    let (mut proxy, mut stripped) = (None, None);
+    let mut proxy = None;
+    let mut stripped = None;
     for directive in block.children() {
         let (matcher, arguments) = directive.split_matcher();
         match (directive.name, matcher, first_word(arguments)) {
@@ -170,8 +171,7 @@ fn paths(site: &Directive<'_>, matcher: Option<&str>) -> Option<Vec<PathMatch>> 
     let patterns = match matcher {
         None => "/*",
         Some(name) if name.starts_with('@') => {
-            let mut definitions = site.children().filter(|directive| directive.name == name);
-            let definition = definitions.next().filter(|_| definitions.next().is_none())?;
+            let definition = site.only_child(name)?;
             match (first_word(definition.value), &definition.children().collect::<Vec<_>>()[..]) {
                 (("path", patterns), []) => patterns,
                 (("", _), [only]) if only.name == "path" => only.value,
@@ -301,7 +301,7 @@ fn add_response_headers<'a>(
     warnings: &mut Warnings<'a>,
 ) {
     let (matcher, arguments) = directive.split_matcher();
-    let inline = Some((directive.label, first_word(arguments))).filter(|_| !arguments.is_empty());
+    let inline = (!arguments.is_empty()).then(|| (directive.label, first_word(arguments)));
     let in_block = directive.children().map(|field| (field.label, (field.name, field.value)));
     for (label, (name, value)) in inline.into_iter().chain(in_block) {
         if matcher.is_some() || edit_header(edits, name, value).is_none() {
@@ -326,7 +326,9 @@ fn edit_header(edits: &mut HeaderEdits, name: &str, value: &str) -> Option<()> {
     let name = name.to_ascii_lowercase();
     let is_plain =
         !name.contains(['+', '*']) && value.is_none_or(|value| !value.contains(['{', '"', '`']));
-    values::check_header(&name, value).ok().filter(|()| is_plain)?;
+    if !is_plain || values::check_header(&name, value).is_err() {
+        return None;
+    }
     edits.insert(name, value.map(str::to_owned));
     Some(())
 }

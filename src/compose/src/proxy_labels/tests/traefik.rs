@@ -95,10 +95,8 @@ fn the_requests_of_a_router_that_fizz_cannot_follow_are_denied_whichever_service
         let admin =
             format!("R.admin.rule=Host(`a`) && PathPrefix(`/admin`)\nR.admin.tls=true\n{labels}");
         let site = "R.site.rule=Host(`a`)\nR.site.entrypoints=web,websecure";
-        let (routes, warnings) = (
-            ["web a 8080 optional", "web a/admin deny redirect"],
-            [reason, "site.rule: does not apply to `https://a/admin`"],
-        );
+        let routes = ["web a 8080 optional", "web a/admin deny redirect"];
+        let warnings = [reason, "site.rule: does not apply to `https://a/admin`"];
         Outcome::of_labels(&format!("{admin}\n{site}")).assert(&routes, &warnings);
         Outcome::of(json!({"admin": service(&admin), "web": service(site)}))
             .assert(&routes, &warnings);

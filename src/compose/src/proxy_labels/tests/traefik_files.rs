@@ -88,7 +88,8 @@ fn files_are_found_where_traefik_finds_them() {
 
 #[test]
 fn mounts_that_fizz_cannot_read_need_the_users_confirmation() {
-    let (file, rules) = ("./traefik.yml:/traefik.yml", "./rules:/rules");
+    let file = "./traefik.yml:/traefik.yml";
+    let rules = "./rules:/rules";
     for (volumes, reason) in [
         (json!(["/p/../traefik.yml:/traefik.yml", rules]), "outside the project"),
         (json!(["./missing:/etc/traefik", file, rules]), "can't read"),

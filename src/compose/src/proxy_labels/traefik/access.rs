@@ -113,8 +113,11 @@ pub(super) fn rate_limit<'a>(
             }
             // A number without a unit means seconds.
             "ratelimit.period" => {
-                let period = values::rate_period(&format!("{}s", label.value))
-                    .filter(|_| label.value.parse::<u32>().is_ok());
+                let period = if label.value.parse::<u32>().is_ok() {
+                    values::rate_period(&format!("{}s", label.value))
+                } else {
+                    None
+                };
                 limit.period_ms =
                     period.or_else(|| values::rate_period(label.value)).ok_or_else(invalid)?.0;
             }

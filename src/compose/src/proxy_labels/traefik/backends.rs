@@ -45,8 +45,11 @@ impl<'a> Backends<'a> {
                 let name = format!("{}-{project}", service.name).replace(['_', '.'], "-");
                 defined.insert(name.to_ascii_lowercase(), Options::new());
             }
-            let only_name = defined.keys().next().filter(|_| defined.len() == 1);
-            backends.defaults.extend(only_name.map(|name| (service.name, name.clone())));
+            if defined.len() == 1
+                && let Some(name) = defined.keys().next()
+            {
+                backends.defaults.insert(service.name, name.clone());
+            }
             for (name, options) in defined {
                 backends
                     .by_name
@@ -92,7 +95,8 @@ impl<'a> Backend<'a> {
         rule: Label<'a>,
         warnings: &mut Warnings<'a>,
     ) -> Result<(), Unsupported<'a>> {
-        let (mut port, mut protocol) = (None, BackendProtocol::default());
+        let mut port = None;
+        let mut protocol = BackendProtocol::default();
         for (option, label) in &self.options {
             match option.as_str() {
                 "loadbalancer.server.port" => port = Some(label.port()?),
@@ -136,7 +140,8 @@ impl<'a> Backend<'a> {
             }
             lowest
         });
-        (route.port, route.protocol) = (port, protocol);
+        route.port = port;
+        route.protocol = protocol;
         Ok(())
     }
 }
@@ -147,19 +152,26 @@ fn set_cookie_option<'a>(
     label: Label<'a>,
     warnings: &mut Warnings<'a>,
 ) {
-    let applied = match option.strip_prefix("loadbalancer.sticky.cookie.") {
-        None | Some("httponly" | "secure") => Some(()),
-        Some("name") => values::token(label.value).map(|name| cookie.name = name),
-        Some("maxage") => label.value.parse::<u32>().ok().map(|seconds| {
-            cookie.max_age_seconds = (seconds != 0).then_some(seconds.into());
-        }),
-        Some("samesite") => {
-            let known = SAME_SITE.iter().find(|(name, _)| label.value.eq_ignore_ascii_case(name));
-            known.map(|(_, value)| cookie.same_site = (*value).to_owned())
-        }
-        Some(_) => None,
-    };
-    if applied.is_none() {
+    if apply_cookie_option(cookie, option, label.value).is_none() {
         warnings.ignore(label, "the route's cookie does not support this option or value");
     }
+}
+
+/// Returns `None` if the option or its value is not supported.
+fn apply_cookie_option(cookie: &mut StickyCookie, option: &str, value: &str) -> Option<()> {
+    match option.strip_prefix("loadbalancer.sticky.cookie.") {
+        None | Some("httponly" | "secure") => {}
+        Some("name") => cookie.name = values::token(value)?,
+        Some("maxage") => {
+            let seconds: u32 = value.parse().ok()?;
+            cookie.max_age_seconds = (seconds != 0).then_some(seconds.into());
+        }
+        Some("samesite") => {
+            let (_, same_site) =
+                SAME_SITE.iter().find(|(name, _)| value.eq_ignore_ascii_case(name))?;
+            cookie.same_site = (*same_site).to_owned();
+        }
+        Some(_) => return None,
+    }
+    Some(())
 }

@@ -71,8 +71,8 @@ impl<'a> Documents<'a> {
         }
         let source = self.problems.add_source(name);
         let mut problems = self.problems.empty_for_same_files();
-        let documents =
-            yaml::parse(&bytes, source, &mut problems).filter(|_| !problems.has_errors());
+        let documents = yaml::parse(&bytes, source, &mut problems);
+        let documents = if problems.has_errors() { None } else { documents };
         match documents.as_deref().ok_or("it is not valid YAML")? {
             [] => Ok(Map::new()),
             [root] => Ok(entries(root)?.map(|(key, entry)| (key.clone(), entry.clone())).collect()),

@@ -100,8 +100,8 @@ impl StaticConfig {
             self.entry_points.entry(name.to_owned()).or_insert_with(|| EntryPoint::named(name));
         match option {
             "address" => {
-                (entry_point.scheme, entry_point.is_known) =
-                    (public_scheme(name, value, traefik), true);
+                entry_point.scheme = public_scheme(name, value, traefik);
+                entry_point.is_known = true;
             }
             "asdefault" => entry_point.is_default = is_true,
             "http.redirections.entrypoint.to" => entry_point.redirects = true,
@@ -112,7 +112,8 @@ impl StaticConfig {
                 entry_point.middlewares.extend(names.map(str::to_owned));
             }
             "http.tls.options" if !value.is_empty() => {
-                (entry_point.tls_options, entry_point.has_tls) = (Some(value.to_owned()), true);
+                entry_point.tls_options = Some(value.to_owned());
+                entry_point.has_tls = true;
             }
             _ if option.starts_with("http.tls") => entry_point.has_tls = is_true,
             _ => {}
@@ -126,13 +127,17 @@ impl StaticConfig {
         });
         let names: Vec<&str> =
             router.get("entrypoints").copied().into_iter().flat_map(Label::list).collect();
-        let (mut listeners, mut others) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut others = Vec::new();
         for name in &names {
             let by_name = EntryPoint::named(name);
             let entry_point = self.entry_points.get(&name.to_ascii_lowercase()).unwrap_or(&by_name);
-            match entry_point.listener(has_tls).filter(|_| !self.lacks(name)) {
-                Some(listener) => listeners.push(listener),
-                None => others.push(*name),
+            if !self.lacks(name)
+                && let Some(listener) = entry_point.listener(has_tls)
+            {
+                listeners.push(listener);
+            } else {
+                others.push(*name);
             }
         }
         if names.is_empty() {

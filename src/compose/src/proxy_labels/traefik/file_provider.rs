@@ -109,7 +109,7 @@ impl FileProvider {
                 Err(reason) => self.skip(&path, reason),
             }
             // This also ends a loop of symbolic links.
-            if DIRECTORY_ENTRIES_MAX < count {
+            if count > DIRECTORY_ENTRIES_MAX {
                 self.skip(&root, &format!("it has more than {DIRECTORY_ENTRIES_MAX} entries"));
                 break;
             }

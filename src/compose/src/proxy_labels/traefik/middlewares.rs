@@ -73,14 +73,15 @@ impl<'a> Middlewares<'a> {
                 None => Err("is not defined in the labels of this project".to_owned()),
                 Some(None) => Err("has several different definitions".to_owned()),
                 Some(Some(options)) => {
-                    match options.get("chain.middlewares").filter(|_| options.len() == 1) {
-                        Some(chain) => {
-                            let names =
-                                chain.list().map(|reference| objects::resolve(reference, *chain));
-                            pending.extend(names.collect::<Vec<_>>().into_iter().rev());
-                            Ok(())
-                        }
-                        None => apply(options, &self.services, &mut pipeline, warnings),
+                    if options.len() == 1
+                        && let Some(chain) = options.get("chain.middlewares")
+                    {
+                        let names =
+                            chain.list().map(|reference| objects::resolve(reference, *chain));
+                        pending.extend(names.collect::<Vec<_>>().into_iter().rev());
+                        Ok(())
+                    } else {
+                        apply(options, &self.services, &mut pipeline, warnings)
                     }
                 }
             };
@@ -108,8 +109,8 @@ fn apply<'a>(
     }
     let has_changed_path =
         !forwarding.prefixes.is_empty() || forwarding.route.filters.add_prefix.is_some();
-    let (route, value) =
-        (&mut forwarding.route, |option| options.get(option).map(|label| label.value));
+    let route = &mut forwarding.route;
+    let value = |option| options.get(option).map(|label| label.value);
     match kind {
         // Fizz's proxy changes the path last, and only once.
         "forwardauth" | "redirectregex" | "replacepathregex" | "stripprefix"
@@ -186,9 +187,10 @@ fn plain_path(path: &str) -> Result<&str, String> {
 
 /// A regular expression that matches only itself.
 fn literal_path(regex: &str) -> Result<&str, String> {
-    match regex.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte)) {
-        true => plain_path(regex),
-        false => Err(format!("`{regex}` is not a plain path")),
+    if regex.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte)) {
+        plain_path(regex)
+    } else {
+        Err(format!("`{regex}` is not a plain path"))
     }
 }
 

@@ -81,8 +81,8 @@ pub(super) fn read<'a>(
             for claim in &mut findings.claims[first..] {
                 if !is_exposed {
                     let reason = "Traefik exposes only services with `traefik.enable=true`";
-                    (claim.action, claim.priority) =
-                        (Action::Deny(claim.label.unsupported(reason)), i64::MIN);
+                    claim.action = Action::Deny(claim.label.unsupported(reason));
+                    claim.priority = i64::MIN;
                 } else if let Err(unsupported) = &checked {
                     claim.action = Action::Deny(unsupported.clone());
                 } else if reader.routers.get(&name).is_some_and(Option::is_none) {
@@ -145,10 +145,10 @@ fn check_labels<'a>(
         }
         defines_more_than_backends = true;
     }
-    match objects::labels(service).next().filter(|_| !defines_more_than_backends) {
-        Some((_, label)) => Err(label.unsupported("the service has no router with a `rule`")),
-        None => Ok(()),
+    if !defines_more_than_backends && let Some((_, label)) = objects::labels(service).next() {
+        return Err(label.unsupported("the service has no router with a `rule`"));
     }
+    Ok(())
 }
 
 /// What all routers of a project refer to.
@@ -198,11 +198,12 @@ impl<'a> Reader<'a> {
             let names = if names.is_empty() { names } else { format!(" (`{names}`)") };
             let are_undefined =
                 !names.is_empty() && other_entry_points.iter().all(|name| self.config.lacks(name));
-            let reason = match are_undefined {
-                true => format!("its entry points{names} are not in Traefik's configuration file"),
-                false => format!(
+            let reason = if are_undefined {
+                format!("its entry points{names} are not in Traefik's configuration file")
+            } else {
+                format!(
                     "its entry points{names} may be private, and routes are public on ports 80 and 443"
-                ),
+                )
             };
             let claim = router.claim(Scheme::Https, Action::Deny(entry_points.unsupported(reason)));
             // A router with the same rule on a public entry point is meant to be public, so it has the higher priority.

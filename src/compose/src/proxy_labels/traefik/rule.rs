@@ -30,12 +30,14 @@ pub(super) struct Rule {
 
 pub(super) fn parse(text: &str) -> Rule {
     let mut parser = Parser { rest: text, unsupported: None, conditions: 0 };
-    let matcher = parser.disjunction(0).filter(|_| parser.rest.trim().is_empty());
-    let matcher = matcher.unwrap_or_else(|| {
-        parser.unsupported =
-            Some(format!("it is not a valid rule with at most {CONDITIONS_MAX} conditions"));
-        Matcher::Unknown
-    });
+    let matcher = match parser.disjunction(0) {
+        Some(matcher) if parser.rest.trim().is_empty() => matcher,
+        _ => {
+            parser.unsupported =
+                Some(format!("it is not a valid rule with at most {CONDITIONS_MAX} conditions"));
+            Matcher::Unknown
+        }
+    };
     Rule { matcher: Rc::new(matcher), unsupported: parser.unsupported }
 }
 
@@ -64,7 +66,7 @@ impl<'a> Parser<'a> {
     }
 
     fn operand(&mut self, depth: usize) -> Option<Matcher> {
-        if DEPTH_MAX < depth {
+        if depth > DEPTH_MAX {
             return None;
         }
         if self.accept("!") {
@@ -191,7 +193,8 @@ fn host_pattern(pattern: &str) -> Option<Matcher> {
     let is_wildcard = is_deep || ANY_LABEL.contains(&first_label);
     let name =
         format!("{}{}", if is_wildcard { "*" } else { first_label }, domain.replace("\\.", "."));
-    let name = name.parse::<HostName>().ok().filter(|_| is_wildcard || !expression.contains('*'));
+    let name =
+        if is_wildcard || !expression.contains('*') { name.parse::<HostName>().ok() } else { None };
     let is_anchored = pattern.starts_with('^') && pattern.ends_with('$');
     let regex = Rc::new(Redirect::compile(&pattern).ok()?);
     Some(Matcher::HostPattern {

@@ -173,7 +173,9 @@ fn forward_auth(cursor: &Cursor<'_>, find_service: FindService<'_>) -> Option<Fo
         cursor,
         &["copy_cookies", "copy_headers", "path", "port", "project", "service"],
     );
-    let (service, port, path) = (cursor.key("service"), cursor.key("port"), cursor.key("path"));
+    let service = cursor.key("service");
+    let port = cursor.key("port");
+    let path = cursor.key("path");
     let project = cursor.key("project").name::<ProjectName>();
     let has_service = required(&service, "name the service that checks the logins").is_some();
     required(&port, "write the port on which that service listens");

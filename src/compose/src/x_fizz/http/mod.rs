@@ -60,7 +60,10 @@ pub(crate) fn routes(service: &Cursor<'_>, find_service: FindService<'_>) -> Vec
     let fizz_settings = service.key("x-fizz");
     let cursor = fizz_settings.key("http");
     let items = one_or_many(&cursor);
-    let Some(service) = service.node().filter(|_| !items.is_empty()) else { return Vec::new() };
+    if items.is_empty() {
+        return Vec::new();
+    }
+    let Some(service) = service.node() else { return Vec::new() };
     if let Some(reason) = values::unroutable_reason(service) {
         cursor.error(format!("{reason}; remove the routes"));
     }
@@ -193,7 +196,7 @@ fn route(cursor: &Cursor<'_>, ports: &[u16], find_service: FindService<'_>) -> O
 /// `HOST` or `HOST/path`.
 fn short_syntax(cursor: &Cursor<'_>) -> Option<(HostName, PathMatch)> {
     let text = if cursor.is_set() { cursor.text()? } else { "" };
-    let path_start = text.find('/').filter(|_| !text.contains("://"));
+    let path_start = if text.contains("://") { None } else { text.find('/') };
     let (host, path) = path_start.map_or((text, "/"), |index| text.split_at(index));
     if host.is_empty() {
         cursor.error("has no host; write `HOST` or `HOST/path`, or `{path: /path}` for any host");
@@ -324,7 +327,7 @@ fn dns_hook(
 pub(crate) fn check_project(root: &Cursor<'_>, project: &ProjectSpec) {
     let section = root.key("services");
     let count: usize = project.route_targets().map(|spec| spec.x_fizz.http.len()).sum();
-    if ROUTES_MAX < count {
+    if count > ROUTES_MAX {
         section.error(format!(
             "has {count} HTTP routes, but the limit per project is {ROUTES_MAX}; use wildcards, or split the project"
         ));
@@ -349,7 +352,7 @@ pub(crate) fn check_project(root: &Cursor<'_>, project: &ProjectSpec) {
                 continue;
             };
             // Items with errors have no route, and those with `redirect_from` have several. The indices then differ.
-            let cursor = items.get(index).filter(|_| items.len() == routes.len()).unwrap_or(&list);
+            let cursor = if items.len() == routes.len() { &items[index] } else { &list };
             let message = format!(
                 "service `{owner}` already has a route for `{}{}`, and a request can go to only one; remove one, or \
                  change its host or path",

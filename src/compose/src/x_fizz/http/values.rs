@@ -54,7 +54,7 @@ pub(crate) fn check_path(path: &str) -> Result<(), &'static str> {
         Err("paths can't contain patterns; use the prefix before the pattern")
     } else if path.contains(['?', '#']) {
         Err("routes do not match queries or fragments; write the path alone")
-    } else if TEXT_BYTES_MAX < path.len() || !path.bytes().all(|byte| byte.is_ascii_graphic()) {
+    } else if path.len() > TEXT_BYTES_MAX || !path.bytes().all(|byte| byte.is_ascii_graphic()) {
         Err("use at most 4096 visible ASCII characters, and percent-encode others")
     } else if path.contains("//") || path.split('/').any(|segment| [".", ".."].contains(&segment)) {
         Err("write it without `//`, `.` and `..`")
@@ -192,7 +192,7 @@ pub(crate) fn check_redirect(redirect: &Redirect) -> Result<(), String> {
     {
         return Err("has an invalid target; use at most 4096 visible ASCII characters, and percent-encode others".to_owned());
     }
-    if GROUP_REFERENCES_MAX < replacement.matches('$').count() {
+    if replacement.matches('$').count() > GROUP_REFERENCES_MAX {
         return Err(format!("has too many `$` in its target; use at most {GROUP_REFERENCES_MAX}"));
     }
     match Redirect::compile(pattern) {
