@@ -257,7 +257,8 @@ mod tests {
 
     #[test]
     fn an_expired_certificate_and_one_of_another_authority_are_refused() {
-        let (trusted, other) = (Authority::new(&[1; 32]), Authority::new(&[2; 32]));
+        let trusted = Authority::new(&[1; 32]);
+        let other = Authority::new(&[2; 32]);
         assert!(handshake(&other, &trusted, "kitchen", valid_now()).is_err());
         let expired = Validity { not_after: WallTime(valid_now().not_before.0 + 1), ..valid_now() };
         assert!(handshake(&trusted, &trusted, "kitchen", expired).is_err());

@@ -166,8 +166,9 @@ mod tests {
     fn a_grant_covers_only_its_own_projects() {
         let grant = grant(AccessRole::Deploy, "shop,test-*");
         let authorize = |target| authorize(&grant, AccessRole::Deploy, target);
-        let (shop, test, blog) =
-            ("shop".parse().unwrap(), "test-1".parse().unwrap(), "blog".parse().unwrap());
+        let shop = "shop".parse().unwrap();
+        let test = "test-1".parse().unwrap();
+        let blog = "blog".parse().unwrap();
         for target in [Target::Project(&shop), Target::Project(&test), Target::Common] {
             assert_eq!(authorize(target), Ok(()));
         }

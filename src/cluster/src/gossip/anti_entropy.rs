@@ -55,9 +55,9 @@ impl Gossip {
         } else if peer_digest != self.durable_digest {
             let elapsed = |time: MonotonicTime| now.monotonic - time;
             let is_due =
-                self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= elapsed(time));
-            let has_lost_writes = IDLE_EXCHANGE_INTERVAL <= elapsed(self.last_change_at)
-                && self.last_exchange_at.is_none_or(|time| IDLE_EXCHANGE_INTERVAL <= elapsed(time));
+                self.last_exchange_at.is_none_or(|time| elapsed(time) >= EXCHANGE_INTERVAL);
+            let has_lost_writes = elapsed(self.last_change_at) >= IDLE_EXCHANGE_INTERVAL
+                && self.last_exchange_at.is_none_or(|time| elapsed(time) >= IDLE_EXCHANGE_INTERVAL);
             if self.has_synced() && (is_due || has_lost_writes) {
                 self.start_exchange(peer, state, now);
             }
@@ -90,7 +90,8 @@ impl Gossip {
         if let Some((peer_vector, allows_tombstone_gc)) = output.peer_vector {
             self.note_peer_vector(peer, Arc::new(peer_vector), allows_tombstone_gc, state);
         }
-        let (mut is_incomplete, mut undelivered) = (false, UndeliveredWrites::default());
+        let mut is_incomplete = false;
+        let mut undelivered = UndeliveredWrites::default();
         for bytes in &output.writes {
             let decoded = state.decode_write(bytes);
             match decoded.map(|write| self.receive_write(write, state, now)) {

@@ -161,13 +161,14 @@ mod tests {
     fn a_thousand_members_are_reached_in_a_few_steps() {
         let ring = ring(1_024, 7);
         let (copies, steps) = broadcast(&ring, ring[99], 7);
-        assert!(1_023 <= copies.len() && steps <= 4, "{steps}");
+        assert!(copies.len() >= 1_023 && steps <= 4, "{steps}");
     }
 
     #[test]
     fn a_broadcast_reaches_a_member_that_only_a_relay_knows() {
         let origin_ring = ring(100, 3);
-        let (mut random, origin) = (Random::new(1), origin_ring[0]);
+        let mut random = Random::new(1);
+        let origin = origin_ring[0];
         let newcomer = NodeId(origin_ring[50].0 + 1);
         let mut relay_ring = origin_ring.clone();
         relay_ring.insert(51, newcomer);

@@ -30,7 +30,7 @@ impl Clock {
     pub fn offset_beyond_round_trip(self, received: u64, round_trip: u64) -> i64 {
         let offset = self.offset_from(received);
         let behind = offset.saturating_add_unsigned(round_trip).min(0);
-        if 0 < offset { offset } else { behind }
+        if offset > 0 { offset } else { behind }
     }
 }
 

@@ -57,7 +57,7 @@ impl Gossip {
 
     /// Broadcasts this member's own writes once they are durable.
     pub(super) fn broadcast_writes(&mut self, writes: &[Write], encoding_version: EncodingVersion) {
-        let (writes, announcements) = if BROADCAST_WRITES_MAX < writes.len() {
+        let (writes, announcements) = if writes.len() > BROADCAST_WRITES_MAX {
             // A member that fetches the last write gets all of them.
             (vec![], writes.iter().map(|write| write.dot).max().into_iter().collect())
         } else {

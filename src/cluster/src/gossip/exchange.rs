@@ -167,12 +167,12 @@ impl Exchanges {
             .collect();
         let differing =
             (0..BUCKETS).filter(|bucket| peer_digests.get(bucket) != local_digests.get(bucket));
-        let (versions, needs_stream) = versions_of(local, differing);
+        let FittingVersions { versions, has_more } = versions_of(local, differing);
         self.insert(exchange_id, local.state, now);
         let packet = Packet::CompareReply {
             number: exchange_id.number,
             versions,
-            needs_stream,
+            needs_stream: has_more,
             last_seen_of_receiver,
         };
         ExchangeOutput { packets: vec![packet], ..ExchangeOutput::default() }
@@ -220,7 +220,7 @@ impl Exchanges {
         let Some(exchange) = self.active.get_mut(&exchange_id) else {
             return ExchangeOutput { writes, ..ExchangeOutput::default() };
         };
-        if packet_count == 0 || PACKETS_MAX < packet_count || packet_count <= index {
+        if packet_count == 0 || packet_count > PACKETS_MAX || packet_count <= index {
             return ExchangeOutput::default();
         }
         exchange.packet_count = packet_count;
@@ -284,7 +284,7 @@ impl Exchanges {
 
     fn insert(&mut self, exchange_id: ExchangeId, state: &ClusterState, now: MonotonicTime) {
         self.active.retain(|_, exchange| now < exchange.expires_at);
-        if EXCHANGES_MAX <= self.active.len() {
+        if self.active.len() >= EXCHANGES_MAX {
             self.active.pop_first();
         }
         let exchange = Exchange {
@@ -309,10 +309,11 @@ fn packets_for_peer(
 ) -> Vec<Packet> {
     let LocalState { state, allows_tombstone_gc } = local;
     // The peer of an exchange sends its writes back to the initiator.
-    let (number, to_initiator) = (exchange_id.number, exchange_id.initiator == Initiator::Peer);
+    let number = exchange_id.number;
+    let to_initiator = exchange_id.initiator == Initiator::Peer;
     let use_stream = || vec![Packet::UseStream { number }];
     let vector = state.version_vector().restricted_to(buckets);
-    if VECTOR_ENTRIES_MAX < vector.iter().count() || !state.can_send_delta(peer_vector) {
+    if vector.iter().count() > VECTOR_ENTRIES_MAX || !state.can_send_delta(peer_vector) {
         return use_stream();
     }
     let versions_bytes = 16 + 18 * vector.iter().count();
@@ -323,7 +324,7 @@ fn packets_for_peer(
     for write in state.delta_since(peer_vector) {
         let Ok(bytes) = encode_write_in(&write, encoding_version) else { return use_stream() };
         total_bytes += bytes.len();
-        if WRITE_BYTES_MAX < bytes.len() || DELTA_BYTES_MAX < total_bytes {
+        if bytes.len() > WRITE_BYTES_MAX || total_bytes > DELTA_BYTES_MAX {
             return use_stream();
         }
         if free_bytes < bytes.len() + 2 {
@@ -356,11 +357,14 @@ fn short_digests(state: &ClusterState) -> Vec<(u8, BucketDigest)> {
     filled.map(|([a, b, c, d, e, f, ..], bucket)| (bucket, [a, b, c, d, e, f])).collect()
 }
 
-/// The version vector entries of as many of these buckets as fit into a packet, and whether there are more.
-fn versions_of(
-    local: LocalState<'_>,
-    buckets: impl Iterator<Item = usize>,
-) -> (BucketVersions, bool) {
+/// The version vector entries of as many buckets as fit into a packet.
+struct FittingVersions {
+    versions: BucketVersions,
+    /// Whether some buckets did not fit.
+    has_more: bool,
+}
+
+fn versions_of(local: LocalState<'_>, buckets: impl Iterator<Item = usize>) -> FittingVersions {
     let mut versions = BucketVersions {
         allows_tombstone_gc: local.allows_tombstone_gc,
         ..BucketVersions::default()
@@ -368,12 +372,13 @@ fn versions_of(
     for bucket in buckets {
         let buckets = versions.buckets.with(bucket);
         let vector = local.state.version_vector().restricted_to(buckets);
-        if VECTOR_ENTRIES_MAX < vector.iter().count() {
-            return (versions, true);
+        if vector.iter().count() > VECTOR_ENTRIES_MAX {
+            return FittingVersions { versions, has_more: true };
         }
-        (versions.buckets, versions.vector) = (buckets, vector);
+        versions.buckets = buckets;
+        versions.vector = vector;
     }
-    (versions, false)
+    FittingVersions { versions, has_more: false }
 }
 
 /// The encoded writes that fit into a packet, and the dots of those that are too long.
@@ -381,7 +386,8 @@ pub(super) fn split_oversized(
     writes: &[Write],
     encoding_version: EncodingVersion,
 ) -> (Vec<Vec<u8>>, Vec<Dot>) {
-    let (mut encoded_writes, mut oversized) = (vec![], vec![]);
+    let mut encoded_writes = vec![];
+    let mut oversized = vec![];
     for write in writes {
         match encode_write_in(write, encoding_version) {
             Ok(bytes) if bytes.len() <= WRITE_BYTES_MAX => encoded_writes.push(bytes),

@@ -68,7 +68,7 @@ impl Fetches {
     /// it was started.
     pub(super) fn start_rejoin(&mut self, peer: NodeId, now: MonotonicTime) -> bool {
         let has_started = self.start(peer, now);
-        if let Some(fetch) = self.active.get_mut(&peer).filter(|_| has_started) {
+        if has_started && let Some(fetch) = self.active.get_mut(&peer) {
             fetch.is_rejoin = true;
         }
         has_started
@@ -102,7 +102,7 @@ impl Fetches {
     pub(super) fn add_announcement(&mut self, dot: Dot, range: RelayRange, now: MonotonicTime) {
         self.announcements
             .retain(|_, announcement| now < announcement.received_at + ANNOUNCEMENT_AGE_MAX);
-        if ANNOUNCEMENTS_MAX <= self.announcements.len() {
+        if self.announcements.len() >= ANNOUNCEMENTS_MAX {
             return;
         }
         let announcement = self

@@ -71,16 +71,20 @@ impl HoldBack {
             .into_iter()
             .map(|writer| self.ready_writes_of(writer, state))
             .find(|dots| !dots.is_empty());
-        let dots = ready.unwrap_or_default();
-        let writes = dots.iter().filter_map(|dot| Some(self.waiting.remove(dot)?.1));
-        let writes: Vec<Write> = writes.collect();
+        let mut writes = vec![];
+        for dot in ready.unwrap_or_default() {
+            if let Some((_, write)) = self.waiting.remove(&dot) {
+                writes.push(write);
+            }
+        }
         self.forget_partial_projects(&writes);
         writes
     }
 
     /// The writes of a writer that follow the seen ones without a gap, up to the last complete deployment.
     fn ready_writes_of(&self, writer: WriterId, state: &ClusterState) -> Vec<Dot> {
-        let (mut ready, mut batch) = (vec![], Batch::default());
+        let mut ready = vec![];
+        let mut batch = Batch::default();
         let first = state.version_vector().last_sequence(writer) + 1;
         for sequence in first.. {
             let dot = Dot { writer, sequence };

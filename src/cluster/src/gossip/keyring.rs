@@ -89,7 +89,7 @@ impl Keyring {
     /// Adds a root. Its keys open datagrams from now on, and seal them if it is the newest.
     pub fn add(&mut self, epoch: Epoch, root: Key) {
         self.0.entry(epoch).or_insert(root);
-        if ROOTS_MAX < self.0.len() {
+        if self.0.len() > ROOTS_MAX {
             self.0.pop_first();
         }
     }

@@ -25,7 +25,7 @@ impl Gossip {
         let reachable = self.clock_offsets.iter().filter(|(id, _)| is_reachable(id));
         let mut offsets: Vec<i64> = reachable.map(|(_, offset)| *offset).collect();
         offsets.sort_unstable();
-        (2 <= offsets.len()).then(|| -offsets[offsets.len() / 2])
+        (offsets.len() >= 2).then(|| -offsets[offsets.len() / 2])
     }
 
     /// Measures the offset of a peer's clock by its ack, unless the round trip took too long to tell.

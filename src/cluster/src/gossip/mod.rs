@@ -183,7 +183,8 @@ impl Gossip {
 
     /// Sets the digest of the durable state, and whether others may use its version vector to collect tombstones.
     pub fn set_durable_digest(&mut self, digest: Digest, allows_tombstone_gc: bool) {
-        (self.durable_digest, self.allows_tombstone_gc) = (digest, allows_tombstone_gc);
+        self.durable_digest = digest;
+        self.allows_tombstone_gc = allows_tombstone_gc;
     }
 
     /// Whether this member may write.
@@ -287,15 +288,15 @@ impl Gossip {
         self.handle_swim(swim::Input::Received(sender, message), now);
         // A late ack to an earlier ping is not used for the clocks, as the time of that ping is no longer known.
         let is_timely = self.swim.last_acked_ping(sender) != previous_ack;
-        if let Some(ack_payload) = ack_payload.filter(|_| is_timely) {
+        if is_timely && let Some(ack_payload) = ack_payload {
             self.update_clock_offset(sender, ack_payload.clock, now);
         }
         let may_compare =
-            self.last_exchange_at.is_none_or(|time| EXCHANGE_INTERVAL <= now.monotonic - time);
+            self.last_exchange_at.is_none_or(|time| now.monotonic - time >= EXCHANGE_INTERVAL);
         if is_pending_member && may_compare && self.has_synced() {
             self.start_exchange(sender, state, now);
         }
-        if let Some(ack_payload) = ack_payload.filter(|_| is_ack) {
+        if is_ack && let Some(ack_payload) = ack_payload {
             self.handle_ack_payload(sender, ack_payload, state, now);
         }
     }

@@ -35,7 +35,7 @@ impl Packet {
     /// Encodes the packet.
     pub fn encode(&self) -> Result<Vec<u8>, PacketError> {
         let bytes = postcard::to_stdvec(&PacketForm::from(self)).map_err(invalid_packet)?;
-        if PACKET_BYTES_MAX < bytes.len() {
+        if bytes.len() > PACKET_BYTES_MAX {
             return Err(PacketError::TooLong(bytes.len()));
         }
         Ok(bytes)
@@ -43,7 +43,7 @@ impl Packet {
 
     /// Decodes a packet. Bytes after its end are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, PacketError> {
-        if PACKET_BYTES_MAX < bytes.len() {
+        if bytes.len() > PACKET_BYTES_MAX {
             return Err(PacketError::TooLong(bytes.len()));
         }
         let form: (PacketForm, &[u8]) = postcard::take_from_bytes(bytes).map_err(invalid_packet)?;

@@ -138,12 +138,12 @@ impl PacketSealer {
         keys: &Keyring,
         epoch: Epoch,
     ) -> Option<Vec<u8>> {
-        if COUNT_MAX <= self.count || PACKET_BYTES_MAX < packet.len() {
+        if self.count >= COUNT_MAX || packet.len() > PACKET_BYTES_MAX {
             return None;
         }
         if !self.ciphers.contains_key(&epoch) {
             let cipher = Cipher::new(keys, epoch, self.me, self.incarnation)?;
-            if CIPHERS_MAX <= self.ciphers.len() {
+            if self.ciphers.len() >= CIPHERS_MAX {
                 self.ciphers.pop_first();
             }
             self.ciphers.insert(epoch, cipher);
@@ -287,7 +287,7 @@ impl PacketOpener {
             Some(previous) if previous.incarnation == incarnation => previous.window,
             Some(_) | None => ReplayWindow::default(),
         };
-        if SENDERS_MAX <= self.senders.len() {
+        if self.senders.len() >= SENDERS_MAX {
             self.senders.pop_first();
         }
         self.senders.insert(node, SenderState { incarnation, epoch, cipher, window });
@@ -317,10 +317,10 @@ impl Header {
 
     /// Splits a datagram into its header and the sealed packet.
     fn decode(datagram: &[u8]) -> Result<(Self, &[u8]), RejectReason> {
-        let is_too_long = SEAL_BYTES + PACKET_BYTES_MAX < datagram.len();
+        let is_too_long = datagram.len() > SEAL_BYTES + PACKET_BYTES_MAX;
         let parts = datagram.split_first_chunk::<HEADER_BYTES>();
         let Some((header, sealed)) =
-            parts.filter(|(_, sealed)| TAG_BYTES <= sealed.len() && !is_too_long)
+            parts.filter(|(_, sealed)| sealed.len() >= TAG_BYTES && !is_too_long)
         else {
             return Err(RejectReason::UnsupportedFormat);
         };
@@ -431,7 +431,8 @@ mod tests {
 
     #[test]
     fn a_receiver_opens_a_sealed_datagram_once() {
-        let (mut sealer, mut opener) = (PacketSealer::new(A, 5), PacketOpener::new(B));
+        let mut sealer = PacketSealer::new(A, 5);
+        let mut opener = PacketOpener::new(B);
         let datagram = sealer.seal(B, b"hello", &keys(), Epoch(7)).unwrap();
         assert_eq!(datagram.len(), 5 + SEAL_BYTES);
         assert_eq!(opener.open(&datagram, &known([A, B]), &keys()), Ok((A, b"hello".to_vec())));
@@ -463,7 +464,8 @@ mod tests {
 
     #[test]
     fn after_a_rotation_the_counter_continues_and_datagrams_in_flight_still_open() {
-        let (mut sealer, mut opener) = (PacketSealer::new(A, 5), PacketOpener::new(B));
+        let mut sealer = PacketSealer::new(A, 5);
+        let mut opener = PacketOpener::new(B);
         let mut keyring = keys();
         let first = sealer.seal(B, b"1", &keyring, Epoch(7)).unwrap();
         let late = sealer.seal(B, b"2", &keyring, Epoch(7)).unwrap();

@@ -95,7 +95,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn secret() -> ClusterSecret {
-        let (cluster, epoch) = (ClusterId(0x0102 << 100), Epoch(7));
+        let cluster = ClusterId(0x0102 << 100);
+        let epoch = Epoch(7);
         ClusterSecret { cluster, epoch, root: Key::new([231; 32]) }
     }
 

@@ -31,7 +31,7 @@ impl Gossip {
         let mut peers: Vec<NodeId> =
             self.swim.living_members().iter().filter(needs_exchange).copied().collect();
         let compared = self.synced_with.intersection(&self.reported_last_write).count();
-        let has_compared = peers.is_empty() || STARTUP_PEERS <= compared;
+        let has_compared = peers.is_empty() || compared >= STARTUP_PEERS;
         // A member that joins again may not write until it is admitted, however long that takes.
         if !is_rejoining && (is_alone || has_timed_out || has_compared) {
             return self.become_ready();

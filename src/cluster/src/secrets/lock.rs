@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn only_a_locks_own_key_opens_its_record() {
-        let (cluster, keys) = (keyring(), lock_keys(&[4, 5]));
+        let cluster = keyring();
+        let keys = lock_keys(&[4, 5]);
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
         let content = LockContent::new("AGE-SECRET-KEY-1", &keys);
         let record = content.encrypt(wrapping_keys, Some(SecretsLockId(5))).unwrap();
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn the_clusters_keys_open_the_record_once_secrets_are_no_longer_locked() {
-        let (cluster, keys) = (keyring(), lock_keys(&[5]));
+        let cluster = keyring();
+        let keys = lock_keys(&[5]);
         let wrapping_keys = WrappingKeys { cluster: &cluster, locks: &keys };
         let record = LockContent::new("AGE", &keys).encrypt(wrapping_keys, None).unwrap();
         let cluster_keys = WrappingKeys { cluster: &cluster, locks: &LockKeys::default() };

@@ -48,7 +48,7 @@ impl LockKeys {
     /// Adds a lock's key.
     pub fn add(&mut self, lock: SecretsLockId, key: Key) {
         self.keys.entry(lock).or_insert(key);
-        if KEYS_MAX < self.keys.len() {
+        if self.keys.len() > KEYS_MAX {
             self.keys.pop_first();
         }
     }

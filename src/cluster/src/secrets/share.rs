@@ -93,7 +93,8 @@ impl FromStr for Share {
         cluster.copy_from_slice(&content[..6]);
         lock.copy_from_slice(&content[6..10]);
         values.copy_from_slice(&content[12..]);
-        let (threshold, number) = (content[10], content[11]);
+        let threshold = content[10];
+        let number = content[11];
         if usize::from(threshold) != shamir::THRESHOLD || !(1..=shamir::SHARES).contains(&number) {
             return Err(ShareError::InvalidFields { number, threshold });
         }

@@ -426,7 +426,8 @@ mod tests {
 
     #[test]
     fn a_value_that_is_sealed_for_a_member_opens_only_with_its_identity() {
-        let (sender, receiver) = (vault(), vault());
+        let sender = vault();
+        let receiver = vault();
         let path = SecretPath::ClusterKey(3, fizz_model::NodeId(7));
         let sealed = sender.seal_for(&receiver.recipient(), &path, b"key").unwrap();
         assert_eq!(*receiver.open(&path, &sealed).unwrap(), b"key");

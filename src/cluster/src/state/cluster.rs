@@ -176,7 +176,8 @@ impl ClusterState {
     }
 
     fn merge(&mut self, write: Write, outcome: &MergeOutcome, update: &mut StateUpdate) {
-        let (dot, record_key) = (write.dot, write.change.key());
+        let dot = write.dot;
+        let record_key = write.change.key();
         if outcome.is_live {
             self.collections.insert(&write, Some(outcome));
             update.writes.push(write);
@@ -306,7 +307,7 @@ impl ClusterState {
     /// The record of a node that was admitted (its join was accepted) and has not left.
     #[must_use]
     pub fn joined_node(&self, node: NodeId) -> Option<&Arc<NodeRecord>> {
-        self.nodes().get(&node).filter(|_| !self.has_left(node))
+        if self.has_left(node) { None } else { self.nodes().get(&node) }
     }
 
     /// The nodes that have joined and have not left, dead ones too.
@@ -331,8 +332,8 @@ impl ClusterState {
     #[must_use]
     pub fn leave_writes(&self, node: NodeId) -> Vec<Dot> {
         let nodes = self.nodes();
-        let winner =
-            nodes.get(&node).filter(|node| has_left_state(node)).and_then(|_| nodes.dot(&node));
+        let has_left = nodes.get(&node).is_some_and(|record| has_left_state(record));
+        let winner = if has_left { nodes.dot(&node) } else { None };
         let conflicts = nodes.conflicts(&node);
         let conflicts =
             conflicts.filter(|sibling| sibling.value.as_deref().is_some_and(has_left_state));

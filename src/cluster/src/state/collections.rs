@@ -127,7 +127,9 @@ impl Collections {
 }
 
 fn sibling<V>(write: &Write, value: &Option<Arc<V>>) -> Sibling<V> {
-    let (dot, stamp, past) = (write.dot, write.stamp, write.past.clone());
+    let dot = write.dot;
+    let stamp = write.stamp;
+    let past = write.past.clone();
     Sibling { dot, stamp, past, value: value.clone() }
 }
 

@@ -108,7 +108,7 @@ impl Context {
 
     /// Merges a version vector.
     pub(super) fn join(&mut self, vector: &VersionVector, update: &mut StateUpdate) {
-        for dot in vector.iter().filter(|dot| 0 < dot.sequence) {
+        for dot in vector.iter().filter(|dot| dot.sequence > 0) {
             self.advance_to(dot.writer, dot.sequence, update);
         }
     }

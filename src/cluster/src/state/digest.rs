@@ -88,8 +88,10 @@ mod tests {
 
     #[test]
     fn a_digest_does_not_depend_on_the_order_of_entries() {
-        let (low, high) = (WriterId(7), WriterId(u64::MAX));
-        let (mut a, mut b) = (BucketDigests::default(), BucketDigests::default());
+        let low = WriterId(7);
+        let high = WriterId(u64::MAX);
+        let mut a = BucketDigests::default();
+        let mut b = BucketDigests::default();
         a.replace(low, 0, 1);
         a.replace(high, 0, 4);
         a.replace(low, 1, 2);

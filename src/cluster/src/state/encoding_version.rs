@@ -43,7 +43,7 @@ impl EncodingVersion {
                     .parse()
                     .ok()
                     .map(Self)
-                    .filter(|encoding_version| Self::FIRST <= *encoding_version)?;
+                    .filter(|encoding_version| *encoding_version >= Self::FIRST)?;
                 Some((release, encoding_version))
             });
         parsed.unwrap_or((advertised_version, Self::FIRST))

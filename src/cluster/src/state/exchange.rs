@@ -257,16 +257,19 @@ impl ClusterState {
     fn has_caught_up_with(&self, members: &BTreeMap<WriterId, Arc<VersionVector>>) -> bool {
         let is_another_member = |member, writer| member != writer && members.contains_key(&writer);
         let mut last_covered: Option<&Arc<VersionVector>> = None;
-        members.iter().all(|(&member, vector)| {
+        for (&member, vector) in members {
             if last_covered.is_some_and(|covered| Arc::ptr_eq(covered, vector))
                 || self.version_vector().covers(vector)
             {
                 last_covered = Some(vector);
-                return true;
+                continue;
             }
             let mut relevant = vector.iter().filter(|dot| !is_another_member(member, dot.writer));
-            relevant.all(|dot| self.version_vector().contains(dot))
-        })
+            if !relevant.all(|dot| self.version_vector().contains(dot)) {
+                return false;
+            }
+        }
+        true
     }
 
     fn note_collected(

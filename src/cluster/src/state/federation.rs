@@ -79,9 +79,12 @@ impl ClusterState {
     /// The nodes that may speak for this cluster, with the addresses of the first candidates for gateways.
     #[must_use]
     pub fn roster(&self) -> Roster {
-        let changed = |(id, node): (&NodeId, &Arc<NodeRecord>)| match self.has_left(*id) {
-            true => node.state_since.0,
-            false => node.admission.as_ref().map_or(0, |admission| admission.admitted_at.0),
+        let changed = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
+            if self.has_left(*id) {
+                node.state_since.0
+            } else {
+                node.admission.as_ref().map_or(0, |admission| admission.admitted_at.0)
+            }
         };
         let candidates = self.gateway_candidates();
         let addresses = candidates.iter().filter_map(|(_, node)| Some(node.address?.ip()));

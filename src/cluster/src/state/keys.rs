@@ -208,7 +208,8 @@ impl RecordKeyEncoding {
             Self::Service(project, service) => RecordKey::Service(service_key(&project, &service)?),
             Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
             Self::Revision(project, version, content) => {
-                let (project, content) = (project.parse()?, ContentHash(content));
+                let project = project.parse()?;
+                let content = ContentHash(content);
                 RecordKey::Revision(RevisionKey { project, version, content })
             }
             Self::ProjectSecret(project, key) => {

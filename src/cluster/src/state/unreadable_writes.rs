@@ -66,7 +66,8 @@ pub fn decode_writes(
     encoded_writes: &[Vec<u8>],
     newest: EncodingVersion,
 ) -> Result<(Vec<Write>, UnreadableWrites), CodecError> {
-    let (mut writes, mut unreadable) = (vec![], UnreadableWrites::default());
+    let mut writes = vec![];
+    let mut unreadable = UnreadableWrites::default();
     for bytes in encoded_writes {
         match decode_write_up_to(bytes, newest) {
             Ok(write) => writes.push(write),

@@ -78,7 +78,8 @@ pub fn encode_write_in(
 ) -> Result<Vec<u8>, CodecError> {
     let encoding_version = encoding_version.max(write.change.encoding_version_min());
     let record_key = RecordKeyEncoding::from(&write.change.key());
-    let (writer, sequence) = (write.dot.writer.0, write.dot.sequence);
+    let writer = write.dot.writer.0;
+    let sequence = write.dot.sequence;
     let mut bytes = Vec::with_capacity(USUAL_WRITE_BYTES);
     bytes.push(encoding_version.0);
     let bytes = if encoding_version == EncodingVersion::FIRST {
@@ -223,7 +224,8 @@ fn append_value(
     value: Option<impl Serialize>,
     bytes: Vec<u8>,
 ) -> Result<Vec<u8>, CodecError> {
-    let (wall, count) = (write.stamp.wall.0, write.stamp.count);
+    let wall = write.stamp.wall.0;
+    let count = write.stamp.count;
     append_encoded(bytes, &Body { wall, count, past: keys::encode_vector(&write.past), value })
 }
 

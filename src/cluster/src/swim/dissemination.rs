@@ -33,7 +33,7 @@ impl DisseminationQueue {
         if repeats == 0 {
             return;
         }
-        if UPDATES_MAX <= self.items.len()
+        if self.items.len() >= UPDATES_MAX
             && let Some((_, last)) = self.items.pop_last()
         {
             self.priorities.remove(&last.member);
@@ -49,7 +49,7 @@ impl DisseminationQueue {
         for ((Reverse(transmissions_left), sequence), update) in &chosen {
             match transmissions_left
                 .checked_sub(1)
-                .filter(|transmissions_left| 0 < *transmissions_left)
+                .filter(|transmissions_left| *transmissions_left > 0)
             {
                 Some(transmissions_left) => {
                     self.insert(*update, (Reverse(transmissions_left), *sequence))

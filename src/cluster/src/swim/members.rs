@@ -113,7 +113,7 @@ impl Members {
     /// The member that this one probes in a period.
     pub(super) fn target(&self, period: u64) -> Option<NodeId> {
         let count = self.ring.len();
-        let others = count.checked_sub(1).filter(|others| 0 < *others)?;
+        let others = count.checked_sub(1).filter(|others| *others > 0)?;
         let index = self.ring.binary_search(&self.me).ok()?;
         self.ring.get((index + ring_distance(period, others)) % count).copied()
     }
@@ -160,7 +160,8 @@ fn is_probed(state: NodeState) -> bool {
 /// before one is repeated.
 fn ring_distance(period: u64, others: usize) -> usize {
     let others = others as u64;
-    let (round, index) = (period / others, period % others);
+    let round = period / others;
+    let index = period % others;
     let factor = coprime(mix(round), others);
     let distance = u128::from(index) * u128::from(factor) + u128::from(mix(!round) % others);
     (distance % u128::from(others)) as usize + 1
@@ -274,6 +275,6 @@ mod tests {
         (0..50).for_each(|_| rtt.add_sample(20));
         assert!((20..30).contains(&rtt.timeout().unwrap()), "{rtt:?}");
         (0..4).for_each(|_| rtt.add_sample(200));
-        assert!(200 < rtt.timeout().unwrap(), "{rtt:?}");
+        assert!(rtt.timeout().unwrap() > 200, "{rtt:?}");
     }
 }

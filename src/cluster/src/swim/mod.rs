@@ -292,7 +292,8 @@ impl Swim {
 
     fn leave(&mut self) {
         self.has_left = true;
-        let (member, incarnation) = (self.me, self.incarnation);
+        let member = self.me;
+        let incarnation = self.incarnation;
         self.outputs.push(Output::Broadcast(vec![MembershipUpdate {
             member,
             incarnation,
@@ -327,7 +328,8 @@ impl Swim {
     fn set_state(&mut self, node: NodeId, state: NodeState, now: Now) {
         let Some(member) = self.members.get_mut(node) else { return };
         let Some(new_state) = next_state(member.state, state) else { return };
-        (member.state, member.state_since) = (new_state, now.monotonic);
+        member.state = new_state;
+        member.state_since = now.monotonic;
         self.members.update_ring(node);
         self.outputs.push(Output::StateChanged(node, new_state));
     }

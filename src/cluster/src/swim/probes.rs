@@ -133,7 +133,7 @@ impl Swim {
     }
 
     fn probe(&mut self, target: NodeId, purpose: Purpose, now: Now) {
-        if PROBES_MAX <= self.probes.len() {
+        if self.probes.len() >= PROBES_MAX {
             return;
         }
         while self.probes.contains(self.next_probe_number) {
@@ -172,7 +172,9 @@ impl Swim {
     /// Handles a probe without an ack in time.
     fn probe_timed_out(&mut self, probe_number: u16, now: Now) {
         let Some(probe) = self.probes.get(probe_number) else { return };
-        let (target, purpose, tries) = (probe.target, probe.purpose, probe.tries);
+        let target = probe.target;
+        let purpose = probe.purpose;
+        let tries = probe.tries;
         let timeout = self.probe_timeout(target);
         match (purpose, tries) {
             (Purpose::Retry | Purpose::Recovery, _) => drop(self.probes.remove(probe_number)),
@@ -206,7 +208,8 @@ impl Swim {
 
     fn resend_ping(&mut self, probe_number: u16, purpose: Purpose, due: MonotonicTime) {
         let target = self.probes.change(probe_number, |probe| {
-            (probe.purpose, probe.due) = (purpose, due);
+            probe.purpose = purpose;
+            probe.due = due;
             probe.tries += 1;
             probe.target
         });
@@ -218,7 +221,7 @@ impl Swim {
     fn probe_failed(&mut self, probe_number: u16, indirect_probes: usize, now: Now) {
         let Some(probe) = self.probes.remove(probe_number) else { return };
         // Without any nack from the intermediaries, the problem is probably this member's own connection (Lifeguard).
-        if 0 < indirect_probes && probe.nacks == 0 {
+        if indirect_probes > 0 && probe.nacks == 0 {
             self.local_health_score = (self.local_health_score + 1).min(LOCAL_HEALTH_SCORE_MAX);
         }
         if self.last_heard < probe.sent {

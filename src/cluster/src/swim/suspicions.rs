@@ -35,7 +35,8 @@ impl Swim {
             return false;
         }
         let Some(member) = self.members.get(update.member) else { return false };
-        let (known_incarnation, incarnation) = (member.incarnation, update.incarnation);
+        let known_incarnation = member.incarnation;
+        let incarnation = update.incarnation;
         let is_gone = matches!(member.state, NodeState::Dead | NodeState::Left);
         let is_stale =
             incarnation < known_incarnation || (is_gone && incarnation == known_incarnation);
@@ -89,7 +90,8 @@ impl Swim {
         }
         self.incarnation = Incarnation(claimed.0.saturating_add(1));
         self.local_health_score = (self.local_health_score + 1).min(LOCAL_HEALTH_SCORE_MAX);
-        let (member, incarnation) = (self.me, self.incarnation);
+        let member = self.me;
+        let incarnation = self.incarnation;
         self.broadcast_update(MembershipUpdate { member, incarnation, claim: MemberClaim::Alive });
     }
 
@@ -196,7 +198,9 @@ impl Swim {
     fn extend_dead_deadline(&mut self, node: NodeId, now: Now) {
         let timeout = self.scaled_by_health(self.config.dead_after);
         self.suspicions.change(node, |suspicion| {
-            suspicion.dead_at = suspicion.dead_at.map(|_| now.monotonic + timeout)
+            if let Some(dead_at) = &mut suspicion.dead_at {
+                *dead_at = now.monotonic + timeout;
+            }
         });
     }
 

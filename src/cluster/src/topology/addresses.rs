@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn every_address_of_the_blocks_is_allocated_once() {
         let blocks = blocks(&["10.100.4.0/29", "10.100.9.8/29"]);
-        let (mut allocated, mut random) = (BTreeMap::new(), Random::new(1));
+        let mut allocated = BTreeMap::new();
+        let mut random = Random::new(1);
         for number in 0..10 {
             let id = ContainerId(number);
             let address = allocate(&blocks, &allocated, id, &mut random).unwrap();
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_container_keeps_its_address_while_its_node_has_the_block() {
-        let (node_blocks, id) = (blocks(&["10.100.4.0/24"]), ContainerId(1));
+        let node_blocks = blocks(&["10.100.4.0/24"]);
+        let id = ContainerId(1);
         let mut random = Random::new(1);
         let allocated = BTreeMap::from([(Ipv4Addr::new(10, 100, 4, 77), id)]);
         assert_eq!(

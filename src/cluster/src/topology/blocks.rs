@@ -89,17 +89,12 @@ impl Blocks {
         node: NodeId,
         random: &mut Random,
     ) -> Option<Ipv4Net> {
-        if BLOCKS_PER_NODE_MAX <= self.of_node(node).count() {
+        if self.of_node(node).count() >= BLOCKS_PER_NODE_MAX {
             return None;
         }
         let free_count = plan.blocks() as usize - self.holders.len();
-        let mut skip = random.below(free_count);
-        (0..plan.blocks()).map(|number| plan.block(number)).find(|network| {
-            let is_free = !self.holders.contains_key(network);
-            let is_chosen = is_free && skip == 0;
-            skip = skip.saturating_sub(usize::from(is_free));
-            is_chosen
-        })
+        let networks = (0..plan.blocks()).map(|number| plan.block(number));
+        networks.filter(|network| !self.holders.contains_key(network)).nth(random.below(free_count))
     }
 }
 

@@ -19,8 +19,8 @@ pub fn bridged_addresses<'a>(
     container: &'a ContainerRecord,
     plan: &'a AddressLayout,
 ) -> impl Iterator<Item = Ipv4Addr> + 'a {
-    let addresses = container.addresses.values().filter(|_| container.state.is_up());
-    let addresses = addresses.filter_map(|address| address.parse().ok());
+    let addresses = container.state.is_up().then(|| container.addresses.values());
+    let addresses = addresses.into_iter().flatten().filter_map(|address| address.parse().ok());
     addresses.filter(|address: &Ipv4Addr| !plan.overlay().contains(address))
 }
 
@@ -103,10 +103,12 @@ impl TopologyView<'_> {
             let shared = attachments.iter().filter(|(network, _)| is_shared(network));
             names.extend(shared.flat_map(|(_, attachment)| attachment.aliases.iter().cloned()));
         }
-        let spec =
-            self.service_spec(&client.service).filter(|_| client.service.project == key.project);
-        let links = spec.into_iter().flat_map(|spec| &spec.container.links);
-        names.extend(links.filter(|(to, _)| *to == key.service).map(|(_, alias)| alias.clone()));
+        if client.service.project == key.project
+            && let Some(spec) = self.service_spec(&client.service)
+        {
+            let links = spec.container.links.iter().filter(|(to, _)| *to == key.service);
+            names.extend(links.map(|(_, alias)| alias.clone()));
+        }
         names
     }
 }

@@ -201,7 +201,8 @@ impl TopologyView<'_> {
 
     /// The replicas of services that are imported from this cluster itself, each with the networks of those imports.
     pub(super) fn imported_replicas(&self) -> BTreeMap<Ipv4Addr, BTreeSet<NetworkName>> {
-        let (mut view, mut replicas) = (None, BTreeMap::<_, BTreeSet<_>>::new());
+        let mut view = None;
+        let mut replicas = BTreeMap::<_, BTreeSet<_>>::new();
         for (key, spec) in deployed_imports(self.state(), self.projects()) {
             if spec.from.contains(&ImportSource::Here) {
                 let pool =

@@ -216,7 +216,9 @@ impl<'a> HttpBackends<'a> {
     /// The address of a container in the mesh, or in a network of this node's runtime.
     fn own_address(&self, container: &ContainerRecord) -> Option<Ipv4Addr> {
         let in_mesh = self.mesh.and_then(|mesh| mesh.addresses().get(&container.id)).copied();
-        let mut local = container.addresses.values().filter(|_| container.node == self.me);
-        in_mesh.or_else(|| local.find_map(|address| address.parse().ok()))
+        if in_mesh.is_some() || container.node != self.me {
+            return in_mesh;
+        }
+        container.addresses.values().find_map(|address| address.parse().ok())
     }
 }

@@ -27,13 +27,13 @@ pub(super) fn table(backends: &[WeightedBackend]) -> Vec<usize> {
     let mut permutations: Vec<BackendPermutation> = backends
         .iter()
         .enumerate()
-        .filter(|(_, backend)| weight_max == 0 || 0 < backend.weight)
+        .filter(|(_, backend)| weight_max == 0 || backend.weight > 0)
         .map(|(index, backend)| BackendPermutation::new(index, *backend))
         .collect();
     permutations.sort_unstable_by_key(|permutation| (permutation.backend.hash, permutation.index));
     let mut slots = vec![usize::MAX; MAGLEV_TABLE_SIZE];
     let mut free_count = if permutations.is_empty() { 0 } else { MAGLEV_TABLE_SIZE };
-    while 0 < free_count {
+    while free_count > 0 {
         for permutation in &mut permutations {
             permutation.credit += permutation.backend.weight.max(u32::from(weight_max == 0));
             if permutation.credit < weight_max.max(1) || free_count == 0 {
@@ -127,9 +127,11 @@ mod tests {
         let before = backends(&[1; 10]);
         let after: Vec<WeightedBackend> =
             before.iter().filter(|backend| backend.hash != 1004).copied().collect();
-        let (old, new) = (table(&before), table(&after));
+        let old = table(&before);
+        let new = table(&after);
         let moved = old.iter().zip(&new).filter(|(old, new)| {
-            let (old, new) = (before[**old].hash, after[**new].hash);
+            let old = before[**old].hash;
+            let new = after[**new].hash;
             old != 1004 && old != new
         });
         let moved = moved.count();

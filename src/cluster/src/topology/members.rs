@@ -35,9 +35,10 @@ pub(super) fn member(
     container: &ContainerRecord,
     spec: Option<&ServiceSpec>,
 ) -> Member {
-    let role = match container.is_primary() {
-        true => primaries.contains(container).then_some(Role::Primary),
-        false => container.is_serving().then_some(Role::Replica),
+    let role = if container.is_primary() {
+        primaries.contains(container).then_some(Role::Primary)
+    } else {
+        container.is_serving().then_some(Role::Replica)
     };
     Member {
         host_names: spec.map(|spec| host_names(state, container, spec)).unwrap_or_default(),

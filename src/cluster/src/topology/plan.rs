@@ -94,7 +94,7 @@ impl AddressLayout {
         if !is_private(overlay) {
             return Err(AddressPlanError::Public(overlay));
         }
-        if NODE_PREFIX_MAX < node_prefix {
+        if node_prefix > NODE_PREFIX_MAX {
             return Err(AddressPlanError::BlockTooSmall(node_prefix));
         }
         let bits = u32::from(node_prefix.saturating_sub(overlay.prefix_len()));
@@ -262,7 +262,8 @@ mod tests {
     #[test]
     fn a_containers_ipv6_address_contains_its_ipv4_address() {
         let plan = default_plan();
-        let (v4, block) = (Ipv4Addr::new(10, 100, 3, 9), plan.block(3));
+        let v4 = Ipv4Addr::new(10, 100, 3, 9);
+        let block = plan.block(3);
         let v6 = plan.v6(v4);
         assert_eq!(plan.v4(v6), Some(v4));
         assert!(plan.v6_block(block).contains(&v6) && plan.cluster_ipv6_prefix().contains(&v6));

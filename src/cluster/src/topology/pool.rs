@@ -114,7 +114,8 @@ impl Pool {
         let mut ungrouped = self.active.clone();
         let mut weighted_sets = vec![];
         for group in &self.canary_groups {
-            let (canaries, others) = (active(&group.canaries), active(&group.others));
+            let canaries = active(&group.canaries);
+            let others = active(&group.others);
             if canaries.is_empty() || others.is_empty() {
                 continue;
             }
@@ -224,7 +225,8 @@ impl<'a> PoolBuilder<'a> {
     pub(super) fn add(&mut self, replica: Replica<'a>, backend: Backend) {
         let Replica { container, service, spec, is_reachable, primaries } = replica;
         let Self { pool, unhealthy, canary_groups } = self;
-        let primaries = primaries.filter(|_| spec.is_some_and(|it| it.x_fizz.primary.is_some()));
+        let has_primary = spec.is_some_and(|it| it.x_fizz.primary.is_some());
+        let primaries = if has_primary { primaries } else { None };
         match primaries {
             Some(primaries) if primaries.contains(container) => pool.active.insert(backend),
             // Without its backend, a connection is reset by the replica that gets its next packet.
@@ -235,7 +237,9 @@ impl<'a> PoolBuilder<'a> {
             None => unhealthy.insert(backend),
         };
         let split = service.zip(spec).and_then(|(service, spec)| CanarySplit::new(service, spec));
-        if let Some(split) = split.filter(|_| container.may_receive_traffic()) {
+        if container.may_receive_traffic()
+            && let Some(split) = split
+        {
             let (_, group) = canary_groups
                 .entry(&container.service)
                 .or_insert_with(|| (split, CanaryGroup::new(split.percent)));

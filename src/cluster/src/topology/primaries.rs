@@ -61,8 +61,9 @@ impl<'a> Primaries<'a> {
             [] => {
                 let is_peer =
                     |it: &&ContainerRecord| self.scope_of(&it.service) == self.scope_of(key);
-                let mut last = self.unreachable.iter().copied().filter(is_peer);
-                last.next().filter(|_| last.next().is_none())
+                let mut peers = self.unreachable.iter().copied().filter(is_peer);
+                let first = peers.next();
+                if peers.next().is_some() { None } else { first }
             }
             [_, _, ..] => None,
         }

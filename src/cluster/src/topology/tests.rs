@@ -65,8 +65,8 @@ impl TestCluster {
         let current = if stage == Stage::RollingBack { OLD } else { NEW };
         cluster.write(Change::Service(web(), Some(Arc::new(service_record(current, stage)))));
         for (index, revision) in (0_u8..).zip(containers) {
-            let (id, node) =
-                (ContainerId(u128::from(index) + 1), NodeId(u128::from(index % 2) + 1));
+            let id = ContainerId(u128::from(index) + 1);
+            let node = NodeId(u128::from(index % 2) + 1);
             let port = ObservedPort {
                 protocol: "tcp".into(),
                 target: 80,
@@ -329,7 +329,8 @@ fn a_port_on_the_any_address_serves_its_own_family_only() {
         assert_eq!(ports.next(), None);
         (port.host_ip, [false, true].map(|ipv6| port.has_family(ipv6)))
     };
-    let (v4, v6) = (IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED));
+    let v4 = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    let v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     for (compose_port, recorded_host_ip, expected) in [
         (json!("8080"), "0.0.0.0", (None, [true, true])),
         (json!("0.0.0.0:8080"), "0.0.0.0", (Some(v4), [true, false])),
@@ -343,7 +344,8 @@ fn a_port_on_the_any_address_serves_its_own_family_only() {
 #[test]
 fn a_containers_ipv6_address_is_published_if_it_serves_ipv6_and_its_network_has_ipv6() {
     let mut cluster = TestCluster::new(&json!({}), Stage::Done, &[NEW], false);
-    let (id, v4) = (ContainerId(1), Ipv4Addr::new(10, 100, 1, 2));
+    let id = ContainerId(1);
+    let v4 = Ipv4Addr::new(10, 100, 1, 2);
     let ipv6_state = |cluster: &TestCluster| {
         let unreachable = BTreeSet::new();
         let view = TopologyView::new(

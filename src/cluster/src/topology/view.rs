@@ -199,8 +199,8 @@ impl<'a> TopologyView<'a> {
             self.gateways.keys().map(|node| self.plan.node_address(*node)).collect();
         let mut isolation = Isolation { gateways, node_addresses, ..Isolation::default() };
         let internal = self.internal_networks();
-        let (mut addresses_by_network, mut imported) =
-            (self.addresses_by_network(), self.imported_replicas());
+        let mut addresses_by_network = self.addresses_by_network();
+        let mut imported = self.imported_replicas();
         for (id, address) in &self.addresses {
             let Some(record) = self.state.container(*id).filter(|it| it.node == self.me) else {
                 continue;
@@ -332,8 +332,10 @@ impl<'a> TopologyView<'a> {
     fn services(&self) -> Vec<Service> {
         let mut services = vec![];
         for (project, spec) in self.projects {
-            let uses_overlay = self.state.uses_overlay(project);
-            for (name, service) in spec.services.iter().filter(|_| uses_overlay) {
+            if !self.state.uses_overlay(project) {
+                continue;
+            }
+            for (name, service) in &spec.services {
                 let NetworkMode::Networks(attachments) = &service.container.network else {
                     continue;
                 };

@@ -175,9 +175,11 @@ impl TestCluster {
 
     fn restart(&mut self, index: usize) {
         self.last_incarnation += 1;
-        let (incarnation, now) = (self.last_incarnation, self.now);
+        let incarnation = self.last_incarnation;
+        let now = self.now;
         let member = &mut self.members[index];
-        let (seed, state) = (u64::from(incarnation), &member.state);
+        let seed = u64::from(incarnation);
+        let state = &member.state;
         let incarnation = Incarnation(incarnation);
         member.gossip = Gossip::new(member.id, incarnation, Config::lan(), state, seed, now);
     }

@@ -155,7 +155,8 @@ fn deployments_that_arrive_out_of_order_apply_in_order_and_atomically() {
         let mut writer = Member::new(1);
         let first = writer.write(deployment(1));
         let second = writer.write(deployment(2));
-        let (mut reader, mut random) = (Member::new(2), Random::new(seed));
+        let mut reader = Member::new(2);
+        let mut random = Random::new(seed);
         let mut in_flight: Vec<Write> = first.iter().chain(&second).cloned().collect();
         while !in_flight.is_empty() {
             reader.receive(in_flight.swap_remove(random.below(in_flight.len())), 0);
@@ -168,7 +169,9 @@ fn deployments_that_arrive_out_of_order_apply_in_order_and_atomically() {
 
 #[test]
 fn a_later_change_waits_for_its_deployment() {
-    let (mut writer, mut other, mut reader) = (Member::new(1), Member::new(2), Member::new(3));
+    let mut writer = Member::new(1);
+    let mut other = Member::new(2);
+    let mut reader = Member::new(3);
     let deployed = writer.write(deployment(1));
     deployed.iter().for_each(|write| other.receive(write.clone(), 0));
     let scaled = other.write(vec![service_change("db", 1)]);
@@ -181,7 +184,8 @@ fn a_later_change_waits_for_its_deployment() {
 
 #[test]
 fn superseded_writes_of_a_deployment_do_not_block_a_complete_exchange() {
-    let (mut writer, mut reader) = (Member::new(1), Member::new(2));
+    let mut writer = Member::new(1);
+    let mut reader = Member::new(2);
     writer.write(deployment(1));
     writer.write(vec![service_change("db", 2)]);
     assert!(reader.fetch(&writer, 0));
@@ -190,7 +194,9 @@ fn superseded_writes_of_a_deployment_do_not_block_a_complete_exchange() {
 
 #[test]
 fn a_partial_deployment_of_an_older_release_is_not_accepted_until_it_is_complete() {
-    let (mut writer, mut older, mut reader) = (Member::new(1), Member::new(2), Member::new(3));
+    let mut writer = Member::new(1);
+    let mut older = Member::new(2);
+    let mut reader = Member::new(3);
     let deployed = writer.write(deployment(1));
     for indices in [&[0, 1, 2][..], &[2, 3]] {
         for &index in indices {
@@ -206,7 +212,9 @@ fn a_partial_deployment_of_an_older_release_is_not_accepted_until_it_is_complete
 
 #[test]
 fn members_converge_even_if_a_deployment_stays_incomplete() {
-    let (mut writer, mut older, mut reader) = (Member::new(1), Member::new(2), Member::new(3));
+    let mut writer = Member::new(1);
+    let mut older = Member::new(2);
+    let mut reader = Member::new(3);
     let deployed = writer.write(deployment(1));
     deployed[..3].iter().for_each(|write| drop(older.state.apply(write.clone(), WALL)));
     assert!(!reader.fetch(&older, 0));
@@ -216,7 +224,8 @@ fn members_converge_even_if_a_deployment_stays_incomplete() {
 
 #[test]
 fn held_back_writes_expire() {
-    let (mut writer, mut reader) = (Member::new(1), Member::new(2));
+    let mut writer = Member::new(1);
+    let mut reader = Member::new(2);
     let deployed = writer.write(deployment(1));
     deployed[1..].iter().for_each(|write| reader.receive(write.clone(), 0));
     assert_eq!(reader.hold_back.last_write_of(WriterId(1)), deployed[4].dot.sequence);

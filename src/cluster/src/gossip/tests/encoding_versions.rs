@@ -50,6 +50,6 @@ fn the_same_holds_for_writes_that_are_fetched_by_stream() {
     let names: Vec<String> = (0..60).map(|number| format!("much-{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut cluster = cluster_with_secrets(&names, 600);
-    assert!(1 <= cluster.count_packets(|packet| matches!(packet, Packet::UseStream { .. })));
+    assert!(cluster.count_packets(|packet| matches!(packet, Packet::UseStream { .. })) >= 1);
     upgrade(&mut cluster);
 }

@@ -58,11 +58,11 @@ fn a_write_too_long_for_a_packet_is_announced_and_fetched() {
     cluster.run_for(5);
     assert!(cluster.all_have("long"));
     assert!(
-        1 <= cluster.count_packets(
+        cluster.count_packets(
             |packet| matches!(packet, Packet::Broadcast(_, payload) if !payload.announcements.is_empty())
-        )
+        ) >= 1
     );
-    assert!(2 <= cluster.fetches, "each of the others fetches it");
+    assert!(cluster.fetches >= 2, "each of the others fetches it");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn many_writes_of_one_step_are_announced_by_the_last_one_and_fetched() {
     cluster.write_all(0, &names, 16);
     cluster.run_for(5);
     assert!(names.iter().all(|name| cluster.all_have(name)));
-    assert!(2 <= cluster.fetches, "each of the others fetches them");
+    assert!(cluster.fetches >= 2, "each of the others fetches them");
     let sent: usize = cluster.sent_packets.iter().map(broadcast_writes).sum();
     assert_eq!(sent, 0);
 }
@@ -84,7 +84,7 @@ fn a_peer_that_lacks_many_writes_uses_a_stream() {
     (0..60).for_each(|number| cluster.write(0, &format!("much-{number}"), 600));
     cluster.run_for(4_000);
     assert!(cluster.has_converged() && cluster.all_have("much-59"));
-    assert!(1 <= cluster.count_packets(|packet| matches!(packet, Packet::UseStream { .. })));
+    assert!(cluster.count_packets(|packet| matches!(packet, Packet::UseStream { .. })) >= 1);
     assert_eq!(cluster.fetches, 1);
 }
 
@@ -97,7 +97,7 @@ fn writes_are_kept_if_another_packet_of_the_exchange_is_lost() {
     (0..4).for_each(|number| cluster.write(0, &format!("w-{number}"), 700));
     cluster.run_for(1_500);
     assert!(
-        1 <= cluster.count_packets(|packet| matches!(packet, Packet::Writes { index: 1, .. })),
+        cluster.count_packets(|packet| matches!(packet, Packet::Writes { index: 1, .. })) >= 1,
         "the packet was lost"
     );
     cluster.lose_packets(IS_BROADCAST);

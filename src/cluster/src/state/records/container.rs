@@ -164,7 +164,7 @@ impl ContainerRecord {
     /// Whether it was ever started.
     #[must_use]
     pub fn has_run(&self) -> bool {
-        self.state.is_up() || self.exit_code.is_some() || 0 < self.restart_count
+        self.state.is_up() || self.exit_code.is_some() || self.restart_count > 0
     }
 
     /// Whether its run has ended, and another tool has removed it from the runtime since. The record keeps the result.
@@ -242,8 +242,8 @@ impl ContainerRecord {
     pub fn is_failing(&self, time_in_state: Millis, monitor: Millis) -> bool {
         let is_unhealthy = match self.state {
             ContainerState::Failed | ContainerState::Unhealthy => true,
-            ContainerState::Pending => 0 < self.consecutive_restarts,
-            ContainerState::Running => 0 < self.consecutive_restarts && time_in_state <= monitor,
+            ContainerState::Pending => self.consecutive_restarts > 0,
+            ContainerState::Running => self.consecutive_restarts > 0 && time_in_state <= monitor,
             ContainerState::Healthy | ContainerState::Stopped => false,
         };
         !self.stopped_on_request && (is_unhealthy || self.liveness_failed)

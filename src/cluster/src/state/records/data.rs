@@ -155,8 +155,10 @@ impl DataRecord {
     /// The service of an anonymous volume. Other data belongs to no single service.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKey> {
-        let is_anonymous = matches!(self.kind, DataKind::AnonymousVolume { .. });
-        let service = self.services.first().filter(|_| is_anonymous)?.clone();
+        if !matches!(self.kind, DataKind::AnonymousVolume { .. }) {
+            return None;
+        }
+        let service = self.services.first()?.clone();
         Some(ServiceKey { project: self.project.clone(), service })
     }
 
@@ -175,7 +177,8 @@ impl DataRecord {
     /// Changes the condition.
     pub fn set_condition(&mut self, condition: DataCondition, now: WallTime) {
         if self.condition != condition {
-            (self.condition, self.since) = (condition, now);
+            self.condition = condition;
+            self.since = now;
         }
     }
 

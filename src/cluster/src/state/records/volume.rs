@@ -148,8 +148,11 @@ impl VolumeRecord {
 
     /// Gives the data to a node, which must first install its copy of this time, if there is one.
     pub fn hand_over(&mut self, to: NodeId, copy: Option<WallTime>, now: WallTime) {
-        (self.previous_owner, self.owner, self.since) = (Some(self.owner), to, now);
-        (self.copy_to_install, self.failover_copy_time) = (copy, None);
+        self.previous_owner = Some(self.owner);
+        self.owner = to;
+        self.since = now;
+        self.copy_to_install = copy;
+        self.failover_copy_time = None;
         self.standby.remove(&to);
     }
 }

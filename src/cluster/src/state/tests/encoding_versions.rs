@@ -117,7 +117,7 @@ fn a_release_decodes_all_encoding_versions_up_to_its_newest() {
         let bytes = encode_write_in(write, encoding_version).unwrap();
         assert_eq!(decode_write_up_to(&bytes, EncodingVersion(3)), Ok(write.clone()));
         assert_eq!(decode_dot(&bytes), Some(write.dot));
-        let is_newer = SECOND < encoding_version;
+        let is_newer = encoding_version > SECOND;
         let expected = if is_newer { Err(CodecError::Version(3)) } else { Ok(write.clone()) };
         assert_eq!(decode_write_up_to(&bytes, SECOND), expected);
         assert_eq!(

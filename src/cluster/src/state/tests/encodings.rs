@@ -155,7 +155,8 @@ fn certificate() -> CertificateRecord {
         renew_at: WallTime(6),
     };
     let attempt = OrderAttempt { node: NodeId(3), started: WallTime(7), tls_alpn: None };
-    let (problem, detail) = (OrderProblem::PortClosed, "no".to_owned());
+    let problem = OrderProblem::PortClosed;
+    let detail = "no".to_owned();
     let failure = OrderFailure { problem, detail, count: 2, retry_at: WallTime(8) };
     CertificateRecord { issued: Some(issued), attempt: Some(attempt), failure: Some(failure) }
 }
@@ -291,7 +292,8 @@ fn federation() -> [Change; 4] {
         GatewayRecord, ImportEndpoint, InvitationRecord, LinkSide, NeighbourRecord, PairingKey,
         PairingRecord,
     };
-    let (name, link) = (|| "n".parse().unwrap(), LinkId(1));
+    let name = || "n".parse().unwrap();
+    let link = LinkId(1);
     let neighbour = |side| {
         Change::Neighbour(
             name(),

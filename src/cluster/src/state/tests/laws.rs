@@ -169,7 +169,8 @@ proptest! {
 #[test]
 fn only_a_winning_tombstone_hides_its_siblings() {
     for (removed_at, is_visible) in [(10, true), (30, false)] {
-        let (mut first, mut second) = (Member::new(1), Member::new(2));
+        let mut first = Member::new(1);
+        let mut second = Member::new(2);
         first.write(change(Key::Secret(0), None), removed_at);
         second.write(change(Key::Secret(0), Some(5)), 20);
         first.pull(&second.state, 40);
@@ -196,7 +197,8 @@ fn a_batch_of_changes_is_one_update_with_one_stamp() {
 
 #[test]
 fn of_two_concurrent_container_records_the_latest_is_shown() {
-    let (mut first, mut second) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut second = Member::new(2);
     first.write(change(Key::Container(1), Some(5)), 20);
     second.write(change(Key::Container(1), Some(6)), 10);
     first.pull(&second.state, 30);
@@ -233,7 +235,8 @@ fn writes_deferred_by_a_full_dot_cloud_arrive_with_the_next_exchange() {
 
 #[test]
 fn a_restored_directory_is_detected_and_reuses_no_sequence_number() {
-    let (mut first, mut second) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut second = Member::new(2);
     first.write(change(Key::Secret(0), Some(1)), 1);
     let backup = first.clone();
     first.write(change(Key::Secret(0), Some(2)), 2);
@@ -253,7 +256,8 @@ fn a_restored_directory_is_detected_and_reuses_no_sequence_number() {
 
 #[test]
 fn a_timestamp_from_the_far_future_is_accepted_and_moves_no_clock() {
-    let (mut first, mut second) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut second = Member::new(2);
     first.write(change(Key::Secret(0), Some(1)), 1_000_000);
     second.pull(&first.state, 10);
     let write = second.write(change(Key::Secret(0), Some(2)), 11);

@@ -345,6 +345,6 @@ fn members_converge_and_no_durable_write_is_lost() {
             *sum += count;
         }
     }
-    let all_occurred = fault_counts.iter().all(|count| SEEDS < *count);
+    let all_occurred = fault_counts.iter().all(|count| *count > SEEDS);
     assert!(all_occurred, "a fault did not occur: {fault_counts:?}");
 }

@@ -165,7 +165,8 @@ fn rejoin(history: &mut History, index: usize, introducer: usize) {
 
 /// Two members that have the tombstone of the same key, and have exchanged everything.
 fn members_with_tombstone() -> [Member; 2] {
-    let (mut first, mut second) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut second = Member::new(2);
     first.write(change(Key::Secret(0), Some(1)), 10);
     first.write(change(Key::Secret(0), None), 9_000);
     second.pull(&first.state, 10);
@@ -229,7 +230,8 @@ fn a_tombstone_that_hides_a_sibling_is_kept() {
 
 #[test]
 fn a_returning_member_drops_collected_keys_and_keeps_its_own_writes() {
-    let (mut first, mut removed) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut removed = Member::new(2);
     first.write(change(Key::Secret(0), Some(1)), 10);
     first.write(change(Key::Container(0), Some(1)), 10);
     removed.pull(&first.state, 10);
@@ -248,11 +250,13 @@ fn a_returning_member_drops_collected_keys_and_keeps_its_own_writes() {
 
 #[test]
 fn a_member_with_an_incomplete_group_of_a_removed_writer_does_not_acknowledge() {
-    let (mut first, mut second) = (Member::new(1), Member::new(2));
+    let mut first = Member::new(1);
+    let mut second = Member::new(2);
     first.write(change(Key::Secret(0), Some(1)), 10);
     let second_write = first.write(change(Key::Secret(1), Some(1)), 10);
     second.apply(&second_write, 10);
-    let (both_are_members, is_second) = (|_| true, |writer| writer == WriterId(2));
+    let both_are_members = |_| true;
+    let is_second = |writer| writer == WriterId(2);
     assert_eq!(second.state.acknowledgement(both_are_members), Some(second.state.version_vector()));
     assert_eq!(second.state.acknowledgement(is_second), None);
     second.write(change(Key::Secret(1), Some(2)), 10);

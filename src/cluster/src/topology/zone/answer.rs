@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::{
     ADDRESSES_MAX, AddressOrder, Answer, Data, Question, RecordKind, Resolvers, SoaZone, Zone,
     index::{ContainerEntry, NameEntry, NameTarget, NetworkIndex, Owner, ReadyReplica},
-    name::parse_reverse_name,
+    name::{ReverseName, parse_reverse_name},
 };
 
 /// The priority in SRV records of replicas on other nodes, if those on the client's own node (the near ones) come
@@ -41,10 +41,10 @@ pub(super) fn answer(zone: &Zone, client: IpAddr, question: &Question, rotation:
     if let Some(prefix) = question.name.strip_cluster_domain() {
         return client_view.answer_in_domain(prefix);
     }
-    let reverse_name = parse_reverse_name(question.name.as_str())
-        .filter(|pair| client_view.is_cluster_range(pair.0));
-    if let Some((net, has_invalid_labels)) = reverse_name {
-        return client_view.answer_reverse(net, has_invalid_labels);
+    if let Some(reverse_name) = parse_reverse_name(question.name.as_str())
+        && client_view.is_cluster_range(reverse_name.net)
+    {
+        return client_view.answer_reverse(reverse_name);
     }
     match client {
         Client::Host => Answer::Forward(Resolvers::Host),
@@ -197,9 +197,10 @@ impl ClientView<'_> {
                 let best = containers.iter().map(|index| rank(*index)).max();
                 // A container that is not the best one still finds itself, as one that is not ready does.
                 replica_sets.extend(containers.iter().map(|&index| {
-                    match Some(rank(index)) == best {
-                        true => ReplicaSet::Member(index),
-                        false => ReplicaSet::Replica(index),
+                    if Some(rank(index)) == best {
+                        ReplicaSet::Member(index)
+                    } else {
+                        ReplicaSet::Replica(index)
                     }
                 }));
             }
@@ -226,8 +227,9 @@ impl ClientView<'_> {
         self.zone.ranges.iter().any(|cluster_range| cluster_range.contains(&range))
     }
 
-    /// Resolves a reverse name. `net`: the prefix that it stands for.
-    fn answer_reverse(&self, net: IpNet, has_invalid_labels: bool) -> Answer {
+    /// Resolves a reverse name.
+    fn answer_reverse(&self, reverse_name: ReverseName) -> Answer {
+        let ReverseName { net, has_invalid_labels } = reverse_name;
         let apex = if net.addr().is_ipv4() { SoaZone::Reverse4 } else { SoaZone::Reverse6 };
         if has_invalid_labels {
             return Answer::NxDomain(apex);
@@ -262,8 +264,8 @@ impl ClientView<'_> {
         let mut candidates = vec![];
         for replica_set in replica_sets {
             self.for_each_ready(*replica_set, |ready| {
-                let (v4, v6) =
-                    (ready.addresses.v4.map(IpAddr::V4), ready.addresses.v6.map(IpAddr::V6));
+                let v4 = ready.addresses.v4.map(IpAddr::V4);
+                let v6 = ready.addresses.v6.map(IpAddr::V6);
                 let address = if self.kind == RecordKind::A { v4 } else { v6 };
                 candidates.extend(address.map(|address| (ready.node, address)));
             });
@@ -296,7 +298,8 @@ impl ClientView<'_> {
         let mut replicas: Vec<&ContainerEntry> =
             replicas.into_iter().map(|index| &self.zone.replicas[index]).collect();
         self.sort_and_rotate(&mut replicas, |entry| entry.node);
-        let (mut records, mut additional) = (vec![], vec![]);
+        let mut records = vec![];
+        let mut additional = vec![];
         for container in replicas.into_iter().take(ADDRESSES_MAX) {
             let Some(target) = &container.fqdn else { continue };
             let priority = if self.is_near(container.node) { 0 } else { FAR_PRIORITY };
@@ -358,7 +361,10 @@ impl ClientView<'_> {
             ReplicaSet::Replica(other) => other == replica,
             ReplicaSet::Member(_) => false,
         };
-        let (_, addresses) = client.addresses.first().filter(|_| is_in_set)?;
+        if !is_in_set {
+            return None;
+        }
+        let (_, addresses) = client.addresses.first()?;
         Some(ReadyReplica {
             replica: Some(replica),
             node: client.node,

@@ -206,15 +206,16 @@ impl<'a> Builder<'a> {
                 if fqdn.is_some() {
                     self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
                 }
-                for (network, addresses) in addresses.iter().filter(|_| ready) {
-                    let Some(service) = service else { break };
+                if ready && let Some(service) = service {
                     let ready_replicas = &mut self.zone.services[service].ready;
-                    let ready_replica = ReadyReplica {
-                        replica: Some(index),
-                        node: replica.node,
-                        addresses: addresses.published(),
-                    };
-                    ready_replicas.entry(*network).or_default().push(ready_replica);
+                    for (network, addresses) in &addresses {
+                        let ready_replica = ReadyReplica {
+                            replica: Some(index),
+                            node: replica.node,
+                            addresses: addresses.published(),
+                        };
+                        ready_replicas.entry(*network).or_default().push(ready_replica);
+                    }
                 }
             }
             let name = replica.name.as_str().to_ascii_lowercase();
@@ -242,7 +243,10 @@ impl<'a> Builder<'a> {
     /// Adds the host names of replicas. One may take the name of its own service, but not that of another.
     fn add_host_names(&mut self, inputs: &ZoneInputs) {
         for (index, replica) in inputs.replicas.iter().enumerate() {
-            for host in replica.member.host_names.iter().filter(|_| replica.slot.is_some()) {
+            if replica.slot.is_none() {
+                continue;
+            }
+            for host in &replica.member.host_names {
                 let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
                 if let Some(entry) = self.zone.names.get_mut(name.as_str())
                     && matches!(entry.target, NameTarget::Service(_))

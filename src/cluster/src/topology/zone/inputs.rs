@@ -165,6 +165,6 @@ impl Addresses {
 
     /// The addresses that have A and AAAA records.
     pub(super) fn published(self) -> Self {
-        Self { v6: self.v6.filter(|_| self.publish_aaaa), ..self }
+        if self.publish_aaaa { self } else { Self { v6: None, ..self } }
     }
 }

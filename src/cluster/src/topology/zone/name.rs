@@ -78,16 +78,25 @@ impl DnsName {
     }
 }
 
-/// The prefix that a reverse name stands for (RFC 1035, 3.5; RFC 3596, 2.5), which is a single address for a complete name;
-/// and whether the name has invalid labels below that.
-pub(super) fn parse_reverse_name(name: &str) -> Option<(IpNet, bool)> {
+/// What a reverse name stands for (RFC 1035, 3.5; RFC 3596, 2.5).
+#[derive(Clone, Copy)]
+pub(super) struct ReverseName {
+    /// The prefix, which is a single address for a complete name.
+    pub(super) net: IpNet,
+    /// Whether the name has invalid labels below the prefix.
+    pub(super) has_invalid_labels: bool,
+}
+
+pub(super) fn parse_reverse_name(name: &str) -> Option<ReverseName> {
     let (text, radix, digits_max, labels_max, bits_per_label) =
         if let Some(text) = name.strip_suffix(".in-addr.arpa") {
             (text, 10, 3, 4, 8)
         } else {
             (name.strip_suffix(".ip6.arpa")?, 16, 1, 32, 4)
         };
-    let (mut value, mut labels, mut has_invalid_labels) = (0_u128, 0_u8, false);
+    let mut value = 0_u128;
+    let mut labels = 0_u8;
+    let mut has_invalid_labels = false;
     for label in text.rsplit('.') {
         let has_leading_zero = radix == 10 && label.starts_with('0') && label != "0";
         let is_hexadecimal = label.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -110,7 +119,8 @@ pub(super) fn parse_reverse_name(name: &str) -> Option<(IpNet, bool)> {
     } else {
         IpAddr::V6(shifted.into())
     };
-    Some((IpNet::new(address, labels * bits_per_label).ok()?, has_invalid_labels))
+    let net = IpNet::new(address, labels * bits_per_label).ok()?;
+    Some(ReverseName { net, has_invalid_labels })
 }
 
 /// Whether a name in [`DOMAIN`], given without the domain, is short enough for DNS. Names in a Compose file can be longer.
@@ -144,7 +154,9 @@ mod tests {
 
     #[test]
     fn a_reverse_name_gives_an_address_or_a_prefix() {
-        let net = |name: &str| parse_reverse_name(name).map(|pair| (pair.0.to_string(), pair.1));
+        let net = |name: &str| {
+            parse_reverse_name(name).map(|it| (it.net.to_string(), it.has_invalid_labels))
+        };
         let full_name = format!("1{}.d.f.ip6.arpa", ".0".repeat(29));
         for (name, range, has_invalid_labels) in [
             ("7.4.100.10.in-addr.arpa", "10.100.4.7/32", false),

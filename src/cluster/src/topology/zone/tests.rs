@@ -269,7 +269,8 @@ fn a_container_that_is_not_healthy_finds_itself() {
 #[test]
 fn starting_replicas_are_returned_while_their_service_has_no_healthy_one() {
     let mut inputs = inputs();
-    (inputs.replicas[0].healthy, inputs.replicas[0].starting) = (false, true);
+    inputs.replicas[0].healthy = false;
+    inputs.replicas[0].starting = true;
     assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "web"), "2.11");
     inputs.replicas[1].healthy = false;
     assert_eq!(a_records(&Zone::new(&inputs), DB_SHOP, "web"), "1.11");
