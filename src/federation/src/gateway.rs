@@ -131,13 +131,16 @@ impl Gateway {
             Event::Configured(config) => {
                 self.session_budgets.retain(|link, _| config.links.contains_key(link));
                 self.sessions.values_mut().for_each(|session| session.is_outdated = true);
-                (self.config, self.supervised) = (config, now);
+                self.config = config;
+                self.supervised = now;
             }
             Event::Supervised => self.supervised = now,
             Event::Opened(id, link, peer) => actions.extend(self.open(id, link, peer, now)),
             Event::Received(id, payload) => return Vec::from_iter(self.receive(id, &payload, now)),
             Event::Closed(id) => {
-                self.sessions.get_mut(&id).into_iter().for_each(|it| it.is_open = false)
+                if let Some(session) = self.sessions.get_mut(&id) {
+                    session.is_open = false;
+                }
             }
             Event::Tick => {}
         }
@@ -155,7 +158,7 @@ impl Gateway {
     ) -> Option<Action> {
         let open = self.sessions.values().filter(|it| it.link == link && it.is_open).count();
         let budget = self.session_budgets.entry(link).or_default();
-        if SESSIONS_MAX <= open || !budget.spend(SESSION_COST, SESSION_BURST, now) {
+        if open >= SESSIONS_MAX || !budget.spend(SESSION_COST, SESSION_BURST, now) {
             return Some(Action::Close(id, "the neighbour has too many sessions"));
         }
         let session = Session {
@@ -179,9 +182,10 @@ impl Gateway {
     fn receive(&mut self, id: SessionId, payload: &[u8], now: MonotonicTime) -> Option<Action> {
         let session = self.sessions.get_mut(&id).filter(|session| session.is_open)?;
         let cost = MESSAGE_COST + Millis((payload.len() / MESSAGE_BYTES_PER_MS) as u64);
-        let message = match session.budget.spend(cost, MESSAGE_BURST, now) {
-            true => Message::decode(payload).ok_or("the neighbour sent an invalid message"),
-            false => Err("the neighbour sent too many messages"),
+        let message = if session.budget.spend(cost, MESSAGE_BURST, now) {
+            Message::decode(payload).ok_or("the neighbour sent an invalid message")
+        } else {
+            Err("the neighbour sent too many messages")
         };
         session.heard = now;
         match message {
@@ -205,7 +209,7 @@ impl Gateway {
         self.sessions.retain(|id, session| {
             let reason = match self.config.trusted_link(session.link, session.peer) {
                 None => "the node is no longer trusted",
-                Some(_) if SILENCE_MAX < now - session.heard => {
+                Some(_) if now - session.heard > SILENCE_MAX => {
                     "the neighbour has stopped answering"
                 }
                 Some(_) => return true,
@@ -216,7 +220,7 @@ impl Gateway {
     }
 
     fn send_due(&mut self, now: MonotonicTime, actions: &mut Vec<Action>) {
-        let is_unsupervised = UNSUPERVISED_MAX < now - self.supervised;
+        let is_unsupervised = now - self.supervised > UNSUPERVISED_MAX;
         let has_changed =
             std::mem::replace(&mut self.is_unsupervised, is_unsupervised) != is_unsupervised;
         let config = &self.config;
@@ -227,7 +231,10 @@ impl Gateway {
                 actions.push(Action::Send(*id, Message::Ping(now.0).encode()));
             }
             let is_due = session.is_outdated && session.next_update <= now;
-            let Some(link) = config.links.get(&session.link).filter(|_| is_due) else { continue };
+            if !is_due {
+                continue;
+            }
+            let Some(link) = config.links.get(&session.link) else { continue };
             session.is_outdated = false;
             let catalogue = link.catalogue(config.is_retiring || is_unsupervised);
             let current = [Message::Roster(config.roster_for(link)), Message::Catalogue(catalogue)];
@@ -270,7 +277,7 @@ impl Gateway {
             is_exported = true;
             if session.is_open {
                 let tries = tried.iter().filter(|it| **it == id).count();
-                let is_quiet = SILENCE_SUSPICIOUS < now - session.heard;
+                let is_quiet = now - session.heard > SILENCE_SUSPICIOUS;
                 ranks
                     .entry((tries, is_quiet, catalogue.is_retiring, offer.health))
                     .or_default()
@@ -287,7 +294,7 @@ impl Gateway {
     /// Whether the gateway has been without its daemon for too long, in a cluster whose other nodes can make changes.
     #[must_use]
     pub fn is_outdated(&self, now: MonotonicTime) -> bool {
-        1 < self.config.roster.nodes.len() && OUTDATED_AFTER < now - self.supervised
+        self.config.roster.nodes.len() > 1 && now - self.supervised > OUTDATED_AFTER
     }
 
     /// The round trip of a session, once it is measured.
@@ -334,7 +341,7 @@ impl Gateway {
 
     fn is_settled(&self, now: MonotonicTime) -> bool {
         let mut paired = self.config.links.iter().filter(|(_, link)| !link.trusted.is_empty());
-        SILENCE_MAX < now - self.started
+        now - self.started > SILENCE_MAX
             || paired.all(|(id, _)| self.catalogues(Some(*id)).next().is_some())
     }
 

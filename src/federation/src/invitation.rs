@@ -53,7 +53,8 @@ impl Invitation {
     /// The token.
     #[must_use]
     pub fn token(&self) -> Zeroizing<String> {
-        let (link, host) = (self.link.0.to_be_bytes(), self.host.0.to_be_bytes());
+        let link = self.link.0.to_be_bytes();
+        let host = self.host.0.to_be_bytes();
         let parts = [&link[..], &self.guest_key.0, &host, &self.expires.0.to_be_bytes()];
         let credential =
             credential_text::encode(CredentialKind::Invitation, &Zeroizing::new(parts.concat()));
@@ -69,7 +70,7 @@ impl FromStr for Invitation {
         let (credential, addresses) = text.trim().split_once('@').unwrap_or((text, ""));
         let content =
             credential_text::decode::<CONTENT_BYTES>(CredentialKind::Invitation, credential)?;
-        if addresses.is_empty() || ADDRESSES_MAX < addresses.split(',').count() {
+        if addresses.is_empty() || addresses.split(',').count() > ADDRESSES_MAX {
             return Err(InvalidInvitation::AddressCount);
         }
         Ok(Self {

@@ -249,7 +249,8 @@ mod tests {
             Message::Catalogue(catalogue).encode(),
             b"\0\0\0\x0a\x02\x01\x01\x01p\x01s\x01\x50\x01"
         );
-        let (nodes, addresses) = ([NodeId(3)].into(), [[192, 0, 2, 1].into()].into());
+        let nodes = [NodeId(3)].into();
+        let addresses = [[192, 0, 2, 1].into()].into();
         let roster = Message::Roster(Roster { epoch: 1, changed_ms: 2, nodes, addresses });
         assert_eq!(roster.encode()[4..], [3, 1, 2, 1, 3, 1, 0, 192, 0, 2, 1]);
         assert_eq!(Open { service, port: 80 }.encode()[4..], *b"\x01p\x01s\x50");

@@ -262,12 +262,14 @@ fn gateways_follow_health_within_a_second_and_failures_within_seven() {
                 2 if world.cuts.remove(&cut) => {}
                 2 => drop(world.cuts.insert(cut)),
                 // Health changes faster than updates may be sent.
-                _ => (0..random.random_range(1..60)).for_each(|_| {
-                    world.run(20 * MILLI);
-                    let all =
-                        [ServiceHealth::Healthy, ServiceHealth::Updating, ServiceHealth::Down];
-                    world.set_health(place.0, all[random.random_range(0..3)]);
-                }),
+                _ => {
+                    for _ in 0..random.random_range(1..60) {
+                        world.run(20 * MILLI);
+                        let all =
+                            [ServiceHealth::Healthy, ServiceHealth::Updating, ServiceHealth::Down];
+                        world.set_health(place.0, all[random.random_range(0..3)]);
+                    }
+                }
             }
             world.run(if kind <= 2 { 7 * SECOND } else { SECOND });
             world.assert_converged(seed);
