@@ -77,7 +77,7 @@ pub struct DeviceClaim {
 
 impl DeviceClaim {
     pub(super) fn new(limits: &ResourceLimits) -> Self {
-        let generic = limits.generic.iter().filter(|(_, number)| 0 < **number);
+        let generic = limits.generic.iter().filter(|(_, number)| **number > 0);
         Self {
             requests: limits.device_requests.iter().cloned().chain(limits.cdi_requests()).collect(),
             generic: generic.map(|(kind, number)| (kind.clone(), number.unsigned_abs())).collect(),

@@ -118,7 +118,8 @@ fn distance(hash: u64) -> u64 {
     let mantissa = hash << leading_zeros << 1;
     let entry = (mantissa >> (64 - TABLE_BITS)) as usize;
     let remainder = mantissa << TABLE_BITS >> 32;
-    let (low, high) = (LOGARITHMS[entry], LOGARITHMS[entry + 1]);
+    let low = LOGARITHMS[entry];
+    let high = LOGARITHMS[entry + 1];
     let fraction = low + (((high - low) * remainder) >> 32);
     (u64::from(leading_zeros + 1) << FRACTION_BITS) - fraction
 }
@@ -140,7 +141,8 @@ const fn logarithm(entry: u128) -> u64 {
         return 1 << FRACTION_BITS;
     }
     let mut number = ONE + (entry << (62 - TABLE_BITS));
-    let (mut result, mut bit) = (0, 0);
+    let mut result = 0;
+    let mut bit = 0;
     while bit < FRACTION_BITS {
         number = (number * number) >> 62;
         result <<= 1;

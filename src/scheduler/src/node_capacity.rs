@@ -65,12 +65,10 @@ impl<'a> PlacementContext<'a> {
     ) -> Self {
         let has_reservations =
             requests.iter().any(|request| request.rules.resource_claim().has_reservations());
-        let group_usage = match has_reservations {
-            true => requests
-                .iter()
-                .filter_map(|request| usage.usage_of_service(request.service))
-                .collect(),
-            false => Vec::new(),
+        let group_usage = if has_reservations {
+            requests.iter().filter_map(|request| usage.usage_of_service(request.service)).collect()
+        } else {
+            Vec::new()
         };
         let counted_devices = BTreeMap::new();
         let context = Self {
@@ -115,10 +113,8 @@ impl<'a> PlacementContext<'a> {
     pub(super) fn capacity(&self, index: usize) -> NodeCapacity<'a> {
         let node = &self.node_table.entries()[index];
         let id = node.node_info.id;
-        let (mut reserved_cpus_milli, mut reserved_memory_bytes) = match self.has_reservations {
-            true => self.usage.reserved(id),
-            false => (0, 0),
-        };
+        let (mut reserved_cpus_milli, mut reserved_memory_bytes) =
+            if self.has_reservations { self.usage.reserved(id) } else { (0, 0) };
         for service_usage in
             self.group_usage.iter().filter_map(|service_usage| service_usage.get(&id))
         {
@@ -258,7 +254,7 @@ impl<'a> PlacementContext<'a> {
     ) -> Option<Rejection> {
         self.insufficient_resources(request, capacity, container)
             .or_else(|| self.device_shortage(request, capacity, container))
-            .or_else(|| external_conflicts(request, capacity, container).next())
+            .or_else(|| external_conflict(request, capacity, container))
             .or_else(|| self.port_conflict(request, capacity, container))
             .or_else(|| self.name_conflict(request, capacity, container))
             .or_else(|| self.affinity_rejection(request, capacity, container))
@@ -271,7 +267,7 @@ impl<'a> PlacementContext<'a> {
         capacity: &NodeCapacity<'a>,
     ) -> impl Iterator<Item = Rejection> {
         let missing_resources = self.insufficient_resources(request, capacity, None).into_iter();
-        let external = external_conflicts(request, capacity, None);
+        let external = external_conflicts(request, capacity);
         let port_conflict = self.port_conflict(request, capacity, None).into_iter();
         let name_conflict = self.name_conflict(request, capacity, None);
         missing_resources
@@ -300,24 +296,25 @@ impl<'a> PlacementContext<'a> {
         }
         let free_milli = node_info.cpus_milli.saturating_sub(capacity.reserved_cpus_milli);
         let free_bytes = node_info.memory_bytes.saturating_sub(capacity.reserved_memory_bytes);
-        let insufficient =
-            (free_milli < resource_claim.cpus_milli, free_bytes < resource_claim.memory_bytes);
-        if insufficient == (false, false)
+        let lacks_cpus = free_milli < resource_claim.cpus_milli;
+        let lacks_memory = free_bytes < resource_claim.memory_bytes;
+        if !(lacks_cpus || lacks_memory)
             || container.is_some_and(|container| self.is_reserved(request, capacity, container))
         {
             return None;
         }
-        Some(match insufficient.0 {
-            true => Rejection::Cpus {
+        Some(if lacks_cpus {
+            Rejection::Cpus {
                 requested_milli: resource_claim.cpus_milli,
                 free_milli,
                 total_milli: node_info.cpus_milli,
-            },
-            false => Rejection::Memory {
+            }
+        } else {
+            Rejection::Memory {
                 requested_bytes: resource_claim.memory_bytes,
                 free_bytes,
                 total_bytes: node_info.memory_bytes,
-            },
+            }
         })
     }
 
@@ -357,9 +354,10 @@ impl<'a> PlacementContext<'a> {
 
     /// The passes in which a service's slots are placed: first on nodes with unused devices, if it asks for any.
     pub(super) fn passes(&self, request: &PlacementRequest<'a>) -> &'static [Sharing] {
-        match self.counted_devices.contains_key(request.service) {
-            true => &[Sharing::Avoided, Sharing::Allowed],
-            false => &[Sharing::Allowed],
+        if self.counted_devices.contains_key(request.service) {
+            &[Sharing::Avoided, Sharing::Allowed]
+        } else {
+            &[Sharing::Allowed]
         }
     }
 
@@ -495,9 +493,10 @@ impl<'a> PlacementContext<'a> {
         }
         let violated_anti_affinity = request.rules.anti_affinities.iter().find(|&key| {
             let must_move = key < request.service || !request.rules.avoided_by.contains(key);
-            match self.is_in_group(key) {
-                true => must_move && self.has_slots_to_place(key),
-                false => runs_on_node(key) && (must_move || container.is_none()),
+            if self.is_in_group(key) {
+                must_move && self.has_slots_to_place(key)
+            } else {
+                runs_on_node(key) && (must_move || container.is_none())
             }
         });
         violated_anti_affinity.map(|key| Rejection::AntiAffinity(key.service.clone()))
@@ -530,18 +529,25 @@ impl<'a> PlacementContext<'a> {
     }
 }
 
-/// The ports and names that a service needs and that programs other than Fizz use. A running container that is up to
-/// date has its ports and name already.
+/// The ports and names that a service needs and that programs other than Fizz use.
 fn external_conflicts<'a>(
     request: &PlacementRequest<'a>,
     capacity: &NodeCapacity<'a>,
-    container: Option<&ExistingContainer>,
 ) -> impl Iterator<Item = Rejection> + use<'a> {
-    let has_resources =
-        container.is_some_and(|container| container.is_up() && container.is_current);
     let conflicts = capacity.node.external_conflicts(request.rules.resource_claim());
-    let conflicts = conflicts.filter(move |_| !has_resources);
     conflicts.map(|taken| Rejection::External(taken.clone()))
+}
+
+/// The first of [`external_conflicts`]. A running container that is up to date has its ports and name already.
+fn external_conflict<'a>(
+    request: &PlacementRequest<'a>,
+    capacity: &NodeCapacity<'a>,
+    container: Option<&ExistingContainer>,
+) -> Option<Rejection> {
+    if container.is_some_and(|container| container.is_up() && container.is_current) {
+        return None;
+    }
+    external_conflicts(request, capacity).next()
 }
 
 impl<'a> NodeCapacity<'a> {

@@ -181,7 +181,8 @@ impl NodeLoads {
             if is_higher || lowest_excess != 0 {
                 let excess = self.excess(&self.nodes[position]);
                 if excess < lowest_excess || (excess == lowest_excess && is_higher) {
-                    (best, lowest_excess) = (position, excess);
+                    best = position;
+                    lowest_excess = excess;
                 }
             }
         }
@@ -218,9 +219,10 @@ impl NodeLoads {
         let pool = &self.pools[node.pool];
         let share = (pool.count + 1) * node.weight;
         // This avoids the division in the common case.
-        match node.count * pool.weight < share {
-            true => 0,
-            false => node.count + 1 - share.div_ceil(pool.weight),
+        if node.count * pool.weight < share {
+            0
+        } else {
+            node.count + 1 - share.div_ceil(pool.weight)
         }
     }
 
@@ -259,7 +261,8 @@ impl NodeLoads {
         if let Some((a, b)) = self.diverging_counts(a, b).filter(|(a, b)| a != b) {
             return a.cmp(&b);
         }
-        let (a, b) = (&self.nodes[a], &self.nodes[b]);
+        let a = &self.nodes[a];
+        let b = &self.nodes[b];
         (a.count * b.weight).cmp(&(b.count * a.weight))
     }
 
@@ -268,7 +271,8 @@ impl NodeLoads {
         if let Some((from_count, to_count)) = self.diverging_counts(from, to) {
             return to_count + 1 < from_count;
         }
-        let (from, to) = (&self.nodes[from], &self.nodes[to]);
+        let from = &self.nodes[from];
+        let to = &self.nodes[to];
         (to.count + 1) * from.weight < from.count * to.weight
     }
 

@@ -178,7 +178,8 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
             }
             GroupKind::Global(request, nodes) => {
                 for (index, status) in nodes.iter().enumerate() {
-                    let (service, slot) = (request.service.service.clone(), Slot(1));
+                    let service = request.service.service.clone();
+                    let slot = Slot(1);
                     let node = self.id(index);
                     match status {
                         GlobalStatus::Placed(reason) => {
@@ -304,10 +305,8 @@ fn place_global<'a>(
 ) -> Vec<GlobalStatus> {
     let status = |index: usize| {
         let node_info = &context.node_table.entries()[index].node_info;
-        let (keeps_containers, is_schedulable) = (
-            node_info.schedulability.keeps_containers(),
-            node_info.schedulability == Schedulability::Schedulable,
-        );
+        let keeps_containers = node_info.schedulability.keeps_containers();
+        let is_schedulable = node_info.schedulability == Schedulability::Schedulable;
         if !keeps_containers || !context.meets_constraints(request, index) {
             return GlobalStatus::Excluded;
         }

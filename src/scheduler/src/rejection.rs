@@ -293,6 +293,7 @@ fn bytes(bytes: u64) -> String {
     let Some((unit, name)) = UNITS.iter().find(|(unit, _)| *unit <= bytes) else {
         return format!("{bytes} bytes");
     };
-    let (whole, tenths) = (bytes / unit, bytes % unit * 10 / unit);
+    let whole = bytes / unit;
+    let tenths = bytes % unit * 10 / unit;
     if tenths == 0 { format!("{whole} {name}") } else { format!("{whole}.{tenths} {name}") }
 }

@@ -235,11 +235,12 @@ impl<'s, 'a> ReplicatedPlacement<'s, 'a> {
             loads.set_available(|index| self.takes_new_slot(index, *sharing));
             while let Some(slot) = remaining.peek().copied() {
                 let seed = slot_seed(service_seed, slot);
-                let best = match self.request.rules.group_services.is_empty() {
-                    true => loads
+                let best = if self.request.rules.group_services.is_empty() {
+                    loads
                         .best_node_below_quota(seed, &quotas)
-                        .or_else(|| loads.best_node(&loads.scores(seed))),
-                    false => self.best_node_for_member(&loads, seed),
+                        .or_else(|| loads.best_node(&loads.scores(seed)))
+                } else {
+                    self.best_node_for_member(&loads, seed)
                 };
                 let Some(best) = best else { break };
                 let index = loads.nodes[best].index;

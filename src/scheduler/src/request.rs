@@ -65,12 +65,12 @@ impl ExistingContainer {
 
     /// Whether the container exists and is up to date, so that it need not be recreated.
     pub(super) fn is_up_to_date(&self) -> bool {
-        self.is_current && 1 < self.keep_priority
+        self.is_current && self.keep_priority > 1
     }
 
     /// Whether the container runs, even if it was created from an older template.
     pub(super) fn is_up(&self) -> bool {
-        STOPPED_KEEP_PRIORITY_MAX < self.keep_priority
+        self.keep_priority > STOPPED_KEEP_PRIORITY_MAX
     }
 
     /// The sort key among containers of equal priority: the one with the highest precedence stays.

@@ -168,7 +168,7 @@ impl PlacementRules {
             image: None,
             partition: spec.x_fizz.partition.or(project.x_fizz.partition),
             writes_local_volumes: [false, true].iter().any(|external| {
-                local_volumes(spec, project, *external).any(|(_, read_only)| !read_only)
+                local_volumes(spec, project, *external).any(|mount| !mount.read_only)
             }),
         }
     }
@@ -424,15 +424,16 @@ pub fn placement_order<'a>(
     services: impl IntoIterator<Item = (&'a ServiceKey, &'a PlacementRules)>,
 ) -> Vec<&'a ServiceKey> {
     let services: BTreeMap<&ServiceKey, &PlacementRules> = services.into_iter().collect();
-    let (mut order, mut visited) = (Vec::new(), BTreeSet::new());
+    let mut order = Vec::new();
+    let mut visited = BTreeSet::new();
     for start in services.keys() {
         // A depth-first search. Each service is pushed twice: first to visit the services before it, then to add it.
         let mut stack = vec![(*start, false)];
         while let Some((key, is_expanded)) = stack.pop() {
             if is_expanded {
                 order.push(key);
-            } else if let Some((key, rules)) =
-                services.get_key_value(key).filter(|_| visited.insert(key))
+            } else if let Some((key, rules)) = services.get_key_value(key)
+                && visited.insert(*key)
             {
                 stack.push((key, true));
                 stack.extend(
@@ -456,24 +457,29 @@ fn colocated_with(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<Service
     if affinities.is_empty() {
         return affinities;
     }
-    let reachable_from = |from: &ServiceName| {
-        let mut visited = BTreeSet::new();
-        let mut stack = vec![from.clone()];
-        while let Some(current) = stack.pop() {
-            let next_services = affinities_of(&current, project);
-            stack.extend(
-                next_services.into_iter().filter(|service| visited.insert(service.clone())),
-            );
-        }
-        visited
-    };
-    let reachable = reachable_from(name);
-    let cycle: BTreeSet<ServiceName> =
-        reachable.into_iter().filter(|service| reachable_from(service).contains(name)).collect();
+    let reachable = reachable_from(name, project);
+    let cycle: BTreeSet<ServiceName> = reachable
+        .into_iter()
+        .filter(|service| reachable_from(service, project).contains(name))
+        .collect();
     let mut colocated: BTreeSet<_> =
         affinities.into_iter().filter(|service| !cycle.contains(service)).collect();
     colocated.extend(cycle.first().filter(|service| *service != name).cloned());
     colocated
+}
+
+/// The services that one or more affinities lead to.
+fn reachable_from(start: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
+    let mut visited = BTreeSet::new();
+    let mut stack = vec![start.clone()];
+    while let Some(current) = stack.pop() {
+        for service in affinities_of(&current, project) {
+            if visited.insert(service.clone()) {
+                stack.push(service);
+            }
+        }
+    }
+    visited
 }
 
 fn affinities_of(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
@@ -509,7 +515,7 @@ fn resource_claim(spec: &ServiceSpec, overlay: bool) -> ResourceClaim {
 
 /// The volumes that tie the whole service to the nodes that have them.
 fn volumes(spec: &ServiceSpec, project: &ProjectSpec, external: bool) -> Vec<String> {
-    let volumes = local_volumes(spec, project, external).map(|(volume, _)| volume);
+    let volumes = local_volumes(spec, project, external).map(|mount| mount.volume);
     sorted_names(
         volumes
             .filter(|volume| matches!(volume.x_fizz.sharing, None | Some(VolumeSharing::Shared))),
@@ -518,7 +524,7 @@ fn volumes(spec: &ServiceSpec, project: &ProjectSpec, external: bool) -> Vec<Str
 
 fn volumes_with(sharing: VolumeSharing, spec: &ServiceSpec, project: &ProjectSpec) -> Vec<String> {
     let volumes = local_volumes(spec, project, false).chain(local_volumes(spec, project, true));
-    let volumes = volumes.map(|(volume, _)| volume);
+    let volumes = volumes.map(|mount| mount.volume);
     sorted_names(volumes.filter(|volume| volume.x_fizz.sharing == Some(sharing)))
 }
 
@@ -527,21 +533,28 @@ fn sorted_names<'a>(volumes: impl Iterator<Item = &'a VolumeSpec>) -> Vec<String
     names.into_iter().cloned().collect()
 }
 
-/// The volumes of a service that only one node has, and whether the service only reads them. `external` selects
-/// external volumes, otherwise the result has the volumes that the project creates. Only the nodes know whether an
-/// external volume is local, and they advertise only local ones.
+/// A volume that a service mounts.
+struct MountedVolume<'a> {
+    volume: &'a VolumeSpec,
+    read_only: bool,
+}
+
+/// The volumes of a service that only one node has. `external` selects external volumes, otherwise the result has the
+/// volumes that the project creates. Only the nodes know whether an external volume is local, and they advertise only
+/// local ones.
 fn local_volumes<'a>(
     spec: &'a ServiceSpec,
     project: &'a ProjectSpec,
     external: bool,
-) -> impl Iterator<Item = (&'a VolumeSpec, bool)> {
+) -> impl Iterator<Item = MountedVolume<'a>> {
     let named_mounts = spec.container.mounts.iter().filter_map(|mount| match &mount.kind {
         MountKind::Volume { name, .. } => Some((name.as_ref()?, mount.read_only)),
         MountKind::Bind(_) | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
     });
-    let volumes =
-        named_mounts.filter_map(|(name, read_only)| Some((project.volumes.get(name)?, read_only)));
-    volumes.filter(move |(volume, _)| {
+    let volumes = named_mounts.filter_map(|(name, read_only)| {
+        Some(MountedVolume { volume: project.volumes.get(name)?, read_only })
+    });
+    volumes.filter(move |MountedVolume { volume, .. }| {
         volume.external == external
             && is_node_local_volume(volume.driver.as_deref(), &volume.driver_options)
     })

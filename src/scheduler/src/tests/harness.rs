@@ -123,12 +123,13 @@ impl Harness {
     /// The placement groups: one for each service, or one for all services if they are colocated.
     pub(super) fn groups(&self, colocated: bool) -> Vec<PlacementGroup<'_>> {
         let requests: Vec<_> = self.services.keys().map(|service| self.request(service)).collect();
-        match colocated {
-            true => vec![PlacementGroup { requests, colocated }],
-            false => requests
+        if colocated {
+            vec![PlacementGroup { requests, colocated }]
+        } else {
+            requests
                 .into_iter()
                 .map(|request| PlacementGroup { requests: vec![request], colocated })
-                .collect(),
+                .collect()
         }
     }
 
@@ -169,10 +170,8 @@ impl Harness {
             placement_order(self.services.iter().map(|(key, service)| (key, &service.rules)));
         let names: Vec<ServiceKey> = names.into_iter().cloned().collect();
         let node_table = self.node_table();
-        let groups: Vec<&[ServiceKey]> = match colocated {
-            true => vec![&names[..]],
-            false => names.chunks(1).collect(),
-        };
+        let groups: Vec<&[ServiceKey]> =
+            if colocated { vec![&names[..]] } else { names.chunks(1).collect() };
         let mut unplaced = 0;
         for group in groups {
             let requests = group.iter().map(|service| self.request(service)).collect();

@@ -108,7 +108,8 @@ fn replicas_that_violate_changed_rules_move() {
 }
 
 fn existing(slot: u32, node: u128, keep_priority: u8, created: u64, id: u128) -> ExistingContainer {
-    let (node, id) = (NodeId(node), ContainerId(id));
+    let node = NodeId(node);
+    let id = ContainerId(id);
     ExistingContainer {
         slot: Slot(slot),
         node,
