@@ -72,7 +72,7 @@ fn hook(release: &str) -> &'static str {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut next_number = || numbers.next().and_then(|digits| digits.parse::<u32>().ok());
     match (next_number(), next_number()) {
-        (Some(major), Some(minor)) if TCX <= (major, minor) => "tcx",
+        (Some(major), Some(minor)) if (major, minor) >= TCX => "tcx",
         (_, _) => "clsact (tcx needs Linux 6.6)",
     }
 }

@@ -159,7 +159,8 @@ mod tests {
         assert_eq!((own_wrong.findings.len(), own_wrong.severity), (1, Severity::Failed));
         let mut slow = healthy_peer("b");
         let report = slow.report.as_mut().unwrap();
-        (report.ahead_ms, report.round_trip) = (900, Millis(1_000));
+        report.ahead_ms = 900;
+        report.round_trip = Millis(1_000);
         let facts = ClockFacts { is_synchronized: Ok(true), ahead_ms: None };
         assert_eq!(check(&facts, &Ok(vec![slow])).severity, Severity::Ok);
     }

@@ -32,10 +32,10 @@ pub(super) fn check(facts: &FactResult<DataFacts>) -> Check {
         Err(reason) => return Check::unchecked(NAME, reason),
     };
     let lost = facts.lost.iter().map(|data| {
-        let finding = match data.is_deployed {
-            true => Finding::failed(&data.loss).why("its services do not start without it"),
-            false => Finding::warning(&data.loss)
-                .why("its services will wait for it when they are deployed"),
+        let finding = if data.is_deployed {
+            Finding::failed(&data.loss).why("its services do not start without it")
+        } else {
+            Finding::warning(&data.loss).why("its services will wait for it when they are deployed")
         };
         finding.fix("if a disk is not mounted, mount it").fix(&data.ways_out)
     });

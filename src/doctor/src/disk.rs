@@ -93,7 +93,8 @@ impl FileSystem {
 }
 
 fn finding(file_system: &FileSystem) -> Option<Finding> {
-    let (path, contents) = (&file_system.path, file_system.contents);
+    let path = &file_system.path;
+    let contents = file_system.contents;
     let free = format!(
         "{} of {} bytes are free at {path}",
         bytes_text(file_system.bytes.0),

@@ -164,7 +164,8 @@ mod tests {
         let healthy = run_check(&[&|_| {}]);
         assert_eq!(healthy.summary, "192.0.2.53 responds, with no loop back to this node");
         let own_server = run_check(&[&|resolver| {
-            (resolver.is_own_server, resolver.is_responsive) = (true, false)
+            resolver.is_own_server = true;
+            resolver.is_responsive = false;
         }]);
         let fault = "DNS loop: /etc/resolv.conf lists this node's own DNS server, 192.0.2.53";
         assert_eq!((own_server.severity, own_server.summary.as_str()), (Severity::Failed, fault));

@@ -22,11 +22,10 @@ pub(super) fn finding(rules: &FactResult<Vec<String>>, has_mesh: bool) -> Option
         Ok(rules) => Some(rules).filter(|rules| !rules.is_empty())?,
         Err(error) => return Some(Finding::unchecked(format!("can't read DOCKER-USER: {error}"))),
     };
-    let fault = match has_mesh {
-        true => "rules in DOCKER-USER do not apply to the ports that Fizz publishes",
-        false => {
-            "rules in DOCKER-USER will not apply to published ports once this node is in a cluster"
-        }
+    let fault = if has_mesh {
+        "rules in DOCKER-USER do not apply to the ports that Fizz publishes"
+    } else {
+        "rules in DOCKER-USER will not apply to published ports once this node is in a cluster"
     };
     let finding = Finding::warning(fault)
         .seen(rules.join("; "))

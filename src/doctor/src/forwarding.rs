@@ -179,8 +179,11 @@ mod tests {
     }
 
     fn blocking_chain(family: &str, table: &str, name: &str, is_iptables: bool) -> BlockingChain {
-        let (family, table, name) = (family.to_owned(), table.to_owned(), name.to_owned());
-        let (incoming_link, outgoing_link) = ("fz...".to_owned(), "fizz-mesh".to_owned());
+        let family = family.to_owned();
+        let table = table.to_owned();
+        let name = name.to_owned();
+        let incoming_link = "fz...".to_owned();
+        let outgoing_link = "fizz-mesh".to_owned();
         BlockingChain {
             hook: Hook::Forward,
             family,

@@ -74,11 +74,11 @@ pub(super) fn check(facts: &FactResult<HttpFacts>) -> Check {
 
 fn certificate_finding(problem: &CertificateProblem) -> Finding {
     let host = &problem.host;
-    let finding = match problem.is_valid {
-        true => Finding::warning(format!("the certificate for {host} has not been renewed"))
-            .why("clients will refuse to connect once it expires"),
-        false => Finding::failed(format!("{host} has no valid certificate"))
-            .why("clients refuse to connect"),
+    let finding = if problem.is_valid {
+        Finding::warning(format!("the certificate for {host} has not been renewed"))
+            .why("clients will refuse to connect once it expires")
+    } else {
+        Finding::failed(format!("{host} has no valid certificate")).why("clients refuse to connect")
     };
     finding.seen(problem.detail.clone().unwrap_or_default()).fix(&problem.advice)
 }
@@ -97,7 +97,8 @@ mod tests {
     #[test]
     fn a_certificate_fails_the_check_only_once_clients_refuse_it() {
         let with_certificate = |is_valid| {
-            let (host, advice) = ("shop.example.com".to_owned(), "open port 80".to_owned());
+            let host = "shop.example.com".to_owned();
+            let advice = "open port 80".to_owned();
             let certificates = vec![CertificateProblem { host, is_valid, detail: None, advice }];
             result(HttpFacts { certificates, ..HttpFacts::default() })
         };

@@ -124,8 +124,8 @@ fn pool_finding(overlay: Ipv4Net, pool: Ipv4Net, cure: &str) -> Finding {
 
 fn peer_mismatch(facts: &RangeFacts, peer: &Peer) -> Option<Finding> {
     let report = peer.report.as_ref().ok()?;
-    let (local, remote) =
-        ((facts.overlay, facts.node_prefix), (report.overlay, report.node_prefix));
+    let local = (facts.overlay, facts.node_prefix);
+    let remote = (report.overlay, report.node_prefix);
     if local == remote {
         return None;
     }

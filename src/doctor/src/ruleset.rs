@@ -110,7 +110,7 @@ pub fn blocking_chains(json: &str, links: &[&str]) -> FactResult<Vec<BlockingCha
                 .or_default()
                 .entry(text_field(value, "name"))
                 .or_default();
-            chain.hook = parse_hook(&value["hook"]).filter(|_| value["type"] == "filter");
+            chain.hook = if value["type"] == "filter" { parse_hook(&value["hook"]) } else { None };
             chain.drops_by_default = value["policy"] == "drop";
         }
         if let Some(value) = item.get("rule") {
@@ -151,7 +151,8 @@ pub fn legacy_blocking_chains(family: &str, rules: &str, links: &[&str]) -> Vec<
         match words[..] {
             ["-P", name, policy] => {
                 let chain = chains.entry(name.to_owned()).or_default();
-                (chain.hook, chain.drops_by_default) = (builtin_hook(name), policy == "DROP");
+                chain.hook = builtin_hook(name);
+                chain.drops_by_default = policy == "DROP";
             }
             ["-N", name] => drop(chains.entry(name.to_owned()).or_default()),
             ["-A", name, ..] => {
@@ -227,7 +228,10 @@ fn evaluate(chains: &Chains, chain: &Chain, flow: Flow<'_>, depth: u32) -> Chain
             Some(Verdict::Jump(name)) => (name, false),
             Some(Verdict::Goto(name)) => (name, true),
         };
-        let Some(target_chain) = chains.get(target).filter(|_| depth < DEPTH_MAX) else { continue };
+        if depth >= DEPTH_MAX {
+            continue;
+        }
+        let Some(target_chain) = chains.get(target) else { continue };
         let result = evaluate(chains, target_chain, flow, depth + 1);
         if is_goto || result != ChainVerdict::EndReached {
             return result;
@@ -330,7 +334,10 @@ fn parse_legacy_rule(words: &[&str]) -> Rule {
                     (_, chain) => Verdict::Jump(chain.to_owned()),
                 });
             }
-            _ => (rule.has_other_matches, is_negated) = (true, false),
+            _ => {
+                rule.has_other_matches = true;
+                is_negated = false;
+            }
         }
     }
     rule

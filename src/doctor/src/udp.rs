@@ -71,7 +71,8 @@ fn ports_summary(ports: &[PortFacts]) -> String {
     let held_by = |wanted: &Holder| -> Vec<String> {
         ports.iter().filter(|facts| facts.holder.as_ref() == Ok(wanted)).map(text).collect()
     };
-    let (free_ports, fizz_ports) = (held_by(&Holder::Nobody), held_by(&Holder::Fizz));
+    let free_ports = held_by(&Holder::Nobody);
+    let fizz_ports = held_by(&Holder::Fizz);
     match (free_ports.is_empty(), fizz_ports.is_empty()) {
         (false, true) => format!("{} are free", join_names(&free_ports)),
         (true, false) => format!("Fizz uses {}", join_names(&fizz_ports)),
@@ -246,7 +247,10 @@ mod tests {
 
     #[test]
     fn the_blocked_direction_is_reported() {
-        let inbound = run_check(|peer| (peer.answers_udp, peer.udp_arrives_here) = (false, false));
+        let inbound = run_check(|peer| {
+            peer.answers_udp = false;
+            peer.udp_arrives_here = false;
+        });
         assert_eq!(inbound.summary, "UDP from b to this node is blocked (port 7780)");
         assert!(
             inbound.findings[0].cure[0].starts_with("allow inbound UDP port 7780 on this node:")
@@ -258,7 +262,8 @@ mod tests {
         assert_eq!(outbound.summary, "UDP from this node to b is blocked (port 7780)");
         assert!(outbound.findings[0].cure[0].starts_with("allow inbound UDP port 7780 on b:"));
         let both = run_check(|peer| {
-            (peer.answers_udp, peer.udp_arrives_here) = (false, false);
+            peer.answers_udp = false;
+            peer.udp_arrives_here = false;
             set_udp_arrives_there(peer, false);
         });
         assert_eq!(
@@ -276,7 +281,8 @@ mod tests {
         assert_eq!(tcp.summary, "TCP from this node to b is blocked (port 7780)");
         let down = run_check(|peer| {
             peer.report = Err("it is dead".to_owned());
-            (peer.answers_udp, peer.state) = (false, NodeState::Dead);
+            peer.answers_udp = false;
+            peer.state = NodeState::Dead;
             peer.path.as_mut().unwrap().measured_mtu = None;
         });
         assert_eq!(down.summary, "b (192.0.2.2:7780) does not respond over UDP or TCP");
@@ -300,13 +306,15 @@ mod tests {
     fn a_blocked_mesh_is_reported_with_its_port() {
         let no_handshake = run_check(|peer| {
             let path = peer.path.as_mut().unwrap();
-            (path.measured_mtu, path.handshake_age) = (None, None);
+            path.measured_mtu = None;
+            path.handshake_age = None;
         });
         assert_eq!(no_handshake.summary, "b is unreachable through the mesh (UDP port 7781)");
         assert!(no_handshake.findings[0].seen.ends_with("handshake has ever completed"));
         let old_handshake = run_check(|peer| {
             let path = peer.path.as_mut().unwrap();
-            (path.measured_mtu, path.handshake_age) = (None, Some(Millis(180_000)));
+            path.measured_mtu = None;
+            path.handshake_age = Some(Millis(180_000));
         });
         assert!(
             old_handshake.findings[0].seen.ends_with("handshake was 3m ago"),

@@ -111,7 +111,10 @@ mod tests {
     fn a_server_that_is_away_fails_only_nodes_that_use_it() {
         assert_eq!(result(|_| {}), (Severity::Ok, "NFS server nas responds".into()));
         let away = |is_used_here| {
-            result(|facts| (facts.error, facts.is_used_here) = (Some("no".into()), is_used_here))
+            result(|facts| {
+                facts.error = Some("no".into());
+                facts.is_used_here = is_used_here;
+            })
         };
         assert_eq!(away(true), (Severity::Failed, "NFS server nas does not respond".into()));
         assert_eq!(away(false).0, Severity::Warning);
