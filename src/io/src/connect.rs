@@ -85,7 +85,8 @@ mod tests {
             .no("127.0.0.1")
             .build();
         let proxy = async {
-            let (mut stream, mut head) = (listener.accept().await.unwrap().0, vec![]);
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut head = vec![];
             while !head.ends_with(b"\r\n\r\n") {
                 head.push(stream.read_u8().await.unwrap());
             }

@@ -59,7 +59,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
     ) -> Poll<io::Result<()>> {
         let capacity = buffer.remaining();
         let result = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        self.is_read_to_end |= result.is_err() || (0 < capacity && buffer.remaining() == capacity);
+        self.is_read_to_end |= result.is_err() || (capacity > 0 && buffer.remaining() == capacity);
         Poll::Ready(result)
     }
 }

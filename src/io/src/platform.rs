@@ -45,8 +45,11 @@ pub fn ownership(metadata: &Metadata) -> Option<Ownership> {
 /// The value of an environment variable. On Windows, `HOME` defaults to the user's profile.
 #[must_use]
 pub fn variable(name: &str) -> Option<OsString> {
-    let profile = || std::env::var_os("USERPROFILE").filter(|_| cfg!(windows) && name == "HOME");
-    std::env::var_os(name).or_else(profile)
+    let value = std::env::var_os(name);
+    if value.is_none() && cfg!(windows) && name == "HOME" {
+        return std::env::var_os("USERPROFILE");
+    }
+    value
 }
 
 /// Bytes as the value of an environment variable. `None` on Windows if they are not UTF-8.

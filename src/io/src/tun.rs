@@ -54,7 +54,7 @@ fn request(
     name: &str,
     value: &[u8],
 ) -> io::Result<c_int> {
-    if libc::IFNAMSIZ <= name.len() {
+    if name.len() >= libc::IFNAMSIZ {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the name is too long"));
     }
     let mut request = [0_u8; size_of::<libc::ifreq>()];
