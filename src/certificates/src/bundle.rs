@@ -47,8 +47,8 @@ impl Bundle {
         let (_, certificate) = x509_parser::parse_x509_certificate(&der)
             .map_err(|error| BundleError::Damaged(error.to_string()))?;
         let validity = certificate.validity();
-        let (not_before, not_after) =
-            (wall_time(validity.not_before), wall_time(validity.not_after));
+        let not_before = wall_time(validity.not_before);
+        let not_after = wall_time(validity.not_after);
         let info = CertificateInfo {
             names: host_names(&certificate),
             issuer: issuer_name(&certificate),

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn an_issued_certificate_is_due_after_two_thirds_of_its_lifetime() {
-        let (authority, host) = (authority(), "*.shop.internal".parse().unwrap());
+        let authority = authority();
+        let host = "*.shop.internal".parse().unwrap();
         let now = WallTime(authority.info.not_after.0 - 400 * DAY_MS);
         let issued = issue(&authority, &host, now).unwrap();
         assert_eq!((issued.info.names, issued.info.issuer), (vec![host], "Office".to_owned()));
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn no_certificate_outlives_its_authority() {
-        let (authority, host) = (authority(), "shop.internal".parse().unwrap());
+        let authority = authority();
+        let host = "shop.internal".parse().unwrap();
         let end = authority.info.not_after;
         assert_eq!(issue(&authority, &host, WallTime(end.0 - DAY_MS)).unwrap().info.not_after, end);
         assert!(issue(&authority, &host, end).err().unwrap().contains("has expired"));

@@ -87,7 +87,7 @@ impl ChallengeDns {
             }
             match zone.split_once('.') {
                 // The servers of a top-level domain or of the root would only refer to others.
-                Some((_, parent)) if 1 < parent.matches('.').count() => zone = parent,
+                Some((_, parent)) if parent.matches('.').count() > 1 => zone = parent,
                 _ => return Vec::new(),
             }
         };
@@ -127,7 +127,9 @@ fn client(address: SocketAddr) -> Result<TokioResolver, NetError> {
     let config = ResolverConfig::from_parts(None, vec![], vec![server]);
     let mut builder = Resolver::builder_with_config(config, TokioRuntimeProvider::default());
     let options = builder.options_mut();
-    (options.timeout, options.attempts, options.cache_size) = (QUERY_TIMEOUT, 1, 0);
+    options.timeout = QUERY_TIMEOUT;
+    options.attempts = 1;
+    options.cache_size = 0;
     options.use_hosts_file = ResolveHosts::Never;
     builder.build()
 }
@@ -153,7 +155,8 @@ mod tests {
     /// A server for the zone `hooks.test`, to which the challenge of `shop.test` is delegated. It has the TXT record from
     /// the third query on.
     async fn serve(socket: &UdpSocket, text_queries: &AtomicUsize) {
-        let (mut buffer, name) = ([0; 1_500], |text| Name::from_ascii(text).unwrap());
+        let mut buffer = [0; 1_500];
+        let name = |text| Name::from_ascii(text).unwrap();
         loop {
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
             let request = Message::from_vec(&buffer[..length]).unwrap();
@@ -180,8 +183,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_alias_is_followed_and_its_name_server_is_asked_until_it_has_the_record() {
-        let (socket, text_queries) =
-            (UdpSocket::bind("127.0.0.1:0").await.unwrap(), AtomicUsize::new(0));
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let text_queries = AtomicUsize::new(0);
         let dns = ChallengeDns {
             resolvers: vec![Ipv4Addr::LOCALHOST.into()],
             port: socket.local_addr().unwrap().port(),
