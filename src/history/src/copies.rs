@@ -95,7 +95,8 @@ fn read_batch(
         "SELECT sequence, at_ms, project, service, data FROM entries WHERE kind = ?1 AND origin = ?2 AND sequence > ?3
          ORDER BY sequence",
     )?;
-    let (mut batch, mut bytes) = (Batch::new(), 0);
+    let mut batch = Batch::new();
+    let mut bytes = 0;
     for kind in COPIED.into_iter().filter(|kind| kinds.contains(kind)) {
         let last = cursor.entry(kind as u8).or_default();
         let backlog = integer(now.0.saturating_sub(SAMPLES_BACKLOG_MS).saturating_mul(1000));
@@ -108,7 +109,8 @@ fn read_batch(
             let [project, service] =
                 [2, 3].map(|column| entries::text(row, column).map(str::to_owned));
             let data = entries::blob(row, 4).to_vec();
-            (*last, bytes) = (row.get(0)?, bytes + data.len());
+            *last = row.get(0)?;
+            bytes += data.len();
             list.push(StoredEntry { sequence: *last, at_ms: row.get(1)?, project, service, data });
         }
         if !list.is_empty() {

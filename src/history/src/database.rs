@@ -203,7 +203,7 @@ pub(crate) fn open_reader(path: &Path) -> Result<Connection, Error> {
 
 fn checked_version(connection: &Connection) -> Result<i64, Error> {
     let version: i64 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
-    if i64::from(FORMAT_VERSION) < version { Err(Error::NewerFormat(version)) } else { Ok(version) }
+    if version > i64::from(FORMAT_VERSION) { Err(Error::NewerFormat(version)) } else { Ok(version) }
 }
 
 pub(crate) fn damaged_path(path: &Path) -> PathBuf {

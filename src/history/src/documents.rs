@@ -154,7 +154,8 @@ fn page<T: DeserializeOwned>(
         integer(selection.since.0),
         integer(selection.until.0)
     ])?;
-    let (mut items, mut last_ms) = (Vec::new(), None);
+    let mut items = Vec::new();
+    let mut last_ms = None;
     while let Some(row) = rows.next()? {
         if !selection.includes(text(row, 1), text(row, 2)) {
             continue;

@@ -96,7 +96,9 @@ pub(crate) fn append(
             let sequence = last_sequence(transaction, *kind, me)?
                 .saturating_add(1)
                 .max(integer(now.0.saturating_mul(1000)));
-            let (project, service, data) = (project.clone(), service.clone(), data.clone());
+            let project = project.clone();
+            let service = service.clone();
+            let data = data.clone();
             insert(
                 transaction,
                 *kind,

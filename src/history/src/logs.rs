@@ -84,11 +84,12 @@ impl History {
             while !rest.is_empty() {
                 let is_full = |line: &SavedLine| {
                     bytes += size_of::<u64>() + line.text.len();
-                    CHUNK_BYTES <= bytes
+                    bytes >= CHUNK_BYTES
                 };
                 let length = rest.iter().position(is_full).map_or(rest.len(), |last| last + 1);
                 chunks.push((&rest[..length], rest.len() - length));
-                (rest, bytes) = (&rest[length..], 0);
+                rest = &rest[length..];
+                bytes = 0;
             }
             for step in chunks.chunks(CHUNKS_PER_STEP) {
                 // The exit of the container is written next, which makes these durable, too.
@@ -155,7 +156,8 @@ fn list(
         "SELECT id, first_ms, project, service, container FROM logs INDEXED BY logs_by_project
          WHERE ?1 <= last_ms AND first_ms <= ?2 AND lines_after < ?3 ORDER BY first_ms, id",
     )?;
-    let (since, until) = (integer(selection.since.0), integer(selection.until.0));
+    let since = integer(selection.since.0);
+    let until = integer(selection.until.0);
     let mut rows = statement.query([since, until, integer(tail.unwrap_or(u64::MAX))])?;
     let mut chunks = VecDeque::new();
     while let Some(row) = rows.next()? {
@@ -182,7 +184,8 @@ impl Reader {
         {
             let count = self.chunks.len().min(CHUNKS_PER_STEP);
             let ids: Vec<i64> = self.chunks.drain(..count).map(|chunk| chunk.id).collect();
-            let (period, tail) = (self.selection.since.0..=self.selection.until.0, self.tail);
+            let period = self.selection.since.0..=self.selection.until.0;
+            let tail = self.tail;
             let read = move |connection: &Connection| {
                 ids.iter()
                     .map(|id| read_chunk(connection, *id, tail))

@@ -89,11 +89,12 @@ fn make_room(connection: &Connection, now: WallTime) -> Result<bool, Error> {
 
 fn remove_logs(connection: &Connection, before_ms: u64) -> Result<bool, Error> {
     let statement = "DELETE FROM logs WHERE id IN (SELECT id FROM logs WHERE removed_ms < ?1 ORDER BY removed_ms, id LIMIT ?2)";
-    Ok(0 < connection.execute(statement, params![integer(before_ms), CHUNKS_PER_STEP])?)
+    Ok(connection.execute(statement, params![integer(before_ms), CHUNKS_PER_STEP])? > 0)
 }
 
 fn remove_entries(connection: &Connection, kind: Kind, before_ms: u64) -> Result<bool, Error> {
     let statement = "DELETE FROM entries WHERE rowid IN (SELECT rowid FROM entries WHERE kind = ?1 AND at_ms < ?2 ORDER BY at_ms LIMIT ?3)";
-    Ok(0 < connection
-        .execute(statement, params![kind as u8, integer(before_ms), ENTRIES_PER_STEP])?)
+    let deleted =
+        connection.execute(statement, params![kind as u8, integer(before_ms), ENTRIES_PER_STEP])?;
+    Ok(deleted > 0)
 }

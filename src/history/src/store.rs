@@ -173,8 +173,8 @@ impl History {
         &self,
         work: impl FnOnce(&mut Database, WallTime) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let (mut database, shared) =
-            (Arc::clone(&self.0.database).lock_owned().await, Arc::clone(&self.0));
+        let mut database = Arc::clone(&self.0.database).lock_owned().await;
+        let shared = Arc::clone(&self.0);
         let write = move || {
             let changes = database.changes();
             let result = work(&mut database, (shared.clock)());

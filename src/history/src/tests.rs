@@ -208,7 +208,7 @@ async fn the_files_stay_within_the_limit_and_audit_entries_go_last() {
         }
     }
     let ids = node.event_ids(all()).await;
-    assert!(1 < ids[0] && ids.last() == Some(&999) && node.lines(all(), None).await.is_empty());
+    assert!(ids[0] > 1 && ids.last() == Some(&999) && node.lines(all(), None).await.is_empty());
     assert_eq!(node.history.audit(all(), 9).await.unwrap().items.len(), 1);
 }
 
@@ -246,7 +246,7 @@ async fn a_file_with_any_damage_is_read_or_replaced() {
         );
         replaced += usize::from(was_replaced);
     }
-    assert!(0 < replaced);
+    assert!(replaced > 0);
 }
 
 #[tokio::test]
@@ -264,7 +264,8 @@ async fn a_newer_format_is_left_alone() {
 
 #[tokio::test]
 async fn copies_continue_after_a_clock_is_set_back_and_after_the_file_is_lost() {
-    let (mut origin, holder) = (Node::new("origin", 1), Node::new("holder", 2));
+    let mut origin = Node::new("origin", 1);
+    let holder = Node::new("holder", 2);
     for (id, time) in [(1, 5000), (2, 1000)] {
         origin.set_time(time);
         origin.record(id, "shop");
@@ -311,7 +312,8 @@ async fn logs_are_merged_by_time_across_chunks() {
 
 #[tokio::test]
 async fn usage_is_summed_over_nodes_once_and_keeps_its_means_and_peaks_when_rolled_up() {
-    let (a, b) = (Node::new("usage-a", 1), Node::new("usage-b", 2));
+    let a = Node::new("usage-a", 1);
+    let b = Node::new("usage-b", 2);
     for index in 0..30 {
         // The replica moves from one node to the other after a third of the time.
         let node = if index < 10 { &a } else { &b };

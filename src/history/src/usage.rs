@@ -97,7 +97,8 @@ fn read_series(
     let mut steps: BTreeMap<(NodeId, u64), Totals> = BTreeMap::new();
     let query = "SELECT origin, at_ms, data FROM entries WHERE kind IN (?1, ?2) AND at_ms BETWEEN ?3 AND ?4";
     let mut statement = connection.prepare(query)?;
-    let (since, until) = (integer(selection.since.0), integer(selection.until.0));
+    let since = integer(selection.since.0);
+    let until = integer(selection.until.0);
     let mut rows =
         statement.query(params![Kind::Sample as u8, Kind::Rollup as u8, since, until])?;
     while let Some(row) = rows.next()? {
@@ -141,12 +142,13 @@ pub fn merge_usage(subject: UsageSubject, series: Vec<UsageSeries>) -> Vec<Usage
     }
     let mut merged: BTreeMap<(String, Option<String>), BTreeMap<u64, UsagePoint>> = BTreeMap::new();
     for ((name, node), points) in distinct {
-        let steps =
-            merged.entry((name, node.filter(|_| subject == UsageSubject::Nodes))).or_default();
+        let node = if subject == UsageSubject::Nodes { node } else { None };
+        let steps = merged.entry((name, node)).or_default();
         for (at_ms, point) in points {
             let total = steps.entry(at_ms).or_insert(UsagePoint { at_ms, ..UsagePoint::default() });
             let add = |a, b| usage(zip(values(a), values(b), u64::saturating_add));
-            (total.mean, total.peak) = (add(total.mean, point.mean), add(total.peak, point.peak));
+            total.mean = add(total.mean, point.mean);
+            total.peak = add(total.peak, point.peak);
             total.samples = total.samples.max(point.samples);
         }
     }
