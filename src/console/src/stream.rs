@@ -55,10 +55,10 @@ struct Opening {
 pub(crate) fn accept(headers: &HeaderMap) -> Result<Response, Refusal> {
     let is_websocket =
         headers.get(header::SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
-    let key = headers
-        .get(header::SEC_WEBSOCKET_KEY)
-        .filter(|_| is_websocket)
-        .ok_or(Refusal::Malformed)?;
+    if !is_websocket {
+        return Err(Refusal::Malformed);
+    }
+    let key = headers.get(header::SEC_WEBSOCKET_KEY).ok_or(Refusal::Malformed)?;
     let proof =
         BASE64.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), KEY_SUFFIX].concat()));
     let mut response = document(StatusCode::SWITCHING_PROTOCOLS, "text/plain", "");
