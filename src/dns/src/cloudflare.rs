@@ -210,16 +210,21 @@ fn operations(edit: &Edit, records: &[Record]) -> Vec<Operation> {
         let mut missing = vec![];
         for value in &new.values {
             let index = unused.iter().position(|record| record.value(edit.kind) == *value);
-            match index.map(|index| unused.remove(index)) {
-                Some(record) if record.ttl == ttl && record.proxied == proxied => {}
-                Some(record) => operations.push(patch(record, value)),
-                None => missing.push(value),
+            let Some(index) = index else {
+                missing.push(value);
+                continue;
+            };
+            let record = unused.remove(index);
+            if record.ttl != ttl || record.proxied != proxied {
+                operations.push(patch(record, value));
             }
         }
-        operations.extend(missing.into_iter().map(|value| match unused.pop() {
-            Some(record) => patch(record, value),
-            None => ("posts", entry(value)),
-        }));
+        for value in missing {
+            operations.push(match unused.pop() {
+                Some(record) => patch(record, value),
+                None => ("posts", entry(value)),
+            });
+        }
     }
     operations.extend(unused.iter().map(|record| ("deletes", json!({"id": record.id}))));
     operations

@@ -113,9 +113,10 @@ impl Api {
 
     async fn exchange(&self, request: Builder, body: String) -> Result<Response<String>, AnyError> {
         let request = request.body(Full::new(Bytes::from(body)))?;
-        let tls = match self.url.scheme_str() == Some("https") {
-            true => Some(self.tls.get_or_try_init(tls_connector).await?),
-            false => None,
+        let tls = if self.url.scheme_str() == Some("https") {
+            Some(self.tls.get_or_try_init(tls_connector).await?)
+        } else {
+            None
         };
         let (parts, body) = send_to_url(request, tls).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();

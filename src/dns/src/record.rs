@@ -120,7 +120,7 @@ impl Listing {
         values: Vec<String>,
     ) -> Result<&mut RecordSet, DnsError> {
         self.record_count += values.len().max(1);
-        if RECORDS_MAX < self.record_count {
+        if self.record_count > RECORDS_MAX {
             return Err(too_large());
         }
         let name = canonical_name(name);

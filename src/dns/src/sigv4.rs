@@ -33,7 +33,7 @@ impl AccessKey {
         let session_token = setting("aws_session_token");
         let pair = setting("aws_access_key_id").zip(setting("aws_secret_access_key"));
         let (id, secret) = pair.or_else(|| text.split_once(':')).unwrap_or_default();
-        if 1 < profile_count || ![id, secret].into_iter().chain(session_token).all(is_token) {
+        if profile_count > 1 || ![id, secret].into_iter().chain(session_token).all(is_token) {
             return Err(DnsError::invalid(
                 "expected KEY_ID:SECRET, or an AWS credentials file with one profile that has \
                  aws_access_key_id and aws_secret_access_key",
