@@ -145,7 +145,7 @@ async fn is_too_large(directory: &Path) -> bool {
         sizes.fold((0, 0_u64), |(files, bytes), size| (files + 1, bytes.saturating_add(size)))
     };
     let counted = tokio::task::spawn_blocking(count).await;
-    counted.is_ok_and(|(files, bytes)| EXPORT_FILES_MAX < files || EXPORT_BYTES_MAX <= bytes)
+    counted.is_ok_and(|(files, bytes)| files > EXPORT_FILES_MAX || bytes >= EXPORT_BYTES_MAX)
 }
 
 /// Removes each `.git`. It differs between fetches, and would end up in images.

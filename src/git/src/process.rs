@@ -43,14 +43,14 @@ pub(crate) async fn run(
     let program = command.as_std().get_program().to_string_lossy().into_owned();
     let failed = |why: String| GitError::Unavailable(format!("{program}: {why}"));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child =
-        command.spawn().map_err(|error| match error.kind() == io::ErrorKind::NotFound {
-            true => failed(
-                "it is not installed; install the packages git and openssh-client".to_owned(),
-            ),
-            false => failed(error.to_string()),
-        })?;
-    let group = Group(child.id().filter(|_| leads_group));
+    let mut child = command.spawn().map_err(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            failed("it is not installed; install the packages git and openssh-client".to_owned())
+        } else {
+            failed(error.to_string())
+        }
+    })?;
+    let group = Group(if leads_group { child.id() } else { None });
     let finish = async {
         let (output, errors) =
             tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))?;
@@ -62,13 +62,14 @@ pub(crate) async fn run(
         .map_err(|_| failed(format!("no result within {} s", limit.as_secs())))?;
     let (status, output, errors) = result.map_err(|error| failed(error.to_string()))?;
     drop(group);
-    match status.success() {
-        true => Ok(output),
-        false if errors.lines().any(|it| it.starts_with("fatal: transport '")) => {
-            Err(GitError::Transport)
-        }
-        false if errors.trim().is_empty() => Err(failed(status.to_string())),
-        false => Err(failed(summary(&errors))),
+    if status.success() {
+        Ok(output)
+    } else if errors.lines().any(|it| it.starts_with("fatal: transport '")) {
+        Err(GitError::Transport)
+    } else if errors.trim().is_empty() {
+        Err(failed(status.to_string()))
+    } else {
+        Err(failed(summary(&errors)))
     }
 }
 
@@ -94,9 +95,10 @@ fn summary(errors: &str) -> String {
         .map(str::trim)
         .filter(|line| line.chars().any(char::is_alphanumeric) && !is_advice(line));
     let lines = lines.map(|line| line.trim_start_matches("fatal: ").trim_end_matches('.'));
-    let text = match errors.contains("Host key verification failed") {
-        true => "the server's SSH key is not the pinned one".to_owned(),
-        false => lines.take(ERROR_LINES_MAX).collect::<Vec<_>>().join("; "),
+    let text = if errors.contains("Host key verification failed") {
+        "the server's SSH key is not the pinned one".to_owned()
+    } else {
+        lines.take(ERROR_LINES_MAX).collect::<Vec<_>>().join("; ")
     };
     text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()
 }
