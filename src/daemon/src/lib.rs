@@ -197,9 +197,10 @@ async fn run_node(config: &Config, clock: Clock) -> Result<Option<Candidate>, Da
     loop {
         let (data, state) = DataDirectory::open(config)?;
         // After a failed write, and in the trial of an upgrade, this machine was the node a moment ago.
-        let quarantine = match outage.is_none() && !upgrade::is_trial() {
-            true => members::duplicate::find(config, &data, &state).await,
-            false => None,
+        let quarantine = if outage.is_none() && !upgrade::is_trial() {
+            members::duplicate::find(config, &data, &state).await
+        } else {
+            None
         };
         let stop_reason = match quarantine {
             Some(quarantine) => run_quarantine(config, quarantine, &socket).await?,

@@ -172,9 +172,12 @@ fn pairs<'a>(
 #[must_use]
 pub(crate) fn nft_rules(faults: &Faults) -> String {
     let mut text = "table bridge lab {}\ndelete table bridge lab\n".to_owned();
-    let set_elements = |elements: Vec<String>| match elements.is_empty() {
-        true => String::new(),
-        false => format!("elements = {{ {} }};", elements.join(", ")),
+    let set_elements = |elements: Vec<String>| {
+        if elements.is_empty() {
+            String::new()
+        } else {
+            format!("elements = {{ {} }};", elements.join(", "))
+        }
     };
     let port = |node: &LabNode| format!("\"{}\"", node.switch_port());
     let blocked_pairs =

@@ -53,9 +53,11 @@ pub(crate) fn connect_node(
     lab_number: u8,
     namespace: &File,
 ) -> Result<(), Error> {
-    namespaces::in_network(switch, || match links::has_switch_port(node)? {
-        true => Ok(()),
-        false => links::create_switch_port(node, lab_number, namespace),
+    namespaces::in_network(switch, || {
+        if !links::has_switch_port(node)? {
+            links::create_switch_port(node, lab_number, namespace)?;
+        }
+        Ok(())
     })
 }
 

@@ -31,12 +31,11 @@ const SPECS_MAX: usize = 256;
 /// the specs satisfy by CDI names.
 fn refuse_requests(resources: &ResourceLimits) -> Result<(), RuntimeError> {
     let Some(request) = resources.device_requests.first() else { return Ok(()) };
-    let why = match request.options.is_empty() {
-        true => {
-            "this node's specs have too few devices; `fizz nodes` lists them, and `nvidia-ctk cdi generate` creates a \
+    let why = if request.options.is_empty() {
+        "this node's specs have too few devices; `fizz nodes` lists them, and `nvidia-ctk cdi generate` creates a \
              spec for NVIDIA GPUs"
-        }
-        false => "these do not support `options`; remove them",
+    } else {
+        "these do not support `options`; remove them"
     };
     Err(RuntimeError::Unsupported(format!(
         "Podman and containerd get `gpus` and devices by capability from CDI specs, and {why}"

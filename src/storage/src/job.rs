@@ -26,10 +26,10 @@ impl Progress {
     /// Counts a step. Fails if the job is cancelled.
     pub(super) fn step(&self) -> io::Result<()> {
         self.steps.fetch_add(1, Ordering::Relaxed);
-        match self.cancelled.is_cancelled() {
-            true => Err(io::Error::other("the operation was cancelled")),
-            false => Ok(()),
+        if self.cancelled.is_cancelled() {
+            return Err(io::Error::other("the operation was cancelled"));
         }
+        Ok(())
     }
 }
 

@@ -351,9 +351,10 @@ fn unless_changed<T>(path: &Path, result: io::Result<T>) -> io::Result<Option<T>
             errno,
             Some(ENOENT | ENOTDIR | EISDIR | ELOOP | ENXIO | ESPIPE | EINVAL | ENODATA)
         );
-    match is_changed {
-        true => Ok(None),
-        false => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+    if is_changed {
+        Ok(None)
+    } else {
+        Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())))
     }
 }
 

@@ -107,9 +107,12 @@ struct Process(Child);
 impl Process {
     fn spawn(command: &mut Command) -> Result<Self, String> {
         let child = command.process_group(0).stderr(Stdio::piped()).kill_on_drop(true).spawn();
-        child.map(Self).map_err(|error| match error.kind() == io::ErrorKind::NotFound {
-            true => "rsync is not installed; install the `rsync` package on that node".to_owned(),
-            false => format!("can't run rsync: {error}"),
+        child.map(Self).map_err(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                "rsync is not installed; install the `rsync` package on that node".to_owned()
+            } else {
+                format!("can't run rsync: {error}")
+            }
         })
     }
 

@@ -125,9 +125,10 @@ impl Tree {
                     Some(_) => copies::remove(&resolve(root, path))?,
                 }
             }
-            match differences.new_hole_bytes <= FILLED_HOLE_BYTES_MAX {
-                true => Ok((original, WriteMode::InPlace)),
-                false => Ok((original, WriteMode::Sparse)),
+            if differences.new_hole_bytes <= FILLED_HOLE_BYTES_MAX {
+                Ok((original, WriteMode::InPlace))
+            } else {
+                Ok((original, WriteMode::Sparse))
             }
         })
     }

@@ -48,11 +48,15 @@ impl Listeners {
             // port.
             let _ = socket::shutdown(listener.as_raw_fd(), Shutdown::Both);
         }
-        let socket = |(index, address)| match addresses[..index].contains(address) {
-            true => Err(io::ErrorKind::AddrInUse.into()),
-            false => self.get_or_bind(*address),
-        };
-        addresses.iter().enumerate().map(socket).collect()
+        let mut sockets = Vec::new();
+        for (index, address) in addresses.iter().enumerate() {
+            if addresses[..index].contains(address) {
+                sockets.push(Err(io::ErrorKind::AddrInUse.into()));
+            } else {
+                sockets.push(self.get_or_bind(*address));
+            }
+        }
+        sockets
     }
 
     /// The address to bind: `0.0.0.0` for `[::]` on a host without IPv6.

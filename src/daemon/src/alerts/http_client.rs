@@ -32,9 +32,10 @@ async fn exchange(
     request: Request<Vec<u8>>,
     reads_successes: bool,
 ) -> Result<Response<Vec<u8>>, Box<dyn Error + Send + Sync>> {
-    let tls = match request.uri().scheme_str() == Some("https") {
-        true => Some(tls::connector(crate::tasks::blocking(tls::system_roots).await?, NO_ROOTS)?),
-        false => None,
+    let tls = if request.uri().scheme_str() == Some("https") {
+        Some(tls::connector(crate::tasks::blocking(tls::system_roots).await?, NO_ROOTS)?)
+    } else {
+        None
     };
     let response =
         send_to_url(request.map(|body| Full::new(Bytes::from(body))), tls.as_ref()).await?;

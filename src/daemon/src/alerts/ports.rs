@@ -81,9 +81,10 @@ impl AlertManager {
 /// The states of those of a replica's ports about which something can be found out.
 async fn port_states(server: &Server<'_>, process: Option<&MainProcess>) -> Vec<(u16, PortState)> {
     let is_on_host = server.spec.container.network == NetworkMode::Host;
-    let network = match is_on_host {
-        true => Namespace::current().ok(),
-        false => process.and_then(|process| process.network().ok()),
+    let network = if is_on_host {
+        Namespace::current().ok()
+    } else {
+        process.and_then(|process| process.network().ok())
     };
     let sockets = match network {
         Some(network) => tcp_listeners(&network).await.ok(),

@@ -235,8 +235,11 @@ fn history_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64
 }
 
 fn absolute_path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
-    yaml::parse_optional(deserializer, |text| match Path::new(text).is_absolute() {
-        true => Ok(text.into()),
-        false => Err(format!("`{text}` must be an absolute path")),
+    yaml::parse_optional(deserializer, |text| {
+        if Path::new(text).is_absolute() {
+            Ok(text.into())
+        } else {
+            Err(format!("`{text}` must be an absolute path"))
+        }
     })
 }

@@ -53,9 +53,10 @@ impl Source {
 
     /// Reads the counters. Several containers can share a network, so the caller chooses one that counts it.
     pub(crate) fn read(&self, with_network: bool) -> Counters {
-        let (rx_bytes, tx_bytes) = match with_network {
-            true => traffic(&read(format!("/proc/{}/net/dev", self.pid)), |name| name != "lo"),
-            false => (0, 0),
+        let (rx_bytes, tx_bytes) = if with_network {
+            traffic(&read(format!("/proc/{}/net/dev", self.pid)), |name| name != "lo")
+        } else {
+            (0, 0)
         };
         Counters { rx_bytes, tx_bytes, ..self.cgroup.read() }
     }

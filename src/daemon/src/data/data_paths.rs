@@ -112,9 +112,10 @@ fn mount_of<'a, 't>(
 /// Returns the missing ones of the paths, or `None` if the disks do not answer in time.
 async fn find_missing(paths: Vec<String>) -> Option<BTreeSet<String>> {
     let check = async {
-        let permit = match HAS_TIMED_OUT.load(Ordering::SeqCst) {
-            true => CHECK_PERMIT.try_acquire().ok()?,
-            false => CHECK_PERMIT.acquire().await.ok()?,
+        let permit = if HAS_TIMED_OUT.load(Ordering::SeqCst) {
+            CHECK_PERMIT.try_acquire().ok()?
+        } else {
+            CHECK_PERMIT.acquire().await.ok()?
         };
         let check = tasks::blocking(move || -> BTreeSet<String> {
             // The thread holds the permit until the disk has answered, even after the timeout.

@@ -172,10 +172,7 @@ impl DataWatcher {
             self.disks.record_volumes(&volumes);
             memory.volumes =
                 volumes.into_iter().map(|volume| (volume.name.clone(), volume)).collect();
-            match with_survey {
-                true => self.survey(view, &mut memory).await.map(Some),
-                false => Ok(None),
-            }
+            if with_survey { self.survey(view, &mut memory).await.map(Some) } else { Ok(None) }
         };
         let survey = timeout(ANSWER_TIMEOUT, listed).await;
         let survey = survey.map_err(|_| "timed out listing the runtime's volumes")?;

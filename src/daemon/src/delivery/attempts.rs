@@ -237,15 +237,14 @@ impl<'a> Attempt<'a> {
             subject.clone(),
             &mut request.model,
         );
-        let deployed =
-            self.delivery.deployer.deploy(request, self.source.is_trusted).await.map_err(
-                |problem| match problem.status >= 500
-                    || problem.kind == ProblemKind::VersionConflict
-                {
-                    true => Failure::Temporary(problem_text(&problem)),
-                    false => Failure::Permanent(problem_text(&problem)),
-                },
-            )?;
+        let deployed = self.delivery.deployer.deploy(request, self.source.is_trusted).await;
+        let deployed = deployed.map_err(|problem| {
+            if problem.status >= 500 || problem.kind == ProblemKind::VersionConflict {
+                Failure::Temporary(problem_text(&problem))
+            } else {
+                Failure::Permanent(problem_text(&problem))
+            }
+        })?;
         info!(%project, subject, version = deployed.version, "deployed a source");
         self.log.add(&format!("Deployed as version {}.", deployed.version));
         self.status.deployed = Some(provenance.stamp());

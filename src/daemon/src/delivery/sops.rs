@@ -74,10 +74,10 @@ impl DecryptingFiles {
         let json =
             serde_json::from_str::<Value>(text).ok().filter(|it| it["sops"]["mac"].is_string());
         if !is_dotenv && json.is_none() {
-            return match text.lines().any(|line| ["sops:", "[sops]"].contains(&line.trim_end())) {
-                true => Err("SOPS has encrypted it as YAML or INI; use `--input-type binary --output-type binary`".to_owned()),
-                false => Ok(None),
-            };
+            if text.lines().any(|line| ["sops:", "[sops]"].contains(&line.trim_end())) {
+                return Err("SOPS has encrypted it as YAML or INI; use `--input-type binary --output-type binary`".to_owned());
+            }
+            return Ok(None);
         }
         let identity = self
             .identity

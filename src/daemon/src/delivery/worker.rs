@@ -67,9 +67,10 @@ pub fn run_loader(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode>
 
 fn finish(outcome: &Outcome) -> ExitCode {
     let mut output = io::stdout().lock();
-    match serde_json::to_writer(&mut output, outcome).is_ok() && output.flush().is_ok() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if serde_json::to_writer(&mut output, outcome).is_ok() && output.flush().is_ok() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 

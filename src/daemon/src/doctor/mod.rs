@@ -246,9 +246,10 @@ impl api::Doctor for Doctor {
 
     fn bypassed_rules(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
         Box::pin(async {
-            match self.mesh_mode() == MeshMode::Disabled {
-                true => Ok(vec![]),
-                false => network::docker_user_rules().await,
+            if self.mesh_mode() == MeshMode::Disabled {
+                Ok(vec![])
+            } else {
+                network::docker_user_rules().await
             }
         })
     }

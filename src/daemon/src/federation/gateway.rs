@@ -173,9 +173,10 @@ impl GatewayLoop {
         let chosen = if is_needed { view.gateways() } else { vec![] };
         let is_retiring = !chosen.contains(&view.me);
         let retirement = if self.has_connections { RETIREMENT_MAX } else { RETIREMENT_MIN };
-        self.last_chosen = match is_retiring {
-            true => self.last_chosen.filter(|time| is_needed && time.elapsed() < retirement),
-            false => Some(Instant::now()),
+        self.last_chosen = if is_retiring {
+            self.last_chosen.filter(|time| is_needed && time.elapsed() < retirement)
+        } else {
+            Some(Instant::now())
         };
         let mut report = Report::default();
         report.gateway.is_settled = true;

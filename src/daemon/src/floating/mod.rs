@@ -73,9 +73,10 @@ impl Duty for FloatingAddresses {
 
     fn list(&self, view: &NodeView) -> Option<Vec<Work>> {
         let kept = kept_addresses(view);
-        let is_stale = |key: &&ClaimKey| match key.node == view.me {
-            true => !kept.iter().any(|(address, _)| *address == key.address),
-            false => {
+        let is_stale = |key: &&ClaimKey| {
+            if key.node == view.me {
+                !kept.iter().any(|(address, _)| *address == key.address)
+            } else {
                 view.state.joined_node(key.node).is_none()
                     && Turn::of("claims", view.me, &view.alive_peers(), 0) == Turn(0)
             }

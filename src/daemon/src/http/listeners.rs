@@ -73,9 +73,10 @@ impl Listeners {
         error: &io::Error,
     ) {
         let address = listen.address;
-        let holder = match error.kind() == io::ErrorKind::AddrInUse {
-            true => tasks::blocking(move || port_holders::holder("TCP", address)).await.ok(),
-            false => None,
+        let holder = if error.kind() == io::ErrorKind::AddrInUse {
+            tasks::blocking(move || port_holders::holder("TCP", address)).await.ok()
+        } else {
+            None
         };
         let obstacle = match holder {
             Some(Ok(Holder::Other(program))) => {

@@ -129,9 +129,10 @@ impl Peers {
             kind: outgoing.kind,
             standby_copy_ms: self.standby_copy(&source.volume, to).map(|time| time.0),
         };
-        let (request, large_files) = match self.encoding_of(to) >= Some(PATCHING_ENCODING) {
-            true => (Request::PatchingPass(pass.clone()), LargeFiles::Patch),
-            false => (Request::Pass(pass.clone()), LargeFiles::Rsync),
+        let (request, large_files) = if self.encoding_of(to) >= Some(PATCHING_ENCODING) {
+            (Request::PatchingPass(pass.clone()), LargeFiles::Patch)
+        } else {
+            (Request::Pass(pass.clone()), LargeFiles::Rsync)
         };
         let stream = self.offer(to, &source.volume, request).await?;
         let mut stream = outgoing.counted(stream);
@@ -197,9 +198,10 @@ impl Peers {
         let answer = frames::receive(&mut self.offer(to, volume, request).await?).await;
         answer.map_err(|error| {
             let is_old = self.encoding_of(to).is_some_and(|newest| newest <= UNVERIFIED_ENCODING);
-            match is_old && matches!(error, PassError::Stream(_)) {
-                true => needs_upgrade(&self.admin.view().name_of(to)),
-                false => self.describe_error(to, error),
+            if is_old && matches!(error, PassError::Stream(_)) {
+                needs_upgrade(&self.admin.view().name_of(to))
+            } else {
+                self.describe_error(to, error)
             }
         })
     }

@@ -270,7 +270,10 @@ impl Request {
             let count = usize::midpoint(fitting_count, too_many);
             message.answers = answers[..count].to_vec();
             match self.encode_if_fits(&message) {
-                Some(encoded) => (fitting_count, bytes) = (count, encoded),
+                Some(encoded) => {
+                    fitting_count = count;
+                    bytes = encoded;
+                }
                 None => too_many = count,
             }
         }

@@ -88,12 +88,12 @@ pub(super) fn decode(frame: &[u8], address: IpAddr) -> Option<(AddressFrame, Har
     let (kind, sender) = match address {
         IpAddr::V4(address) if has(12, &ETHERTYPE_ARP.to_be_bytes()) && has(14, &ARP_HEAD) => {
             let is_probe = has(20, &ARP_REQUEST) && has(ARP_SENDER, &[0; 4]);
-            match has(ARP_SENDER, &address.octets()) {
-                true => (AddressFrame::Announcement, 22),
-                false if is_probe && has(ARP_TARGET, &address.octets()) => {
-                    (AddressFrame::Probe, 22)
-                }
-                false => return None,
+            if has(ARP_SENDER, &address.octets()) {
+                (AddressFrame::Announcement, 22)
+            } else if is_probe && has(ARP_TARGET, &address.octets()) {
+                (AddressFrame::Probe, 22)
+            } else {
+                return None;
             }
         }
         IpAddr::V6(address)
@@ -101,10 +101,12 @@ pub(super) fn decode(frame: &[u8], address: IpAddr) -> Option<(AddressFrame, Har
                 && has(20, &[ICMPV6, HOP_LIMIT])
                 && has(DISCOVERY_TARGET, &address.octets()) =>
         {
-            match has(54, &[ADVERTISEMENT]) {
-                true => (AddressFrame::Announcement, 6),
-                false if has(54, &[SOLICITATION]) && has(22, &[0; 16]) => (AddressFrame::Probe, 6),
-                false => return None,
+            if has(54, &[ADVERTISEMENT]) {
+                (AddressFrame::Announcement, 6)
+            } else if has(54, &[SOLICITATION]) && has(22, &[0; 16]) {
+                (AddressFrame::Probe, 6)
+            } else {
+                return None;
             }
         }
         IpAddr::V4(_) | IpAddr::V6(_) => return None,

@@ -48,11 +48,11 @@ pub(super) async fn ensure_loaded() -> io::Result<()> {
         drop(input.write_all(PROFILE_TEXT.as_bytes()).await);
     }
     let output = timeout(CHANGE_TIMEOUT, child.wait_with_output()).await??;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(format!(
+    if !output.status.success() {
+        return Err(io::Error::other(format!(
             "apparmor_parser failed: {}; the daemon needs CAP_MAC_ADMIN, which the unit of its package grants",
             String::from_utf8_lossy(&output.stderr).trim()
-        ))),
+        )));
     }
+    Ok(())
 }

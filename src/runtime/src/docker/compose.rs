@@ -157,9 +157,10 @@ fn mount(point: MountPoint) -> Option<ComposeMount> {
             let name = point.name?;
             let is_anonymous = name.len() == ANONYMOUS_NAME_CHARS
                 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-            match is_anonymous {
-                true => (ComposeMountKind::AnonymousVolume, name),
-                false => (ComposeMountKind::NamedVolume, name),
+            if is_anonymous {
+                (ComposeMountKind::AnonymousVolume, name)
+            } else {
+                (ComposeMountKind::NamedVolume, name)
             }
         }
         _ => return None,

@@ -101,9 +101,12 @@ impl Restic {
         // The first line describes the snapshot.
         let lines = output.stdout.split(|byte| *byte == b'\n');
         let nodes: Vec<Node> = lines.filter_map(|line| parse(line).ok()).collect();
-        let is_content = |node: &Node| match Path::new(&node.path) == Path::new(path) {
-            true => node.kind != "dir" && bytes != 0,
-            false => node.kind != "fifo" && is_content_name(node.name.as_ref()),
+        let is_content = |node: &Node| {
+            if Path::new(&node.path) == Path::new(path) {
+                node.kind != "dir" && bytes != 0
+            } else {
+                node.kind != "fifo" && is_content_name(node.name.as_ref())
+            }
         };
         if nodes.is_empty() {
             return Err(ResticError::Failed(format!("the snapshot lacks {path}")));

@@ -192,9 +192,10 @@ impl Restic {
             format!("--host={}", pass.host),
             pass.parent.map_or_else(|| "--force".to_owned(), |id| format!("--parent={id}")),
         ];
-        match pass.is_last {
-            true => options.extend(description.tag_options(pass.volume)),
-            false => options.push(tag_option(INCOMPLETE_TAG, pass.volume)),
+        if pass.is_last {
+            options.extend(description.tag_options(pass.volume));
+        } else {
+            options.push(tag_option(INCOMPLETE_TAG, pass.volume));
         }
         options.extend(pass.labels.iter().map(|(name, value)| tag_option(name, value)));
         let mut arguments = vec!["backup", "--json", "--quiet", pass.path];

@@ -108,10 +108,10 @@ impl Restic {
         })?;
         snapshots.iter().filter(|it| !remaining.contains(&it.id.as_str())).for_each(&mut report);
         forgotten?;
-        match remaining.is_empty() {
-            true => self.run_locking(&["prune", "--quiet"]).await.map(drop),
-            false => Err(ResticError::NotRemoved),
+        if !remaining.is_empty() {
+            return Err(ResticError::NotRemoved);
         }
+        self.run_locking(&["prune", "--quiet"]).await.map(drop)
     }
 
     async fn forget_all(&self, ids: &[&str]) -> Result<(), ResticError> {

@@ -140,20 +140,21 @@ impl LockedVolume<'_> {
     }
 
     async fn refuse_mount_point(&self, path: PathBuf) -> Result<(), String> {
-        match self.blocking("read", move || is_mount_point(&path)).await? {
-            true => Err(format!(
+        if self.blocking("read", move || is_mount_point(&path)).await? {
+            return Err(format!(
                 "`{}` is a mount point, which can't be renamed; keep the data in a subdirectory",
                 self.name
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 
     /// The path of the files to send, and what their receiver must know.
     pub async fn open_source(&self) -> Result<(PathBuf, VolumeMetadata), String> {
-        let (path, labels) = match is_path(&self.name) {
-            true => (PathBuf::from(&self.name), BTreeMap::new()),
-            false => match self.store.volume(&self.name).await? {
+        let (path, labels) = if is_path(&self.name) {
+            (PathBuf::from(&self.name), BTreeMap::new())
+        } else {
+            match self.store.volume(&self.name).await? {
                 Some(volume) if volume.options.is_empty() => {
                     (volume.mountpoint.into(), volume.labels)
                 }
@@ -164,7 +165,7 @@ impl LockedVolume<'_> {
                     ));
                 }
                 None => return Err(format!("volume `{}` does not exist", self.name)),
-            },
+            }
         };
         self.refuse_mount_point(path.clone()).await?;
         self.blocking("read", move || {
@@ -193,13 +194,13 @@ impl LockedVolume<'_> {
     pub async fn check_vacant(&self) -> Result<(), String> {
         let Some(path) = self.store.path_of(&self.name).await? else { return Ok(()) };
         self.refuse_mount_point(path.clone()).await?;
-        match self.blocking("read", move || copies::is_vacant(&path)).await? {
-            true => Ok(()),
-            false => Err(format!(
+        if !self.blocking("read", move || copies::is_vacant(&path)).await? {
+            return Err(format!(
                 "`{}` already has data on that node, and Fizz does not merge or overwrite it; remove or rename it",
                 self.name
-            )),
+            ));
         }
+        Ok(())
     }
 
     /// Prepares a pass, and returns the directory for [`super::rsync::receive`]. The complete copy from the time `keep`
@@ -325,11 +326,10 @@ impl LockedVolume<'_> {
     pub async fn discard_copies(&self) -> Result<(), String> {
         self.store.digests.forget(&self.name, true);
         let name = copies_name(&self.name);
-        match is_path(&name) {
-            true => {
-                self.blocking("remove the copy of", move || copies::remove(Path::new(&name))).await
-            }
-            false => self.store.remove_volume(&name).await,
+        if is_path(&name) {
+            self.blocking("remove the copy of", move || copies::remove(Path::new(&name))).await
+        } else {
+            self.store.remove_volume(&name).await
         }
     }
 }

@@ -285,9 +285,10 @@ impl ExecutorState {
             }
         };
         if let Some(id) = id {
-            let removal = match volumes {
-                true => self.remove_with_volumes(container, &id).await,
-                false => runtime.remove(&id, false).await,
+            let removal = if volumes {
+                self.remove_with_volumes(container, &id).await
+            } else {
+                runtime.remove(&id, false).await
             };
             removal.or_else(ignore_not_found).map_err(runtime_failure)?;
         }

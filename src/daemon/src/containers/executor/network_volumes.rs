@@ -13,9 +13,10 @@ impl ExecutorState {
     /// the container stays pending with the reason, and the node tries again.
     pub(super) async fn probe_nfs_and_cifs_servers(&self, launch: &Launch) -> Result<(), Failure> {
         let volumes: Vec<_> = mounted_volumes(&launch.spec, &launch.project).collect();
-        let existing = match volumes.iter().any(|volume| volume.external) {
-            true => self.runtime.volumes(None).await.map_err(runtime_failure)?,
-            false => Vec::new(),
+        let existing = if volumes.iter().any(|volume| volume.external) {
+            self.runtime.volumes(None).await.map_err(runtime_failure)?
+        } else {
+            Vec::new()
         };
         let mut probes = Vec::new();
         for volume in volumes {

@@ -235,9 +235,10 @@ impl Attempt<'_> {
 
     async fn open(&mut self, data: Option<&Data>) -> Result<Target, BackupError> {
         let opened = self.context.open(self.source, self.requested.take())?;
-        let expectation = match self.options.new_repository {
-            true => Expectation::Any,
-            false => self.entry.expectation(opened.1.as_str()),
+        let expectation = if self.options.new_repository {
+            Expectation::Any
+        } else {
+            self.entry.expectation(opened.1.as_str())
         };
         let path = data.map(|data| data.path.as_path());
         let Context { repositories, peers, .. } = self.context;

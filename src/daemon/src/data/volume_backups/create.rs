@@ -222,11 +222,10 @@ impl Backup<'_> {
         if status != Some(0) {
             let status = status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
             let is_denied = hook.user.is_some() && output.contains("Permission denied");
-            let advice = match is_denied {
-                true => {
-                    "; a new volume belongs to root, so remove `user` or change the volume's owner"
-                }
-                false => "",
+            let advice = if is_denied {
+                "; a new volume belongs to root, so remove `user` or change the volume's owner"
+            } else {
+                ""
             };
             return Err(failed(format!("exit status {status}: {}{advice}", output.trim())));
         }

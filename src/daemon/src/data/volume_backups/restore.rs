@@ -343,10 +343,10 @@ impl Restore<'_> {
 }
 
 fn require_directory(staged: &Path) -> Result<(), BackupError> {
-    match fs::symlink_metadata(staged).is_ok_and(|metadata| metadata.is_dir()) {
-        true => Ok(()),
-        false => Err(BackupError::Other("the backup is a file; restore it to a path".into())),
+    if !fs::symlink_metadata(staged).is_ok_and(|metadata| metadata.is_dir()) {
+        return Err(BackupError::Other("the backup is a file; restore it to a path".into()));
     }
+    Ok(())
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {

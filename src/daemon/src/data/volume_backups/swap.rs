@@ -35,9 +35,10 @@ impl Swap {
     ) -> Result<Option<Self>, BackupError> {
         let view = context.node.view();
         let name = target.record_name(&view);
-        let is_at_name = match is_path(&name) {
-            true => data.path == Path::new(&name),
-            false => data.volume.as_ref().is_some_and(|volume| volume.options.is_empty()),
+        let is_at_name = if is_path(&name) {
+            data.path == Path::new(&name)
+        } else {
+            data.volume.as_ref().is_some_and(|volume| volume.options.is_empty())
         };
         if !is_at_name || !data.path.is_dir() || target.lost_on(&view).contains(&view.me) {
             return Ok(None);

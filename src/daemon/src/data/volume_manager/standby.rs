@@ -85,12 +85,12 @@ impl VolumeManager {
     /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy
     /// is due at once if the last one is outdated or was not verified, and after a failed check, as only a new copy clears the failure.
     async fn wait_until_due(&self, refresh: &Refresh<'_>) {
-        let mut due =
-            refresh.previous.map_or(WallTime::default(), |time| match time < refresh.cutoff {
-                // The cutoff may be from another node's clock, and an earlier copy would be outdated, too.
-                true => refresh.cutoff.min(time + refresh.every),
-                false => time + refresh.every,
-            });
+        let mut due = match refresh.previous {
+            // The cutoff may be from another node's clock, and an earlier copy would be outdated, too.
+            Some(time) if time < refresh.cutoff => refresh.cutoff.min(time + refresh.every),
+            Some(time) => time + refresh.every,
+            None => WallTime::default(),
+        };
         loop {
             let delay = match self.check_holder(refresh).await {
                 Ok(true) if self.clock.now().wall < due => {

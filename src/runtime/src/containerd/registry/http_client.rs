@@ -88,9 +88,10 @@ impl SendError {
 
     fn into_registry_error(self, uri: &Uri) -> RegistryError {
         let why = format!("{}: {}", authority(uri), self.why);
-        match self.is_temporary {
-            true => RegistryError::Temporary { why, retry_after: None },
-            false => RegistryError::Failed(why),
+        if self.is_temporary {
+            RegistryError::Temporary { why, retry_after: None }
+        } else {
+            RegistryError::Failed(why)
         }
     }
 }

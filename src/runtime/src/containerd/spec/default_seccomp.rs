@@ -65,9 +65,10 @@ pub(super) fn profile(capabilities: &[&str]) -> Value {
             json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOSYS}),
         );
     }
-    let architectures: &[&str] = match cfg!(target_arch = "aarch64") {
-        true => &["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
-        false => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
+    let architectures: &[&str] = if cfg!(target_arch = "aarch64") {
+        &["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
+    } else {
+        &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"]
     };
     json!({
         "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": libc::EPERM,
