@@ -143,7 +143,9 @@ impl PendingReplies {
             return None;
         }
         let refusal = if is_removal { commits.outage_reason() } else { commits.read_only_reason() };
-        if let Some(why) = refusal.filter(|_| pending.request.is_mutation()) {
+        if pending.request.is_mutation()
+            && let Some(why) = refusal
+        {
             refuse(pending, why);
             return None;
         }
@@ -315,8 +317,9 @@ impl EventLoop {
                 } else if let Effect::Send { .. } = effect {
                     // During an outage of the disk, datagrams that must wait for a commit are dropped. The other
                     // members get the writes later, by anti-entropy.
-                    deferred
-                        .extend(Some(effect).filter(|_| self.commits.outage_reason().is_none()));
+                    if self.commits.outage_reason().is_none() {
+                        deferred.push(effect);
+                    }
                 } else {
                     deferred.push(effect);
                 }

@@ -46,12 +46,8 @@ impl Duty for Rebooter {
 
     fn list(&self, view: &NodeView) -> Option<Vec<()>> {
         let is_ready = view.cluster.as_ref().is_none_or(|cluster| cluster.ready);
-        Some(
-            (is_ready && view.has_reboot_work(self.clock.now().wall))
-                .then_some(())
-                .into_iter()
-                .collect(),
-        )
+        let has_work = is_ready && view.has_reboot_work(self.clock.now().wall);
+        Some(if has_work { vec![()] } else { vec![] })
     }
 
     fn may_start((): &(), running: &[()]) -> bool {

@@ -70,7 +70,9 @@ pub fn boot_nodes(
     let queue = Mutex::new(nodes.iter());
     let next_node = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     let boot_queued = || -> Result<(), Error> {
-        while let Some(node) = next_node().filter(|_| !is_cancelled.load(Ordering::Relaxed)) {
+        while !is_cancelled.load(Ordering::Relaxed)
+            && let Some(node) = next_node()
+        {
             match init_processes.get(&Role::Node(*node)) {
                 Some(init) => repair_node(record, *node, switch, *init)?,
                 None => boot_node(paths, lock, record, *node, switch)?,

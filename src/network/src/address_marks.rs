@@ -51,8 +51,9 @@ pub(crate) fn unmarked_addresses() -> io::Result<BTreeSet<IpAddr>> {
             else {
                 return Ok(addresses);
             };
-            let own = links::interface_address(&message).filter(|_| !is_marked(&message));
-            addresses.extend(own.map(|net| net.addr()));
+            if !is_marked(&message) {
+                addresses.extend(links::interface_address(&message).map(|net| net.addr()));
+            }
         }
     }
 }

@@ -187,11 +187,10 @@ pub(super) async fn set_addresses(
     let messages = handle.address().get().set_link_index_filter(index).execute();
     let mut existing = BTreeSet::new();
     for message in messages.try_collect::<Vec<_>>().await? {
-        let Some(net) =
-            interface_address(&message).filter(|_| message.header.scope != AddressScope::Link)
-        else {
+        if message.header.scope == AddressScope::Link {
             continue;
-        };
+        }
+        let Some(net) = interface_address(&message) else { continue };
         if desired.contains(&net) {
             existing.insert(net);
         } else {

@@ -97,11 +97,13 @@ fn udp_source(tuples: &[Tuple]) -> Option<SocketAddr> {
     });
     let port = tuples.iter().find_map(|tuple| {
         let Tuple::Proto(attributes) = tuple else { return None };
-        let port = attributes.iter().find_map(|attribute| {
+        if !attributes.contains(&ProtoTuple::Protocol(Protocol::Udp)) {
+            return None;
+        }
+        attributes.iter().find_map(|attribute| {
             let ProtoTuple::SourcePort(port) = attribute else { return None };
             Some(*port)
-        });
-        port.filter(|_| attributes.contains(&ProtoTuple::Protocol(Protocol::Udp)))
+        })
     });
     Some(SocketAddr::new(address?, port?))
 }

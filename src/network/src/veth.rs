@@ -56,10 +56,10 @@ impl VethPair {
         host.with_netlink(&operation, async |handle| {
             let link = links::find_fizz_link(handle, &self.name, LinkKind::Veth).await?;
             let is_complete = has_peer && link.is_some();
-            if let Some(remaining_end) = link.filter(|_| !is_complete) {
-                handle.link().del(remaining_end.index).execute().await?;
-            }
             if !is_complete {
+                if let Some(remaining_end) = link {
+                    handle.link().del(remaining_end.index).execute().await?;
+                }
                 self.create(handle, container).await?;
             }
             Ok(())

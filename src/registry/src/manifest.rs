@@ -98,8 +98,10 @@ impl Manifest {
 /// The platform in an image's configuration, if that names an operating system and an architecture.
 pub(super) fn platform(config: &[u8]) -> Option<Platform> {
     let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(config).ok()?;
-    let is_named = keys.contains_key("os") && keys.contains_key("architecture");
-    serde_json::from_slice(config).ok().filter(|_| is_named)
+    if !keys.contains_key("os") || !keys.contains_key("architecture") {
+        return None;
+    }
+    serde_json::from_slice(config).ok()
 }
 
 pub(super) fn too_large(digest: &Digest) -> RegistryError {

@@ -90,9 +90,9 @@ fn with_peer_key(stream: Stream) -> io::Result<(Stream, PublicKey)> {
     let state = stream.get_ref().1;
     let key = state.peer_certificates().and_then(<[_]>::first);
     let key = key.and_then(|key| key.strip_prefix(PUBLIC_KEY_PREFIX)?.try_into().ok());
-    match key.filter(|_| state.alpn_protocol() == Some(VERSION.as_bytes())) {
-        Some(key) => Ok((stream, key)),
-        None => Err(io::Error::other("the peer is no gateway of Fizz")),
+    match key {
+        Some(key) if state.alpn_protocol() == Some(VERSION.as_bytes()) => Ok((stream, key)),
+        Some(_) | None => Err(io::Error::other("the peer is no gateway of Fizz")),
     }
 }
 

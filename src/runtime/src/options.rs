@@ -11,7 +11,8 @@ pub fn mount_options(options: &BTreeMap<String, String>) -> BTreeMap<String, Str
     let (addresses, others): (Vec<&str>, Vec<&str>) =
         option("o").split(',').partition(|option| option.starts_with("addr="));
     let address = addresses.first().and_then(|text| text.strip_prefix("addr="));
-    if let Some(address) = address.filter(|_| option("type").starts_with("nfs"))
+    if option("type").starts_with("nfs")
+        && let Some(address) = address
         && let Some(path) = option("device").strip_prefix(':')
     {
         let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };

@@ -88,7 +88,9 @@ impl<'a> Hasher<'a> {
         for name in names {
             let length = rustix::fs::lgetxattr(path, name, &mut value[..ATTRIBUTE_BYTES_MAX])?;
             let value = &mut value[..length];
-            if let Some(entries) = value.get_mut(ACL_HEADER_BYTES..).filter(|_| is_acl(name)) {
+            if is_acl(name)
+                && let Some(entries) = value.get_mut(ACL_HEADER_BYTES..)
+            {
                 entries.as_chunks_mut::<ACL_ENTRY_BYTES>().0.sort_unstable();
             }
             for part in [name, &*value] {

@@ -154,8 +154,11 @@ impl Listing {
                 None => unless_changed(&path, hasher.digest(&path, &metadata))?,
             };
             entry.is_reusable = is_reusable(entry.version);
-            let shared = entry.digest.filter(|_| entry.has_links);
-            linked.extend(shared.map(|digest| (entry.version, digest)));
+            if entry.has_links
+                && let Some(digest) = entry.digest
+            {
+                linked.insert(entry.version, digest);
+            }
         }
         Ok(())
     }

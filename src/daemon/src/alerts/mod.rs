@@ -129,8 +129,8 @@ impl AlertManager {
             // A full disk is the cause of a history that can't be written, and has its own alert.
             let has_space =
                 disks.iter().all(|disk| disk.has_only_service_data() || disk.problem().is_none());
-            self.memory().facts =
-                LocalFacts { history_problem: problem.filter(|_| has_space), disks };
+            let history_problem = if has_space { problem } else { None };
+            self.memory().facts = LocalFacts { history_problem, disks };
         }
     }
 

@@ -94,9 +94,10 @@ async fn port_states(server: &Server<'_>, process: Option<&MainProcess>) -> Vec<
     let sockets = sockets.as_deref();
     let states = server.ports.iter().map(|&port| async move {
         let listed = sockets.map(|sockets| listed_state(sockets, port, is_on_host));
-        let Some(address) = address.filter(|_| listed != Some(PortState::Open)) else {
-            return Some((port, listed?));
-        };
+        if listed == Some(PortState::Open) {
+            return Some((port, PortState::Open));
+        }
+        let Some(address) = address else { return Some((port, listed?)) };
         match timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await {
             Ok(Ok(_)) => Some((port, PortState::Open)),
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {

@@ -13,8 +13,10 @@ use super::store::CertificateStore;
 pub(super) async fn run(store: &CertificateStore, host: &HostName) {
     let view = store.node.view();
     let key = CertificateId::managed(host);
-    let record = view.state.certificates().get(&key).filter(|_| view.maintains_certificate(host));
-    let Some(record) = record.cloned() else { return };
+    let Some(record) = view.state.certificates().get(&key).cloned() else { return };
+    if !view.maintains_certificate(host) {
+        return;
+    }
     let source =
         view.certificate_needs(store.clock.now().wall).remove(host).map(|need| need.source);
     drop(view);

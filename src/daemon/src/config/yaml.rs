@@ -42,7 +42,9 @@ pub(crate) fn read<T: DeserializeOwned + Default>(
     let mut problems = Problems::default();
     let source = problems.add_source(name);
     let documents = yaml::parse_with(bytes, source, Keys::Scalar, &mut problems);
-    if let Some(problem) = problems.sorted().first().filter(|_| problems.has_errors()) {
+    if problems.has_errors()
+        && let Some(problem) = problems.sorted().first()
+    {
         let why = match problem.path.segments() {
             [] => problem.message.clone(),
             _ => format!("{}: {}", problem.path, problem.message),

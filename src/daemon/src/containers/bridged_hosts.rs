@@ -117,7 +117,10 @@ fn with_entries(text: &str, entries: &HostEntries) -> String {
     };
     let mut text: String = others().flat_map(|line| [line, "\n"]).collect();
     for (name, addresses) in entries {
-        for address in addresses.iter().filter(|_| is_host_name(name) && !taken.contains(&**name)) {
+        if !is_host_name(name) || taken.contains(&**name) {
+            continue;
+        }
+        for address in addresses {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{address}\t{name} {MARK}");
         }

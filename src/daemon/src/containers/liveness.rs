@@ -63,7 +63,11 @@ mod tests {
             let seconds = || start.elapsed().as_secs();
             let request = || async {
                 sleep(Duration::from_secs(takes)).await;
-                (fails_until < seconds()).then_some(()).ok_or(RuntimeError::Absent(String::new()))
+                if seconds() > fails_until {
+                    Ok(())
+                } else {
+                    Err(RuntimeError::Absent(String::new()))
+                }
             };
             assert_eq!((despite_timeouts(request).await.is_ok(), seconds()), expected);
         }

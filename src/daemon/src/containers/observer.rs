@@ -167,8 +167,11 @@ impl Observer {
         let mut inspections = FuturesUnordered::new();
         let mut in_progress = BTreeMap::new();
         loop {
-            let next = pending.keys().copied().find(|it| !in_progress.contains_key(it));
-            let next = next.filter(|_| in_progress.len() < INSPECTIONS_MAX);
+            let next = if in_progress.len() < INSPECTIONS_MAX {
+                pending.keys().copied().find(|it| !in_progress.contains_key(it))
+            } else {
+                None
+            };
             tokio::select! {
                 event = stream.next() => {
                     if pending.is_empty() {

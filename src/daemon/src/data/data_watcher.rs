@@ -89,8 +89,8 @@ impl DataWatcher {
         let mut views = self.view.clone();
         loop {
             // Only the first write to new data comes without a new view.
-            if let Some((time, _)) =
-                last_report.as_ref().filter(|_| unused_records(&self.view()).is_empty())
+            if let Some((time, _)) = &last_report
+                && unused_records(&self.view()).is_empty()
             {
                 drop(timeout_at(*time + REPORT_INTERVAL - CHANGE_INTERVAL, views.changed()).await);
             }
@@ -204,8 +204,8 @@ impl DataWatcher {
         memory.directories.retain(is_recorded);
         memory.mount_points.retain(is_recorded);
         let has_anonymous = memory.volumes.keys().any(|name| is_anonymous_volume(name));
-        for (id, runtime_id) in containers.into_iter().filter(|_| has_anonymous) {
-            if memory.anonymous_mounts.contains_key(&id) {
+        for (id, runtime_id) in containers {
+            if !has_anonymous || memory.anonymous_mounts.contains_key(&id) {
                 continue;
             }
             match self.runtime.inspect(&runtime_id).await {
@@ -220,10 +220,12 @@ impl DataWatcher {
         }
         let of_projects = memory.volumes.values().filter_map(|volume| {
             // Copies and data that was set aside have no key in a Compose file.
-            volume
-                .labels
-                .get(labels::RESOURCE)
-                .filter(|_| volume.driver == "local" && volume.options.is_empty())?;
+            if !volume.labels.contains_key(labels::RESOURCE) {
+                return None;
+            }
+            if volume.driver != "local" || !volume.options.is_empty() {
+                return None;
+            }
             Some((volume.name.clone(), volume.labels.get(labels::PROJECT)?.parse().ok()?))
         });
         Ok(DataSurvey {

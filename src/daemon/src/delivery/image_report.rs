@@ -79,8 +79,10 @@ fn deployed_images(view: &NodeView, projects: &ProjectSelector) -> Vec<(ImageSer
             .filter(|it| !ClusterImage::has_id_prefix(it) && !spec.has_build);
         let digest = pinned.and_then(|it| Some(it.0.split_once('@')?.1.to_owned()));
         let own = find(&followed, key.project.as_str(), image).map(|it| it.series.clone());
-        let mut tracks =
-            [UpdateTrack::Minor, UpdateTrack::Digest].into_iter().filter(|_| digest.is_some());
+        if own.is_none() && digest.is_none() {
+            continue;
+        }
+        let mut tracks = [UpdateTrack::Minor, UpdateTrack::Digest].into_iter();
         let Some(series) =
             own.or_else(|| tracks.find_map(|track| ImageSeries::of(image, track).ok()))
         else {

@@ -72,7 +72,9 @@ pub(super) async fn prepare(
     if !host_keys.is_empty() {
         record.host_keys = host_keys;
     }
-    if let Some((host, port)) = url.ssh_server().filter(|_| record.host_keys.is_empty()) {
+    if record.host_keys.is_empty()
+        && let Some((host, port)) = url.ssh_server()
+    {
         record.host_keys = scan_host_keys(host, port).await.map_err(|error| {
             format!("can't get the SSH keys of {host}, port {port} ({error}); check the URL, or give a host key yourself")
         })?;

@@ -143,7 +143,8 @@ impl SealedValues {
                     .0
                     .iter()
                     .find(|(value, _)| rest.starts_with(value) && !replaced.ends_with('{'));
-                let action = rest.find("}}").filter(|_| rest.starts_with("{{")).map(|end| end + 2);
+                let action =
+                    if rest.starts_with("{{") { rest.find("}}").map(|end| end + 2) } else { None };
                 let bytes =
                     found.map(|(value, _)| value.len()).or(action).unwrap_or(first.len_utf8());
                 let (part, after) = rest.split_at(bytes);

@@ -261,9 +261,9 @@ fn decrypt_json(
         .filter_map(|it| Some(it["enc"].as_str()?.to_owned()));
     let mut decryptor = Decryptor::new(wrapped, identity, metadata["mac_only_encrypted"] == true)?;
     let is_binary = !is_json && document.as_object().is_some_and(|it| it.len() == 1);
-    let plain = match document["data"].as_str().filter(|_| is_binary) {
-        Some(data) => decryptor.value(data, "data:")?.0,
-        None => {
+    let plain = match document["data"].as_str() {
+        Some(data) if is_binary => decryptor.value(data, "data:")?.0,
+        Some(_) | None => {
             decryptor.tree(&mut document, "")?;
             format!("{document:#}\n").into_bytes()
         }

@@ -188,7 +188,10 @@ impl DnsRecords {
         let mut zones = self.unrouted();
         let since = zones.entry(zone.clone()).or_default();
         since.retain(|host, _| desired.is_complete && unrouted.contains(host));
-        for host in unrouted.into_iter().filter(|_| desired.is_complete) {
+        if !desired.is_complete {
+            return changes;
+        }
+        for host in unrouted {
             if since.entry(host.clone()).or_insert_with(Instant::now).elapsed() >= REMOVAL_DELAY {
                 changes.push(listing.remove(&host));
             }

@@ -16,8 +16,8 @@ pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime)
         .iter()
         .partition(|listener| listener.state == HttpListenerState::Listening);
     // If another proxy has all ports, it has the certificates, too.
-    let certificates = api::certificates(view, now).into_iter().filter(|_| !listening.is_empty());
-    let in_use = certificates.filter(|certificate| !certificate.services.is_empty());
+    let certificates = if listening.is_empty() { Vec::new() } else { api::certificates(view, now) };
+    let in_use = certificates.into_iter().filter(|certificate| !certificate.services.is_empty());
     let problem = |certificate: Certificate| {
         Some(CertificateProblem {
             host: certificate.name,

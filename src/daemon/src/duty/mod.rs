@@ -126,7 +126,9 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
                     running.swap_remove(index);
                 }
                 // If the item was unlisted and listed again, its state belongs to another run.
-                if let Some(state) = listed.get_mut(&item).filter(|_| !unlisted.is_cancelled()) {
+                if !unlisted.is_cancelled()
+                    && let Some(state) = listed.get_mut(&item)
+                {
                     state.next_run = delay.map(|delay| Instant::now() + delay);
                 }
                 // Many runs that never wait must not starve the daemon's other tasks.

@@ -139,10 +139,15 @@ impl GatewayLoop {
                 }
                 let addresses = resolved.borrow_and_update().clone();
                 activity.run(self.reconcile(&view, &addresses)).await;
-                let dialled = view.state.neighbours().iter().filter(|_| self.last_chosen.is_some());
-                let dialled = dialled
-                    .flat_map(|(_, record)| gateway_config::invited_addresses(record))
-                    .collect();
+                let dialled = if self.last_chosen.is_some() {
+                    view.state
+                        .neighbours()
+                        .iter()
+                        .flat_map(|(_, record)| gateway_config::invited_addresses(record))
+                        .collect()
+                } else {
+                    BTreeSet::new()
+                };
                 if *names.borrow() != dialled {
                     names.send_replace(dialled);
                 }
@@ -237,7 +242,9 @@ impl GatewayLoop {
                 .map(|(address, error)| format!("can't listen on {address}: {error}")),
             Err(error) => Some(error.to_string()),
         };
-        if let Some(error) = problem.as_ref().filter(|_| problem != self.error) {
+        if problem != self.error
+            && let Some(error) = &problem
+        {
             error!(%error, "the relay to other clusters has a problem; retrying");
         }
         self.error = problem;

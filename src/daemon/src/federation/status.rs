@@ -21,7 +21,7 @@ pub(super) fn links(
             neighbour: name.to_string(),
             connected: link.is_some(),
             round_trip_ms: link.and_then(|link| link.round_trip_ms),
-            error: activity.error.or_else(unresolved).filter(|_| link.is_none()),
+            error: if link.is_some() { None } else { activity.error.or_else(unresolved) },
             offers: link.map(offers).unwrap_or_default(),
             imported: connections(activity.imported),
             exported: connections(activity.exported),

@@ -149,12 +149,16 @@ async fn keep_on_one_link(
         let keeper = keeper.get_or_insert_with(|| Keeper::new(&floating, link.has_address, now));
         let held = keeper.claim().stage.holds();
         let frames = keeper.step(&floating, link.surroundings(duty, &floating), now);
-        if let Some(socket) = link.socket.as_ref().filter(|_| !keeper.claim().stage.holds()) {
+        if !keeper.claim().stage.holds()
+            && let Some(socket) = &link.socket
+        {
             // A probe that was not sent must not count as unanswered.
             frames.iter().try_for_each(|frame| socket.send(*frame))?;
         }
         link.configure(keeper.wants_address(&floating), is_renewal_due).await?;
-        if let Some(socket) = link.socket.as_ref().filter(|_| keeper.claim().stage.holds()) {
+        if keeper.claim().stage.holds()
+            && let Some(socket) = &link.socket
+        {
             // A holder repeats its frames, so a full queue is no reason to give up.
             frames.iter().for_each(|frame| drop(socket.send(*frame)));
         }

@@ -170,7 +170,11 @@ impl Recorder {
             service: record.service.service.to_string(),
             node: self.name.to_string(),
             // The reason of a container that works is about its earlier run, or a pause.
-            reason: record.reason.as_deref().filter(|_| !record.is_healthy()).map(str::to_owned),
+            reason: if record.is_healthy() {
+                None
+            } else {
+                record.reason.as_deref().map(str::to_owned)
+            },
             exit_code: record.exit_code,
             health: health.collect(),
             ..ContainerExit::default()
@@ -231,7 +235,7 @@ fn redacted(
     }
     lines.iter_mut().for_each(|line| redactor.redact(&mut line.text));
     let shortened = |text: &str| text.chars().take(EXIT_TEXT_CHARS_MAX).collect();
-    let reason = exit.reason.as_mut().filter(|_| !exit.out_of_memory);
+    let reason = if exit.out_of_memory { None } else { exit.reason.as_mut() };
     for text in exit.health.iter_mut().map(|check| &mut check.output).chain(reason) {
         redactor.redact(text);
         *text = shortened(text);

@@ -8,7 +8,7 @@ pub(super) fn removal_reason(view: &NodeView, container: &ContainerRecord) -> St
     let key = &container.service;
     let is_project_removed =
         state.deployments().get(&key.project).is_none_or(|it| it.removal.is_some());
-    let service = state.services().get(key).filter(|_| !is_project_removed);
+    let service = if is_project_removed { None } else { state.services().get(key) };
     let Some(service) = service else {
         return format!(
             "its {} was removed",

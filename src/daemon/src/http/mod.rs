@@ -204,7 +204,7 @@ impl HttpLoop {
         };
         let error = result.as_ref().err().map(ToString::to_string);
         let is_outdated = error.is_some() && self.inner.client.stats().await.is_ok();
-        if let Some(error) = error.as_ref().filter(|_| !is_outdated) {
+        if !is_outdated && let Some(error) = &error {
             listeners::note_failure(&mut listeners, error);
             // Close the sockets, so that clients are refused instead of left waiting. Only the first error is reported.
             let _ = self.supervisor.stop().await;
@@ -226,7 +226,9 @@ impl HttpLoop {
     /// Stores the proxy's state, and reports what has changed.
     fn report(&self, state: ProxyState) {
         let before = self.inner.state();
-        if let Some(error) = state.error.as_ref().filter(|_| state.error != before.error) {
+        if state.error != before.error
+            && let Some(error) = &state.error
+        {
             error!(%error, "can't configure the HTTP proxy; retrying");
         }
         for listener in

@@ -61,7 +61,10 @@ pub(super) fn desired(
 
 /// Adds the paths of webhooks, which this daemon serves at an address. They do not start a proxy that has no other routes.
 pub(super) fn add_webhooks(routes: &mut Routes, view: &NodeView, address: Option<SocketAddr>) {
-    let Some(address) = address.filter(|_| !routes.routes.is_empty()) else { return };
+    let Some(address) = address else { return };
+    if routes.routes.is_empty() {
+        return;
+    }
     for (url, _) in view.state.repositories().iter() {
         let path = PathMatch::Exact(webhook_path(url));
         for (host, tls) in view.webhook_hosts(url) {

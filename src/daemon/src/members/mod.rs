@@ -112,8 +112,8 @@ pub(super) async fn open(
         |protocol| move |why: io::Error| MembersError::Listen { address, protocol, why };
     let socket = datagrams::bind(address).map_err(listen_error("UDP"))?;
     let mut listeners = vec![TcpListener::bind(address).await.map_err(listen_error("TCP"))?];
-    if let Some(mesh_address) =
-        mesh_address.filter(|_| address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED))
+    if let Some(mesh_address) = mesh_address
+        && address.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED)
     {
         let address = SocketAddr::from((mesh_address, address.port()));
         let listener = listen_freebind(address);

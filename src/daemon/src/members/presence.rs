@@ -183,11 +183,13 @@ pub(super) async fn serve(
     match receive(&mut stream).await? {
         PresenceRequest::Find { run_id } => {
             let address = stream.peer_address().map_err(|error| error.to_string())?.ip();
-            let found = if peer == me {
-                let own = peers.admin.state().nodes().get(&me).and_then(|node| node.address);
-                own.map(|own| own.ip()).filter(|_| run_id != *RUN_ID)
-            } else {
+            let found = if peer != me {
                 find_other_daemon(peers, peer, run_id, address).await
+            } else if run_id == *RUN_ID {
+                None
+            } else {
+                let own = peers.admin.state().nodes().get(&me).and_then(|node| node.address);
+                own.map(|own| own.ip())
             };
             if found.is_some() {
                 peers.node.send(Event::DuplicateFound(peer, address)).await;

@@ -132,7 +132,9 @@ impl PeerStates {
             let has_no_path = if state.is_unreachable {
                 // Once it is reachable again, it has as much time as a new peer.
                 state.tracked_since = now;
-                state.last_heard = state.last_heard.filter(|_| is_live);
+                if !is_live {
+                    state.last_heard = None;
+                }
                 had_no_path
             } else {
                 !is_live && (had_no_path || state.has_timed_out(mesh, peer, now))
@@ -178,7 +180,7 @@ impl PeerState {
         Self {
             tracked_since: now,
             is_unreachable: false,
-            last_heard: status.handshake.filter(|_| !had_no_path).map(|_| now),
+            last_heard: (status.handshake.is_some() && !had_no_path).then_some(now),
             moved_at: None,
             received_bytes: status.received_bytes,
             handshake: status.handshake,

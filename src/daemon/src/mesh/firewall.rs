@@ -53,7 +53,8 @@ impl FirewallTables {
             self.rules = Some(rules);
             return Ok(());
         }
-        firewall::load(&table, self.loaded.take().filter(|_| is_unchanged).as_ref()).await?;
+        let loaded = self.loaded.take();
+        firewall::load(&table, if is_unchanged { loaded.as_ref() } else { None }).await?;
         self.loaded = Some(table);
         self.rules = Some(rules);
         self.deferred = deferred;

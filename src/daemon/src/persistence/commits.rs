@@ -212,12 +212,15 @@ impl<T> Commits<T> {
     /// An error means that an outage has begun, and that all updates that are not durable yet are lost.
     pub(crate) async fn wait_for_commit(&mut self) -> Result<u64, FailedWrite> {
         loop {
-            if let Some(outage) = self.outage.as_ref().filter(|_| self.running_commit.is_none()) {
+            if self.running_commit.is_none()
+                && let Some(outage) = &self.outage
+            {
                 sleep_until(outage.retry_at).await;
                 self.retry();
             }
-            let until = self.suspended.as_ref().map(|(_, until)| *until);
-            if let Some(until) = until.filter(|_| self.running_commit.is_none()) {
+            if self.running_commit.is_none()
+                && let Some((_, until)) = self.suspended
+            {
                 sleep_until(until).await;
                 let failed = self.suspended.take().map(|(failed, _)| failed);
                 self.set_outage(failed);

@@ -44,8 +44,9 @@ pub async fn write_message(
 ) -> Result<(), MessageError> {
     let payload = Zeroizing::new(postcard::to_stdvec(message).map_err(damaged)?);
     let bytes = payload.len();
-    let Some(length) = u32::try_from(bytes).ok().filter(|_| bytes <= bytes_max) else {
-        return Err(MessageError::TooLong { bytes, bytes_max });
+    let length = match u32::try_from(bytes) {
+        Ok(length) if bytes <= bytes_max => length,
+        Ok(_) | Err(_) => return Err(MessageError::TooLong { bytes, bytes_max }),
     };
     stream.write_all(&length.to_be_bytes()).await?;
     stream.write_all(&payload).await?;

@@ -147,7 +147,10 @@ pub fn disconnect(paths: &LabPaths, other: &LabPaths) -> Result<(), Error> {
     process
         .signal(nix::sys::signal::Signal::SIGKILL)
         .map_err(Error::io("can't end the connection"))?;
-    for _ in (0..CHECKS_MAX).take_while(|_| process.is_alive()) {
+    for _ in 0..CHECKS_MAX {
+        if !process.is_alive() {
+            break;
+        }
         sleep(POLL_INTERVAL);
     }
     Ok(())

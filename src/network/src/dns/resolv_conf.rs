@@ -27,12 +27,14 @@ pub(super) fn parse_nameservers(content: &[u8]) -> Vec<IpAddr> {
 /// order.
 pub(super) fn parse_search_domains(content: &[u8]) -> Vec<DnsName> {
     let text = String::from_utf8_lossy(content);
-    let domains = text.lines().flat_map(|line| {
+    let mut domains = Vec::new();
+    for line in text.lines() {
         let mut words = line.split_ascii_whitespace();
-        let is_search_line = matches!(words.next(), Some("search" | "domain"));
-        words.filter(move |_| is_search_line)
-    });
-    domains.map(DnsName::from_text).collect()
+        if matches!(words.next(), Some("search" | "domain")) {
+            domains.extend(words.map(DnsName::from_text));
+        }
+    }
+    domains
 }
 
 #[cfg(test)]

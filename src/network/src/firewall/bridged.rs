@@ -8,9 +8,10 @@ pub(super) fn rules(
     connections: &BTreeSet<(Ipv4Addr, Ipv4Addr)>,
     gateway: Option<Ipv4Addr>,
 ) -> (String, String) {
-    let Some(gateway) = gateway.filter(|_| !connections.is_empty()) else {
+    let Some(gateway) = gateway else { return Default::default() };
+    if connections.is_empty() {
         return Default::default();
-    };
+    }
     let pairs: Vec<_> = connections.iter().map(|(from, to)| format!("{from} . {to}")).collect();
     let matches = format!("iifname @bridges ip saddr . ip daddr {{ {} }}", pairs.join(", "));
     (format!("    {matches} accept\n"), format!("    {matches} snat ip to {gateway}\n"))

@@ -84,7 +84,10 @@ fn usable_hardware(link: &LinkMessage) -> Option<HardwareAddress> {
         && flags.contains(LinkFlags::Up | LinkFlags::LowerUp)
         && !flags.contains(LinkFlags::Noarp)
         && !link.attributes.iter().any(is_internal);
-    link.attributes.iter().filter(|_| is_usable).find_map(|attribute| {
+    if !is_usable {
+        return None;
+    }
+    link.attributes.iter().find_map(|attribute| {
         let LinkAttribute::Address(bytes) = attribute else { return None };
         bytes.as_slice().try_into().ok().map(HardwareAddress)
     })

@@ -194,10 +194,10 @@ impl DesiredMaps {
         {
             let Some(backend) = map_entry(replica) else { continue };
             for (v6, flag) in [(false, 0), (true, V6)] {
-                let serves = |client| is_active && uses_ipv6(replica, client) == v6;
-                let pool_for =
-                    |client| pool_indexes[usize::from(client)].filter(|_| serves(client));
-                let pool = pool_for(false).or_else(|| pool_for(true));
+                let pool = [false, true]
+                    .into_iter()
+                    .filter(|&client| is_active && uses_ipv6(replica, client) == v6)
+                    .find_map(|client| pool_indexes[usize::from(client)]);
                 let key = backend_key(replica, port.protocol, v6);
                 let index = known_ids.backends.allocate(key)?;
                 self.backend_by_address.entry(key).or_insert(index);

@@ -144,8 +144,10 @@ impl Programs {
         &mut self,
         desired: &BTreeSet<AttachPoint>,
     ) -> Result<(), IngressError> {
-        for attach_point in self.attached.difference(desired).filter(|_| !supports_tcx()) {
-            remove_filter(&attach_point.name);
+        for attach_point in self.attached.difference(desired) {
+            if !supports_tcx() {
+                remove_filter(&attach_point.name);
+            }
         }
         self.attached.retain(|attach_point| desired.contains(attach_point));
         let pins: BTreeSet<String> = desired.iter().map(pin_name).collect();

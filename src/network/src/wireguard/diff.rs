@@ -117,7 +117,7 @@ pub(super) fn device_changes(current: &DeviceStatus, desired: &DesiredDevice<'_>
     let device = Change {
         secret: secret.cloned(),
         port: Some(desired.port).filter(|port| current.port != *port),
-        fwmark: Some(0).filter(|_| current.fwmark != 0),
+        fwmark: (current.fwmark != 0).then_some(0),
         peers: vec![],
     };
     split_into_batches(device, peers)
@@ -296,7 +296,7 @@ mod tests {
             let peer = status.peers.entry(key(*id)).or_default();
             peer.key = key(*id);
             peer.allowed_ips.insert(net(*number));
-            peer.endpoint = Some(endpoint(100 + id)).filter(|_| *id != silent);
+            peer.endpoint = (*id != silent).then(|| endpoint(100 + id));
         }
         status
     }

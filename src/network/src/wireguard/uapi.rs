@@ -143,7 +143,7 @@ fn parse_peer_status(peer: &mut PeerStatus, key: &str, value: &str) -> Result<()
         "last_handshake_time_sec" => {
             let seconds: u64 = parse_value(key, value)?;
             let millis = seconds.saturating_mul(1_000);
-            peer.handshake = Some(WallTime(millis)).filter(|_| seconds != 0);
+            peer.handshake = (seconds != 0).then_some(WallTime(millis));
         }
         "last_handshake_time_nsec" => {
             let millis = parse_value::<u64>(key, value)? / 1_000_000;

@@ -114,8 +114,8 @@ impl Dispatch<'_> {
             let is_held = matches!(error, Error::NoBackend | Error::Connect(_))
                 && without_backend == WithoutBackend::Hold
                 && outage.record_failure(Instant::now());
-            place = place.or_else(|| outage.take_place()).filter(|_| is_held);
-            if place.is_none() {
+            place = place.or_else(|| outage.take_place());
+            if !is_held || place.is_none() {
                 return Err(error);
             }
             sleep(HOLD_INTERVAL).await;
@@ -183,7 +183,8 @@ impl Dispatch<'_> {
                 Err(failed) => failed,
             };
         progress.as_deref().map_or(Ok(()), Progress::check)?;
-        let retry = failed.take_message().or(copy.filter(|_| !failed.error().is_parse()));
+        let copy = if failed.error().is_parse() { None } else { copy };
+        let retry = failed.take_message().or(copy);
         let error = Error::Backend(failed.into_error());
         if error.is_silence() {
             upstream.eject(Instant::now());

@@ -40,7 +40,9 @@ impl Host {
 
     fn parse(authority: HeaderValue) -> Option<Self> {
         let text = authority.to_str().ok()?;
-        let (name, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        let (name, port) = match text.rsplit_once(':') {
+            // The colon is part of an IPv6 address.
+            Some(_) if text.ends_with(']') => (text, None),
             Some((name, "")) => (name, None),
             Some((_, port)) if port.starts_with('+') => return None,
             Some((name, port)) => (name, Some(port.parse().ok()?)),

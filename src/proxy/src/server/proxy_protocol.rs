@@ -58,7 +58,7 @@ pub(super) async fn read_source(
                 v2::Addresses::IPv6(ends) => Some((ends.source_address, ends.source_port).into()),
                 v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
             };
-            source.filter(|_| header.command == v2::Command::Proxy)
+            if header.command == v2::Command::Proxy { source } else { None }
         }
     })
 }

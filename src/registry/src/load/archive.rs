@@ -79,8 +79,11 @@ impl Archive {
                 }
                 archive.0.insert(path, Entry::File(staged));
             } else if let Some(target) = entry.link_name_bytes() {
-                let folder = path.rsplit_once('/').filter(|_| kind.is_symlink());
-                let target = normalise(folder.map_or("", |(folder, _)| folder), &target)?;
+                let folder = match path.rsplit_once('/') {
+                    Some((folder, _)) if kind.is_symlink() => folder,
+                    Some(_) | None => "",
+                };
+                let target = normalise(folder, &target)?;
                 archive.0.insert(path, Entry::Link(target));
             }
             budget.set(HEADER_BYTES_MAX);

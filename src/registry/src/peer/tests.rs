@@ -109,7 +109,7 @@ impl Peers for Member {
 
     fn reachable(&self) -> Vec<NodeId> {
         let network = self.network.upgrade().unwrap();
-        let hidden = lock(&network.reserve).filter(|_| network.sent(0) < MIB);
+        let hidden = if network.sent(0) < MIB { *lock(&network.reserve) } else { None };
         let nodes = (0..self.count).filter(|node| *node != self.me && Some(*node) != hidden);
         nodes.map(|node| NodeId(node as u128)).collect()
     }

@@ -46,7 +46,9 @@ impl Contents {
                 return Err(too_many_manifests());
             }
             let config = manifest.config.map(|config| config.digest);
-            contents.configs.extend(config.clone().filter(|_| !is_attestation));
+            if !is_attestation {
+                contents.configs.extend(config.clone());
+            }
             if digest == *root {
                 contents.config = config;
                 contents.sizes.insert(digest, bytes.len() as u64);

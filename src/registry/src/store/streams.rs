@@ -144,7 +144,9 @@ impl BlobReader {
     }
 
     pub(crate) fn with_range(mut self, range: Range<u64>) -> Self {
-        self.check = self.check.filter(|_| range == self.range);
+        if range != self.range {
+            self.check = None;
+        }
         self.range = range;
         self
     }

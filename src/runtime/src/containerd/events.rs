@@ -78,7 +78,9 @@ async fn subscribe(
 /// The id of a container in Fizz; `None` if this node did not create it.
 fn fizz_id(container: &Container, node: NodeId) -> Option<ContainerId> {
     let label = |name: &str| container.labels.get(name);
-    (label(labels::NODE)? == &node.to_string()).then_some(())?;
+    if label(labels::NODE)? != &node.to_string() {
+        return None;
+    }
     label(labels::CONTAINER)?.parse().ok()
 }
 

@@ -357,10 +357,11 @@ pub(super) async fn remove(
     }
     let removed = mounts::remove(&connection.container_directory(id)).await;
     removed.map_err(|error| context.failed(error))?;
-    let anonymous_mounts =
-        metadata.into_iter().flat_map(|metadata| metadata.mounts).filter(|mount| mount.anonymous);
-    for volume in anonymous_mounts.filter_map(|mount| mount.volume).filter(|_| anonymous_volumes) {
-        volumes::remove(connection, &volume).await?;
+    if anonymous_volumes && let Some(metadata) = metadata {
+        let anonymous_mounts = metadata.mounts.into_iter().filter(|mount| mount.anonymous);
+        for volume in anonymous_mounts.filter_map(|mount| mount.volume) {
+            volumes::remove(connection, &volume).await?;
+        }
     }
     Ok(())
 }

@@ -53,11 +53,17 @@ fn unescape(point: &[u8]) -> PathBuf {
     let mut text = Vec::with_capacity(point.len());
     let mut rest = point;
     while let [first, following @ ..] = rest {
-        let digits = following.get(..3).filter(|_| *first == b'\\');
-        let byte =
-            digits.and_then(|digit| u8::from_str_radix(std::str::from_utf8(digit).ok()?, 8).ok());
-        text.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &following[3..] } else { following };
+        if *first == b'\\'
+            && let Some(digits) = following.get(..3)
+            && let Ok(digits) = std::str::from_utf8(digits)
+            && let Ok(byte) = u8::from_str_radix(digits, 8)
+        {
+            text.push(byte);
+            rest = &following[3..];
+        } else {
+            text.push(*first);
+            rest = following;
+        }
     }
     OsString::from_vec(text).into()
 }

@@ -404,7 +404,10 @@ async fn forward_input(
             SessionInput::Resize(columns, rows) => process.resize(columns, rows).await,
         }
     }
-    let Some(writer) = writer.take().filter(|_| closes_stdin) else { return };
+    if !closes_stdin {
+        return;
+    }
+    let Some(writer) = writer else { return };
     // The input would be lost if the pipe were closed before the container's main process has opened it.
     while matches!(metadata::pid(&process.connection, &process.container_id).await, Ok(None)) {
         tokio::time::sleep(POLL_INTERVAL).await;

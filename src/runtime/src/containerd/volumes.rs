@@ -58,7 +58,9 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 fn read_metadata(connection: &Connection, name: &str) -> Option<VolumeMetadata> {
-    is_valid_name(name).then_some(())?;
+    if !is_valid_name(name) {
+        return None;
+    }
     serde_json::from_slice(&fs::read(metadata_path(connection, name)).ok()?).ok()
 }
 

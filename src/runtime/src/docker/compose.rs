@@ -113,7 +113,10 @@ pub(super) async fn list(
             !all.contains_key(labels::NODE)
                 && (all.contains_key(NUMBER_LABEL) || all.contains_key(ONE_OFF_LABEL))
         });
-        let Some(id) = summary.id.filter(|_| is_of_compose) else { continue };
+        if !is_of_compose {
+            continue;
+        }
+        let Some(id) = summary.id else { continue };
         match containers::inspect(engine, &id).await {
             Ok(container) => found.push(describe(id, container)),
             Err(error) if error.is_missing() => {}

@@ -250,7 +250,10 @@ fn missing_object(message: &str, lower: &str) -> Option<RuntimeError> {
         }
     }
     // `network shop_default not found`, and with a prefix at start.
-    let network = lower.find("network ").filter(|_| lower.trim_end().ends_with("not found"))?;
+    if !lower.trim_end().ends_with("not found") {
+        return None;
+    }
+    let network = lower.find("network ")?;
     let name = message.get(network + "network ".len()..)?.split_whitespace().next()?;
     Some(RuntimeError::NotFound { kind: "network", name: name.to_owned() })
 }

@@ -99,8 +99,10 @@ async fn disconnection(
     let id = container_id.or(actor.id)?;
     // If the container was removed meanwhile, its removal is an event, too.
     let labels = containers::inspect(engine, &id).await.ok()?.config?.labels?;
-    let is_local = labels.get(labels::NODE) == Some(&node.to_string());
-    let container = labels.get(labels::CONTAINER).filter(|_| is_local)?.parse().ok()?;
+    if labels.get(labels::NODE) != Some(&node.to_string()) {
+        return None;
+    }
+    let container = labels.get(labels::CONTAINER)?.parse().ok()?;
     Some(RuntimeEvent {
         runtime_id: RuntimeId(id.into()),
         container,

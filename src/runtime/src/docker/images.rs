@@ -178,7 +178,7 @@ where
         let detail = step.progress_detail.unwrap_or_default();
         let status = step.status.unwrap_or_default();
         // The id of the status `Pulling from library/redis` is the tag, not a layer.
-        let layer = step.id.filter(|_| !status.starts_with("Pulling from"));
+        let layer = if status.starts_with("Pulling from") { None } else { step.id };
         reporter.report(Progress {
             layer,
             status,

@@ -90,7 +90,8 @@ fn with_rotation(
         return own;
     }
     // Docker adds its own options only to those of its own driver.
-    let inherited = default.config.as_ref().filter(|_| default.typ.as_deref() == Some(JSON_FILE));
+    let inherited =
+        if default.typ.as_deref() == Some(JSON_FILE) { default.config.as_ref() } else { None };
     let is_inherited = |name: &str| inherited.is_some_and(|options| options.contains_key(name));
     let options = own.config.get_or_insert_default();
     match options.get(MAX_SIZE).map(String::as_str) {

@@ -110,9 +110,10 @@ async fn remove_duplicates(
     spec: &NetworkSpec,
     labels: &BTreeMap<String, String>,
 ) -> Result<(), RuntimeError> {
-    let Some(project) = labels.get(labels::PROJECT).filter(|_| !spec.external) else {
+    if spec.external {
         return Ok(());
-    };
+    }
+    let Some(project) = labels.get(labels::PROJECT) else { return Ok(()) };
     let to_runtime_error =
         |error| engine.error(error, error_context("list", "networks named", &spec.name));
     let filter = vec![format!("{}={project}", labels::PROJECT)];

@@ -144,7 +144,10 @@ pub(super) async fn host_gateway(
 
 /// The address of an entry of `extra_hosts`, with the node's in place of `host-gateway`.
 pub(super) fn extra_host(address: &str, gateway: Option<&str>) -> String {
-    gateway.filter(|_| address == HOST_GATEWAY).unwrap_or(address).to_owned()
+    match gateway {
+        Some(gateway) if address == HOST_GATEWAY => gateway.to_owned(),
+        Some(_) | None => address.to_owned(),
+    }
 }
 
 /// Selects a free port of a range, because Podman accepts only single ports. The search starts at a different port for

@@ -62,15 +62,17 @@ pub(super) async fn exec(
     let error_context = || error_context("run a command in", "container", &*id.0);
     let tty = request.tty.is_some();
     let is_attached = !request.detach;
-    let console_size = request.tty.map(|(columns, rows)| [rows, columns]);
     let supports_console_size = engine.supports(ApiVersion(1, 42));
+    let console_size = if supports_console_size {
+        request.tty.map(|(columns, rows)| [rows, columns])
+    } else {
+        None
+    };
     let config = ExecConfig {
         attach_stdin: Some(request.stdin && is_attached),
         attach_stdout: Some(is_attached),
         attach_stderr: Some(is_attached),
-        console_size: console_size
-            .filter(|_| supports_console_size)
-            .map(|size| size.map(usize::from).to_vec()),
+        console_size: console_size.map(|size| size.map(usize::from).to_vec()),
         tty: Some(tty),
         env: Some(request.environment),
         cmd: Some(request.command),
@@ -97,7 +99,7 @@ pub(super) async fn exec(
     let body = serde_json::json!({
         "Detach": false,
         "Tty": tty,
-        "ConsoleSize": console_size.filter(|_| supports_console_size),
+        "ConsoleSize": console_size,
     });
     let path = format!("/v{}/exec/{exec}/start", engine.api);
     let connection = connect(&engine, &path, body.to_string().into()).await;
@@ -105,7 +107,7 @@ pub(super) async fn exec(
     let process = Process::Exec(exec.clone());
     let session = session(engine.clone(), connection, process.clone(), tty, error_context());
     // Other engines accept the size only once the command runs.
-    if let Some((columns, rows)) = request.tty.filter(|_| !supports_console_size) {
+    if !supports_console_size && let Some((columns, rows)) = request.tty {
         // The queue is empty, so there is room.
         let _ = session.input.try_send(SessionInput::Resize(columns, rows));
     }

@@ -53,7 +53,10 @@ pub(super) fn stats(
 async fn process_in_other_network(engine: &Engine, id: &str) -> Option<i64> {
     let container = inspect(engine, id).await.ok()?;
     let mode = container.host_config?.network_mode?;
-    container.state?.pid.filter(|_| mode.starts_with("container:") || mode.starts_with("ns:"))
+    if !mode.starts_with("container:") && !mode.starts_with("ns:") {
+        return None;
+    }
+    container.state?.pid
 }
 
 fn container_stats(reading: &ContainerStatsResponse) -> ContainerStats {

@@ -73,11 +73,16 @@ impl Usage {
                 pending.extend(read("children").split_whitespace().map(str::to_owned));
             }
         }
-        for table in ["tcp", "tcp6"].into_iter().filter(|_| !sockets.is_empty()) {
-            let table = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
-            usage.queued_bytes += queued_bytes(&table, &sockets);
+        if !sockets.is_empty() {
+            for table in ["tcp", "tcp6"] {
+                let table =
+                    fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
+                usage.queued_bytes += queued_bytes(&table, &sockets);
+            }
         }
-        usage.written_sectors = directory.filter(|_| waits_for_disk).and_then(written_sectors);
+        if waits_for_disk {
+            usage.written_sectors = directory.and_then(written_sectors);
+        }
         Ok(usage)
     }
 
@@ -117,7 +122,7 @@ fn queued_bytes(table: &str, inodes: &BTreeSet<String>) -> u64 {
         let mut fields = line.split_whitespace();
         let (sending, _) = fields.nth(4)?.split_once(':')?;
         let is_own = inodes.contains(fields.nth(4)?);
-        u64::from_str_radix(sending, 16).ok().filter(|_| is_own)
+        if is_own { u64::from_str_radix(sending, 16).ok() } else { None }
     };
     table.lines().filter_map(queued).sum()
 }

@@ -24,6 +24,10 @@ pub(super) fn expired<'a>(
     keep: &BTreeMap<&str, u32>,
     now: WallTime,
 ) -> Vec<&'a Snapshot> {
+    let has_rules = keep.values().any(|count| *count != 0);
+    if !has_rules {
+        return Vec::new();
+    }
     let age_ms = |snapshot: &Snapshot| now.0.saturating_sub(snapshot.time.0);
     let counted = snapshots.iter().filter(|snapshot| {
         snapshot.is_backup()
@@ -44,7 +48,6 @@ pub(super) fn expired<'a>(
             kept.extend(kept_by(rule, *count, &scheduled));
         }
     }
-    let has_rules = keep.values().any(|count| *count != 0);
     let is_expired = |snapshot: &&Snapshot| {
         let age_min_ms = if is_scheduled(snapshot) { AGE_MIN_MS } else { MANUAL_AGE_MIN_MS };
         age_ms(snapshot) >= age_min_ms
@@ -52,7 +55,7 @@ pub(super) fn expired<'a>(
             && snapshot.description.bytes.is_some()
             && !kept.contains(snapshot.id.as_str())
     };
-    snapshots.iter().filter(|_| has_rules).filter(is_expired).collect()
+    snapshots.iter().filter(is_expired).collect()
 }
 
 fn is_scheduled(snapshot: &Snapshot) -> bool {

@@ -47,15 +47,17 @@ impl ExecutorState {
 
     /// The recorded anonymous volumes that a replica is to get again, by their paths in the container.
     pub(super) fn kept_anonymous_volumes(&self, launch: &Launch) -> BTreeMap<String, String> {
+        if !launch.keep_volumes || launch.one_off {
+            return BTreeMap::new();
+        }
         let view = self.node.views.borrow();
         let own =
             view.state.all_data().filter(|(key, record)| key.node == view.me && record.is_needed());
-        let kept =
-            own.filter(|_| launch.keep_volumes && !launch.one_off).filter_map(|(key, record)| {
-                let DataKind::AnonymousVolume { slot, target } = &record.kind else { return None };
-                (*slot == launch.slot && record.service().as_ref() == Some(&launch.service))
-                    .then(|| (target.clone(), key.name.clone()))
-            });
+        let kept = own.filter_map(|(key, record)| {
+            let DataKind::AnonymousVolume { slot, target } = &record.kind else { return None };
+            (*slot == launch.slot && record.service().as_ref() == Some(&launch.service))
+                .then(|| (target.clone(), key.name.clone()))
+        });
         kept.collect()
     }
 }

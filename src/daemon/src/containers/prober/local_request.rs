@@ -93,7 +93,7 @@ impl LocalRequest {
                 let reads_body = !options.contains(&"spider");
                 // Otherwise it writes a file.
                 let discards_body = !reads_body || options.contains(&"output-document");
-                Self::of_url(&operands, false, reads_body).filter(|_| discards_body)
+                if discards_body { Self::of_url(&operands, false, reads_body) } else { None }
             }
             "nc" => {
                 let (options, operands) = parse_arguments(arguments, NC_OPTIONS)?;

@@ -86,7 +86,7 @@ impl Context {
             let secret = secret.ok_or_else(|| format!("the project has no secret `{key}`"))?;
             // Rotating a secret redeploys only the projects that mount a secret, so the version in the deployed Compose
             // model may be outdated.
-            let version = secret.version.filter(|_| !secret.external);
+            let version = if secret.external { None } else { secret.version };
             let secret = SecretSpec { version, ..secret.clone() };
             let services = backup.source.services(backup.project);
             let found =

@@ -262,11 +262,11 @@ impl Backup<'_> {
 
     /// Adds to an error for how long containers were paused.
     fn mention_pause(&self, error: BackupError) -> BackupError {
-        match self.result.paused_ms.filter(|_| !matches!(error, BackupError::Overrun(..))) {
-            Some(ms) => {
+        match self.result.paused_ms {
+            Some(ms) if !matches!(error, BackupError::Overrun(..)) => {
                 BackupError::Other(format!("{error}; containers were paused for {}", Millis(ms)))
             }
-            None => error,
+            Some(_) | None => error,
         }
     }
 

@@ -29,7 +29,10 @@ pub(super) async fn expire(
     let view = context.node.view();
     let spec = find_configured(&view, source).map(|configured| configured.spec);
     let spec = spec.filter(|spec| spec.repository.as_str() == target.repository.as_str());
-    let Some(spec) = spec.filter(|_| backup.mark.is_none()) else { return Ok(()) };
+    let Some(spec) = spec else { return Ok(()) };
+    if backup.mark.is_some() {
+        return Ok(());
+    }
     let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep).await?;
     let report = |snapshot: &Snapshot| {
         events::removed(context, source, snapshot, "expired");

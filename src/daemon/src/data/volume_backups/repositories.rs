@@ -94,7 +94,8 @@ impl KnownRepositories {
             Found::Existing(id) => (id, false),
             Found::Created(id) => (id, true),
         };
-        let warning = directory.filter(|_| is_new).and_then(|path| disk_warning(path, data));
+        let warning =
+            if is_new { directory.and_then(|path| disk_warning(path, data)) } else { None };
         if is_new {
             tracing::info!(repository = location, "created a backup repository");
         }

@@ -69,9 +69,9 @@ pub(super) async fn check_target(
     order: Order<'_>,
 ) -> Result<(Option<Data>, Option<Swap>), BackupError> {
     let existing = Data::find(&*context.runtime, order.target).await?;
-    let swap = match existing.as_ref().filter(|_| order.may_stop_services) {
-        Some(data) => Swap::plan(context, order.target, data).await?,
-        None => None,
+    let swap = match &existing {
+        Some(data) if order.may_stop_services => Swap::plan(context, order.target, data).await?,
+        Some(_) | None => None,
     };
     let stopped = swap.as_ref().map_or(&[][..], |swap| &swap.services);
     refuse_if_in_use(context, order.target, stopped).await?;
@@ -175,7 +175,8 @@ impl Restore<'_> {
     /// Restores a file or directory. Returns the path of the previous data.
     async fn to_path(&self, path: PathBuf) -> Result<Option<String>, BackupError> {
         let is_mounted = is_mount_point(&path).map_err(BackupError::io("read", &path))?;
-        let Some(parent) = path.parent().filter(|_| !is_mounted) else {
+        let parent = if is_mounted { None } else { path.parent() };
+        let Some(parent) = parent else {
             return Err(BackupError::Other(format!(
                 "{} is a mount point, so its data can't be set aside; restore to a subdirectory with `--from`",
                 path.display()
@@ -280,9 +281,10 @@ impl Restore<'_> {
             Some((spec, Some((project.name.as_str(), key.as_str()))))
         });
         let (spec, owner) = declared.unwrap_or_else(|| {
-            let label = |name| self.snapshot.label(name).filter(|_| is_original);
+            let owner =
+                self.snapshot.label(labels::PROJECT).zip(self.snapshot.label(labels::RESOURCE));
             let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
-            (spec, label(labels::PROJECT).zip(label(labels::RESOURCE)))
+            (spec, if is_original { owner } else { None })
         });
         let node = self.context.me.to_string();
         let labels = owner.into_iter().flat_map(|(project, key)| {

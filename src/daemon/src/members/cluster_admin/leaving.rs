@@ -144,9 +144,10 @@ fn find_unique_data(
         {
             let rules = PlacementRules::from_spec(service, project);
             let own = record.local_resources.iter().filter(|name| {
-                let volume =
-                    project.volume_named(name).filter(|_| rules.replica_of(name).is_some());
-                volume.is_some_and(|volume| !rules.is_disposable(&volume.name))
+                rules.replica_of(name).is_some()
+                    && project
+                        .volume_named(name)
+                        .is_some_and(|volume| !rules.is_disposable(&volume.name))
             });
             let unique = rules.local_volumes_and_paths().chain(own).filter(|resource| {
                 record.local_resources.contains(*resource)

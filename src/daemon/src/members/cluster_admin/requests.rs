@@ -49,7 +49,9 @@ impl ClusterAdmin {
         epoch: Option<Epoch>,
         result: Result<Response, Refusal>,
     ) -> Result<Response, Refusal> {
-        if let Some(epoch) = epoch.filter(|_| result.is_err()) {
+        if result.is_err()
+            && let Some(epoch) = epoch
+        {
             let remove_key = move |store: &Store| store.change_keys(|keys| keys.forget(epoch));
             if self.with_store(remove_key).await.is_err() {
                 tracing::warn!(
@@ -159,7 +161,7 @@ impl ClusterAdmin {
                 Err(error) => last_error = Some(error),
             }
         }
-        if let Some(error) = last_error.filter(|_| !force) {
+        if !force && let Some(error) = last_error {
             return Err(Refusal::Conflict(format!(
                 "no other node has removed this one, so they would still count it as a member: {error}. If it was \
                  already removed from the cluster, use --force"

@@ -119,7 +119,10 @@ impl Proxy {
             {
                 chunk[position - offset] ^= bits;
             }
-            let end = self.cut.filter(|_| direction == Direction::ToBob).unwrap_or(usize::MAX);
+            let end = match self.cut {
+                Some(cut) if direction == Direction::ToBob => cut,
+                Some(_) | None => usize::MAX,
+            };
             let sent_length = length.min(end.saturating_sub(offset));
             if to.write_all(&chunk[..sent_length]).await.is_err() || sent_length < length {
                 break;

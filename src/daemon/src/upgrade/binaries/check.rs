@@ -58,8 +58,10 @@ impl BinaryStore {
             Err(_) => return Err("the binary did not report its version".to_owned()),
         };
         let text = String::from_utf8_lossy(&answer.stdout);
-        let version = text.trim().strip_prefix("fizz ").filter(|_| answer.status.success());
-        version.map(str::to_owned).ok_or_else(|| "the binary is not Fizz".to_owned())
+        match text.trim().strip_prefix("fizz ") {
+            Some(version) if answer.status.success() => Ok(version.to_owned()),
+            Some(_) | None => Err("the binary is not Fizz".to_owned()),
+        }
     }
 }
 

@@ -204,21 +204,18 @@ impl BinaryStore {
     pub(crate) fn running_binary(&self) -> io::Result<BlobDigest> {
         let current_exe = current_exe()?;
         let name = current_exe.file_name().and_then(OsStr::to_str);
-        match name.and_then(|name| name.parse().ok()).filter(|_| self.contains(current_exe)) {
-            Some(digest) => Ok(digest),
-            None => digest_of(Path::new("/proc/self/exe")),
+        match name.and_then(|name| name.parse().ok()) {
+            Some(digest) if self.contains(current_exe) => Ok(digest),
+            Some(_) | None => digest_of(Path::new("/proc/self/exe")),
         }
     }
 
     /// Makes a binary run instead of the installed one from now on.
     pub(crate) fn choose(&self, binary: BlobDigest) -> Result<(), String> {
         let known = self.read_choice().chosen.map(|chosen| chosen.instead_of.path);
-        let installed = current_exe().and_then(|current_exe| {
-            Installed::at(
-                &known
-                    .filter(|_| self.contains(current_exe))
-                    .unwrap_or_else(|| current_exe.to_owned()),
-            )
+        let installed = current_exe().and_then(|current_exe| match known {
+            Some(path) if self.contains(current_exe) => Installed::at(&path),
+            Some(_) | None => Installed::at(current_exe),
         });
         let instead_of = installed.map_err(|error| error.to_string())?;
         self.write_choice(&Choice {
@@ -244,9 +241,10 @@ impl BinaryStore {
     /// the choice. Otherwise returns.
     pub(crate) fn exec_chosen(&self) {
         let Ok(current_exe) = current_exe() else { return };
-        let Some(chosen) = self.read_choice().chosen.filter(|_| !self.contains(current_exe)) else {
+        let Some(chosen) = self.read_choice().chosen else { return };
+        if self.contains(current_exe) {
             return;
-        };
+        }
         if Installed::at(current_exe).is_ok_and(|installed| installed == chosen.instead_of) {
             let error = daemon_command(&self.data_dir.join(DIRECTORY).join(chosen.binary)).exec();
             print_error(&format!(

@@ -213,7 +213,9 @@ async fn serve_client(
                 Ok(()) => uapi::errno_text(0),
                 Err(error) => {
                     let errno = error.raw_os_error().unwrap_or(libc::EIO);
-                    device_error = Some(error).filter(|_| errno != libc::EINVAL);
+                    if errno != libc::EINVAL {
+                        device_error = Some(error);
+                    }
                     uapi::errno_text(errno)
                 }
             },

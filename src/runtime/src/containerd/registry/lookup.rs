@@ -69,10 +69,12 @@ pub async fn newest_image(
         .headers
         .get(DIGEST_HEADER)
         .and_then(|value| value.to_str().ok()?.parse::<Digest>().ok());
-    match digest.filter(|_| head.status.is_success()) {
-        Some(digest) => Ok((tag, digest.to_string())),
-        None => Ok((tag.clone(), client.request_manifest(&tag).await?.digest)),
+    if head.status.is_success()
+        && let Some(digest) = digest
+    {
+        return Ok((tag, digest.to_string()));
     }
+    Ok((tag.clone(), client.request_manifest(&tag).await?.digest))
 }
 
 impl RegistryClient {

@@ -103,10 +103,10 @@ impl BuildFiles {
             let mut member = member?;
             let path = components(&String::from_utf8_lossy(&member.path_bytes()));
             let context_bytes = context_bytes(&mut member)?;
-            let Some(mut entry) = entry_of(&mut member, &entries)?.filter(|_| !path.is_empty())
-            else {
+            let Some(mut entry) = entry_of(&mut member, &entries)? else { continue };
+            if path.is_empty() {
                 continue;
-            };
+            }
             if path == components(dockerfile_path) {
                 dockerfile = Some(Entry {
                     stat: Stat { path: DOCKERFILE.to_owned(), ..entry.stat.clone() },

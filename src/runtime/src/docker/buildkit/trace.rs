@@ -75,8 +75,8 @@ impl Trace {
                 let cached = if step.is_cached { " (cached)" } else { "" };
                 lines.push(format!("{}{cached}", step.name));
             }
-            if let Some(base) =
-                step.name.strip_prefix(BASE_IMAGE_STEP).filter(|_| !step.error.is_empty())
+            if !step.error.is_empty()
+                && let Some(base) = step.name.strip_prefix(BASE_IMAGE_STEP)
             {
                 self.missing_base = Some(base.to_owned());
             }
