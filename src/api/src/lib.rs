@@ -70,7 +70,7 @@ pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
 pub use member::{get_from_member, post_bytes_to_member, post_to_member, request_member};
 pub use metrics::Metrics;
-pub use mounts::container_mounts;
+pub use mounts::{ContainerMount, container_mounts};
 pub use plans::{is_deleted_with_project, plan_interruption};
 pub use refusing_server::serve_refusal;
 pub use render::certificates;

@@ -4,19 +4,31 @@ use fizz_model::NodeId;
 use fizz_runtime::{Runtime, RuntimeError};
 use serde_json::Value;
 
-/// The source of each mount in a runtime's description of a container, and whether it is writable. Docker and Podman
-/// have `Mounts`, containerd has the OCI spec.
+/// A path of the host that a container mounts.
+#[doc(hidden)]
+pub struct ContainerMount<'a> {
+    /// The path on the host.
+    pub source: &'a str,
+    /// Whether the container may write to it.
+    pub is_writable: bool,
+}
+
+/// The mounts in a runtime's description of a container. Docker and Podman have `Mounts`, containerd has the OCI spec.
 #[doc(hidden)]
 #[must_use]
-pub fn container_mounts(description: &Value) -> Vec<(&str, bool)> {
+pub fn container_mounts(description: &Value) -> Vec<ContainerMount<'_>> {
     let list =
         |pointer| description.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
-    let docker = list("/Mounts").filter_map(|m| Some((m["Source"].as_str()?, m["RW"] != false)));
+    let docker = list("/Mounts").filter_map(|mount| {
+        let is_writable = mount["RW"] != false;
+        Some(ContainerMount { source: mount["Source"].as_str()?, is_writable })
+    });
     let oci = list("/spec/mounts").filter_map(|mount| {
         let mut options = mount["options"].as_array().into_iter().flatten();
-        Some((mount["source"].as_str()?, !options.any(|option| option == "ro")))
+        let is_writable = !options.any(|option| option == "ro");
+        Some(ContainerMount { source: mount["source"].as_str()?, is_writable })
     });
-    docker.chain(oci).filter(|(source, _)| source.starts_with('/')).collect()
+    docker.chain(oci).filter(|mount| mount.source.starts_with('/')).collect()
 }
 
 /// The name of a container of this node that mounts a directory, whether it runs or not.
@@ -30,7 +42,7 @@ pub(crate) async fn container_mounting(
             Err(RuntimeError::NotFound { .. }) => continue,
             description => description?,
         };
-        if container_mounts(&description).iter().any(|(source, _)| *source == directory) {
+        if container_mounts(&description).iter().any(|mount| mount.source == directory) {
             return Ok(Some(container.name));
         }
     }

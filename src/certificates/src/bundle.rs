@@ -80,14 +80,15 @@ pub(super) fn first_certificate(pem: &str) -> Result<CertificateDer<'static>, Bu
 fn host_names(certificate: &X509Certificate<'_>) -> Vec<HostName> {
     let extension = certificate.subject_alternative_name().ok().flatten();
     let names = extension.iter().flat_map(|extension| &extension.value.general_names);
-    let host = |name: &GeneralName<'_>| {
-        if let GeneralName::DNSName(text) = name {
-            return text.parse().ok();
-        }
-        let GeneralName::IPAddress(bytes) = name else { return None };
-        Ipv4Addr::from(<[u8; 4]>::try_from(*bytes).ok()?).to_string().parse().ok()
-    };
-    names.filter_map(host).take(NAMES_MAX).collect()
+    names.filter_map(host_name).take(NAMES_MAX).collect()
+}
+
+fn host_name(name: &GeneralName<'_>) -> Option<HostName> {
+    if let GeneralName::DNSName(text) = name {
+        return text.parse().ok();
+    }
+    let GeneralName::IPAddress(bytes) = name else { return None };
+    Ipv4Addr::from(<[u8; 4]>::try_from(*bytes).ok()?).to_string().parse().ok()
 }
 
 /// The organisation and the common name of a certificate's issuer: `Let's Encrypt R11`.

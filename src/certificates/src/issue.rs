@@ -30,34 +30,43 @@ pub fn issue(authority: &Bundle, host: &HostName, now: WallTime) -> Result<Bundl
     let key = KeyPair::try_from(&key).map_err(|_| {
         "the CA's key must be RSA, ECDSA or Ed25519 in PKCS #8; convert it with `openssl pkey -in FILE`".to_owned()
     })?;
-    let sign = || {
-        let issuer = Issuer::from_ca_cert_der(&certificate, key)?;
-        let mut params = server_params(host)?;
-        let time = |time: WallTime| date_time_ymd(1970, 1, 1) + Duration::from_secs(time.0 / 1000);
-        params.not_before = time(WallTime(now.0.saturating_sub(BACKDATING.0)));
-        params.not_after = time(authority.info.not_after.min(now + LIFETIME));
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        params.use_authority_key_identifier_extension = true;
-        // A certificate needs a subject unless its `subjectAltName` is critical (RFC 5280, section 4.2.1.6).
-        params.distinguished_name.push(DnType::OrganizationName, "Fizz");
-        let key = KeyPair::generate()?;
-        Ok((params.signed_by(&key, &issuer)?.pem(), Zeroizing::new(key.serialize_pem())))
-    };
-    let (own, key) = sign().map_err(|error: rcgen::Error| error.to_string())?;
+    let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|error| error.to_string())?;
+    let not_after = authority.info.not_after.min(now + LIFETIME);
+    let (own, key) = sign(&issuer, host, now, not_after).map_err(|error| error.to_string())?;
     let chain = [own, certificates_of(&authority.pem)].concat();
     Bundle::join(&chain, &key).map_err(|error| error.to_string())
 }
 
+/// A certificate for a host and its new key, both in PEM.
+fn sign(
+    issuer: &Issuer<'_, KeyPair>,
+    host: &HostName,
+    now: WallTime,
+    not_after: WallTime,
+) -> Result<(String, Zeroizing<String>), rcgen::Error> {
+    let mut params = server_params(host)?;
+    let time = |time: WallTime| date_time_ymd(1970, 1, 1) + Duration::from_secs(time.0 / 1000);
+    params.not_before = time(WallTime(now.0.saturating_sub(BACKDATING.0)));
+    params.not_after = time(not_after);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.use_authority_key_identifier_extension = true;
+    // A certificate needs a subject unless its `subjectAltName` is critical (RFC 5280, section 4.2.1.6).
+    params.distinguished_name.push(DnType::OrganizationName, "Fizz");
+    let key = KeyPair::generate()?;
+    Ok((params.signed_by(&key, issuer)?.pem(), Zeroizing::new(key.serialize_pem())))
+}
+
 /// The certificates of a bundle without its key.
 fn certificates_of(pem: &str) -> String {
+    CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().map(|der| to_pem(&der)).collect()
+}
+
+fn to_pem(der: &CertificateDer<'_>) -> String {
     use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-    let encode = |der: CertificateDer<'_>| {
-        // A line of PEM has 64 characters.
-        let lines: Vec<String> = der.chunks(48).map(|chunk| BASE64.encode(chunk)).collect();
-        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
-    };
-    CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().map(encode).collect()
+    // A line of PEM has 64 characters.
+    let lines: Vec<String> = der.chunks(48).map(|chunk| BASE64.encode(chunk)).collect();
+    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
 /// The self-signed certificate for hosts that have none, with its key. Its subject names the cause in clients' error

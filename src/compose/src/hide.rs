@@ -114,12 +114,6 @@ pub fn hide_url_passwords(text: &mut String) {
     if !text.contains("://") {
         return;
     }
-    let without_password = |rest: &str| {
-        let authority = rest.split(|char: char| char == '/' || char.is_whitespace()).next()?;
-        let (login, _) = authority.rsplit_once('@')?;
-        let (user, _) = login.split_once(':').filter(|(_, password)| !password.is_empty())?;
-        Some(format!("{user}:{HIDDEN}{}", rest.get(login.len()..)?))
-    };
     let mut parts: Vec<String> = text.split("://").map(str::to_owned).collect();
     for part in parts.iter_mut().skip(1) {
         if let Some(hidden) = without_password(part) {
@@ -127,6 +121,14 @@ pub fn hide_url_passwords(text: &mut String) {
         }
     }
     *text = parts.join("://");
+}
+
+/// The part of a URL after `://`, with its password hidden. `None` if it has no password.
+fn without_password(rest: &str) -> Option<String> {
+    let authority = rest.split(|char: char| char == '/' || char.is_whitespace()).next()?;
+    let (login, _) = authority.rsplit_once('@')?;
+    let (user, _) = login.split_once(':').filter(|(_, password)| !password.is_empty())?;
+    Some(format!("{user}:{HIDDEN}{}", rest.get(login.len()..)?))
 }
 
 #[cfg(test)]

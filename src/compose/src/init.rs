@@ -173,14 +173,13 @@ fn networks(service: &Value) -> Value {
     let Some(networks) = service.get("networks").and_then(Value::as_object) else {
         return Value::Null;
     };
-    let inherited_settings = |network: &Value| match network.as_object() {
-        Some(settings) => {
-            let inherited = settings.iter().filter(|(key, _)| NETWORK_KEYS.contains(&key.as_str()));
-            inherited.map(|(key, value)| (key.clone(), value.clone())).collect()
-        }
-        None => Value::Null,
-    };
     networks.iter().map(|(name, network)| (name.clone(), inherited_settings(network))).collect()
+}
+
+fn inherited_settings(network: &Value) -> Value {
+    let Some(settings) = network.as_object() else { return Value::Null };
+    let inherited = settings.iter().filter(|(key, _)| NETWORK_KEYS.contains(&key.as_str()));
+    inherited.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// The mounts that all replicas of the service share: no `tmpfs` and no anonymous volumes, which each replica has for

@@ -36,11 +36,9 @@ pub fn from_tree(node: &Node) -> Json {
         Value::Null => Json::Null,
         Value::Scalar(scalar) => from_scalar(scalar),
         Value::List(items) => Json::Array(items.iter().map(from_tree).collect()),
-        Value::Map(map) => {
-            let to_json_entry =
-                |(key, entry): (&String, &Entry)| (key.clone(), from_tree(&entry.node));
-            Json::Object(map.iter().map(to_json_entry).collect())
-        }
+        Value::Map(map) => Json::Object(
+            map.iter().map(|(key, entry)| (key.clone(), from_tree(&entry.node))).collect(),
+        ),
     }
 }
 

@@ -73,17 +73,19 @@ fn has_placeholders(service: &Value) -> bool {
 fn volume_name(model: &Value, key: &str) -> Option<String> {
     let name = model["volumes"][key]["name"].as_str()?;
     Placeholder::all_in(name).first()?;
-    let mounts_it = |service: &Value| {
-        let mut mounts = service["volumes"].as_array().into_iter().flatten();
-        mounts.any(|mount| mount["type"] == "volume" && mount["source"] == key)
-    };
     let services = model["services"].as_object().into_iter().flatten();
-    let users: Vec<&String> = services.filter(|it| mounts_it(it.1)).map(|it| it.0).collect();
+    let users: Vec<&String> =
+        services.filter(|(_, service)| mounts_volume(service, key)).map(|(name, _)| name).collect();
     Some(Placeholder::expand(name, |placeholder| match (placeholder, &users[..]) {
         (Placeholder::Slot, _) => Some(Placeholder::SLOT.to_owned()),
         (Placeholder::Service, [user]) => Some(swarm_service_name(model["name"].as_str()?, user)),
         _ => None,
     }))
+}
+
+fn mounts_volume(service: &Value, key: &str) -> bool {
+    let mut mounts = service["volumes"].as_array().into_iter().flatten();
+    mounts.any(|mount| mount["type"] == "volume" && mount["source"] == key)
 }
 
 /// Reports what Swarm would expand and Fizz does not.

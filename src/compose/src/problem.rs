@@ -144,19 +144,19 @@ impl Problems {
     /// Adds the problems of a later check, except those of values that already have an error.
     pub fn add_unless_reported(&mut self, later: Self) {
         let reported: Vec<Path> = self.errors().map(|problem| problem.path.clone()).collect();
-        let is_reported = |path: &Path| {
-            let covers = |other: &Path| {
-                other.segments().len() >= COVERING_PATH_LENGTH_MIN
-                    && path.segments().starts_with(other.segments())
-            };
-            reported.iter().any(|other| other == path || covers(other))
-        };
-        for problem in
-            later.by_position.into_values().flatten().filter(|problem| !is_reported(&problem.path))
-        {
-            self.push(problem.severity, problem.position, problem.path, problem.message);
+        for problem in later.by_position.into_values().flatten() {
+            if !reported.iter().any(|path| Self::covers(path, &problem.path)) {
+                self.push(problem.severity, problem.position, problem.path, problem.message);
+            }
         }
         self.omitted_count += later.omitted_count;
+    }
+
+    /// Whether an error at the path `reported` is also about the value at `path`.
+    fn covers(reported: &Path, path: &Path) -> bool {
+        reported == path
+            || (reported.segments().len() >= COVERING_PATH_LENGTH_MIN
+                && path.segments().starts_with(reported.segments()))
     }
 
     /// Whether an error kept parts of the project from being read, so that references to missing names may only follow

@@ -231,11 +231,11 @@ impl From<&Path> for Path {
 
 impl<'a> FromIterator<PathSegment<&'a str>> for Path {
     fn from_iter<I: IntoIterator<Item = PathSegment<&'a str>>>(segments: I) -> Self {
-        let to_owned_segment = |segment| match segment {
-            PathSegment::Key(key) => PathSegment::Key(str::to_owned(key)),
+        let owned = segments.into_iter().map(|segment| match segment {
+            PathSegment::Key(key) => PathSegment::Key(key.to_owned()),
             PathSegment::Index(index) => PathSegment::Index(index),
-        };
-        Self(segments.into_iter().map(to_owned_segment).collect())
+        });
+        Self(owned.collect())
     }
 }
 

@@ -58,19 +58,7 @@ pub(super) fn read_service_files(
     let mut problems = std::mem::take(&mut reader.problems);
     let mut warnings = Vec::new();
     let mut read = |request: Request<'_>, variables: &mut Environment| {
-        let file = reader.files.read(Path::new(request.path));
-        match file {
-            Ok(bytes) => {
-                let mut file_problems = Problems::default();
-                let result = parse(&bytes, request, variables, reader, &mut file_problems);
-                warnings.extend(
-                    file_problems.sorted().iter().map(|problem| file_problems.format_line(problem)),
-                );
-                result.map(|()| true)
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(error.to_string()),
-        }
+        read_file(request, variables, reader, &mut warnings)
     };
     if reads_env_files {
         normalise::read_env_files(model, environment, &mut read, &mut problems);
@@ -84,6 +72,24 @@ pub(super) fn read_service_files(
     {
         map.append(&mut others);
     }
+}
+
+/// Reads one file of a service into `variables`. Returns whether the file exists.
+fn read_file(
+    request: Request<'_>,
+    variables: &mut Environment,
+    reader: &mut Reader<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<bool, String> {
+    let bytes = match reader.files.read(Path::new(request.path)) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(error.to_string()),
+    };
+    let mut problems = Problems::default();
+    let result = parse(&bytes, request, variables, reader, &mut problems);
+    warnings.extend(problems.sorted().iter().map(|problem| problems.format_line(problem)));
+    result.map(|()| true)
 }
 
 /// Parses one file. Warnings are added to `warnings`; errors are returned as text.

@@ -269,19 +269,20 @@ fn create_node(
 /// Leaves a mark on the disk, and one in a directory that a reboot empties. Returns whether only the first one was there.
 /// After an upgrade from a release without these marks, there is none.
 fn has_rebooted(config: &Config) -> bool {
-    // `None` if that can't be told.
-    let had_mark = |dir: &Path| {
-        let path = dir.join("started");
-        let had_mark = path.try_exists();
-        let written = fs::create_dir_all(dir).and_then(|()| fs::write(&path, ""));
-        if let Err(error) = written {
-            warn!(path = %path.display(), %error, "can't leave the mark by which a reboot is recognised");
-            // The mark would be missing after a mere restart of the daemon, too.
-            return had_mark.ok().filter(|had_mark| *had_mark);
-        }
-        had_mark.ok()
-    };
-    (had_mark(&config.data_dir), had_mark(&config.run_dir)) == (Some(true), Some(false))
+    (leave_mark(&config.data_dir), leave_mark(&config.run_dir)) == (Some(true), Some(false))
+}
+
+/// Leaves a mark in a directory, and returns whether it had one before. `None` if that can't be told.
+fn leave_mark(dir: &Path) -> Option<bool> {
+    let path = dir.join("started");
+    let had_mark = path.try_exists();
+    let written = fs::create_dir_all(dir).and_then(|()| fs::write(&path, ""));
+    if let Err(error) = written {
+        warn!(path = %path.display(), %error, "can't leave the mark by which a reboot is recognised");
+        // The mark would be missing after a mere restart of the daemon, too.
+        return had_mark.ok().filter(|had_mark| *had_mark);
+    }
+    had_mark.ok()
 }
 
 fn sealer(vault: &Arc<SharedVault>) -> Sealer {

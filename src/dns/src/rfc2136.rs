@@ -228,7 +228,8 @@ fn no_data(owner: &str, class: DNSClass, record_type: RecordType) -> Result<Reco
 }
 
 fn records(set: &RecordSet, ttl_secs: u32) -> Result<Vec<Record>, DnsError> {
-    let record = |value: &String| {
+    let mut records = Vec::new();
+    for value in &set.values {
         let invalid = |_| DnsError::invalid(format!("{value} is not an address"));
         let data = match set.kind {
             RecordKind::A => RData::A(A(value.parse().map_err(invalid)?)),
@@ -237,9 +238,9 @@ fn records(set: &RecordSet, ttl_secs: u32) -> Result<Vec<Record>, DnsError> {
             RecordKind::Ns => RData::NS(NS(name(value)?)),
             RecordKind::Txt => RData::TXT(TXT::from_bytes(txt::strings(value))),
         };
-        Ok(Record::from_rdata(name(&set.name)?, ttl_secs, data))
-    };
-    set.values.iter().map(record).collect()
+        records.push(Record::from_rdata(name(&set.name)?, ttl_secs, data));
+    }
+    Ok(records)
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other types of record are not listed")]

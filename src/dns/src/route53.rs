@@ -179,18 +179,19 @@ impl Route53 {
 }
 
 fn change(action: &str, set: &RecordSet) -> String {
-    let record = |value: &String| {
-        let value = txt::present(set.kind, value);
-        let value = value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-        format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>")
-    };
     let RecordSet { name, kind, ttl_secs, .. } = set;
-    let records: String = set.values.iter().map(record).collect();
+    let records: String = set.values.iter().map(|value| resource_record(*kind, value)).collect();
     format!(
         "<Change><Action>{action}</Action><ResourceRecordSet>\
          <Name>{name}.</Name><Type>{kind}</Type><TTL>{ttl_secs}</TTL>\
          <ResourceRecords>{records}</ResourceRecords></ResourceRecordSet></Change>"
     )
+}
+
+fn resource_record(kind: RecordKind, value: &str) -> String {
+    let value = txt::present(kind, value);
+    let value = value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>")
 }
 
 /// The elements with a name, at any depth.

@@ -115,18 +115,13 @@ impl Zone {
 
     /// The clients put what passes here into URLs and quoted strings.
     fn check(&self, set: &RecordSet) -> Result<(), &'static str> {
-        let is_value = |value: &String| match set.kind {
-            RecordKind::A => value.parse::<Ipv4Addr>().is_ok(),
-            RecordKind::Aaaa => value.parse::<Ipv6Addr>().is_ok(),
-            RecordKind::Cname | RecordKind::Ns => is_name(value),
-            RecordKind::Txt => value.bytes().all(|byte| matches!(byte, b' '..=b'~')),
-        };
         let host = set.name.strip_prefix("*.").unwrap_or(&set.name);
         if !is_name(host) || !format!(".{host}").ends_with(&format!(".{}", self.name)) {
             Err("is not a name in this zone")
         } else if set.is_special {
             Err("is an alias or has a routing policy; change it at the provider")
-        } else if set.values.is_empty() || !set.values.iter().all(is_value) {
+        } else if set.values.is_empty() || !set.values.iter().all(|value| is_value(set.kind, value))
+        {
             Err("has no value, or one that Fizz cannot write")
         } else {
             Ok(())
@@ -139,9 +134,19 @@ impl Zone {
 }
 
 fn is_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
-    };
     name.len() <= 253 && name.split('.').all(is_label)
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
+}
+
+fn is_value(kind: RecordKind, value: &str) -> bool {
+    match kind {
+        RecordKind::A => value.parse::<Ipv4Addr>().is_ok(),
+        RecordKind::Aaaa => value.parse::<Ipv6Addr>().is_ok(),
+        RecordKind::Cname | RecordKind::Ns => is_name(value),
+        RecordKind::Txt => value.bytes().all(|byte| matches!(byte, b' '..=b'~')),
+    }
 }

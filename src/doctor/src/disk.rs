@@ -36,11 +36,13 @@ pub struct FileSystem {
 }
 
 pub(super) fn check(file_systems: &[FactResult<FileSystem>]) -> Check {
-    let finding = |file_system: &FactResult<FileSystem>| match file_system {
-        Ok(file_system) => finding(file_system),
-        Err(error) => Some(Finding::unchecked(error.clone())),
-    };
-    let findings = file_systems.iter().filter_map(finding).collect();
+    let mut findings = Vec::new();
+    for file_system in file_systems {
+        match file_system {
+            Ok(file_system) => findings.extend(finding(file_system)),
+            Err(error) => findings.push(Finding::unchecked(error.clone())),
+        }
+    }
     let least_free = file_systems.iter().flatten().min_by_key(|file_system| file_system.bytes.0);
     let summary = least_free.map_or_else(
         || "no disks were checked".to_owned(),
@@ -221,16 +223,19 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_disk_that_was_full_needs_a_margin_to_recover() {
-        let disk = |free_bytes, free_inodes| FileSystem {
+    fn disk(free_bytes: u64, free_inodes: u64) -> FileSystem {
+        FileSystem {
             contents: "images and containers",
             path: "/var/lib/docker".to_owned(),
             setting: None,
             bytes: (free_bytes, 100 << 30),
             inodes: (free_inodes, 1000),
             is_read_only: false,
-        };
+        }
+    }
+
+    #[test]
+    fn a_disk_that_was_full_needs_a_margin_to_recover() {
         for (disk, becomes_full, stays_full) in [
             (disk(FAILURE_BYTES - 1, 500), true, true),
             (disk(FAILURE_BYTES, 500), false, true),

@@ -8,13 +8,14 @@ const HARMLESS_TARGETS: [&str; 4] = ["ACCEPT", "RETURN", "LOG", "NFLOG"];
 
 /// The rules of `DOCKER-USER` that may block a packet. `printed` is the output of `iptables -S`.
 pub fn restricting_rules(printed: &str) -> impl Iterator<Item = &str> {
-    let may_block = |rule: &&str| {
-        // The target comes after the matches, of which a comment may contain anything.
-        let target = [" -j ", " -g "].into_iter().filter_map(|option| rule.rfind(option)).max();
-        let target = target.and_then(|index| rule[index..].split_whitespace().nth(1));
-        target.is_some_and(|target| !HARMLESS_TARGETS.contains(&target))
-    };
-    printed.lines().filter(|rule| rule.starts_with("-A DOCKER-USER ")).filter(may_block)
+    printed.lines().filter(|rule| rule.starts_with("-A DOCKER-USER ") && may_block(rule))
+}
+
+fn may_block(rule: &str) -> bool {
+    // The target comes after the matches, of which a comment may contain anything.
+    let target = [" -j ", " -g "].into_iter().filter_map(|option| rule.rfind(option)).max();
+    let target = target.and_then(|index| rule[index..].split_whitespace().nth(1));
+    target.is_some_and(|target| !HARMLESS_TARGETS.contains(&target))
 }
 
 pub(super) fn finding(rules: &FactResult<Vec<String>>, has_mesh: bool) -> Option<Finding> {

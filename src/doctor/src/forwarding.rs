@@ -179,19 +179,14 @@ mod tests {
     }
 
     fn blocking_chain(family: &str, table: &str, name: &str, is_iptables: bool) -> BlockingChain {
-        let family = family.to_owned();
-        let table = table.to_owned();
-        let name = name.to_owned();
-        let incoming_link = "fz...".to_owned();
-        let outgoing_link = "fizz-mesh".to_owned();
         BlockingChain {
             hook: Hook::Forward,
-            family,
-            table,
-            name,
+            family: family.to_owned(),
+            table: table.to_owned(),
+            name: name.to_owned(),
             is_iptables,
-            incoming_link,
-            outgoing_link,
+            incoming_link: "fz...".to_owned(),
+            outgoing_link: "fizz-mesh".to_owned(),
         }
     }
 

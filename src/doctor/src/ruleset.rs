@@ -162,7 +162,7 @@ pub fn legacy_blocking_chains(family: &str, rules: &str, links: &[&str]) -> Vec<
             _ => {}
         }
     }
-    let blocking_chain = |(chain, hook, flow): (&str, Hook, Flow<'_>)| BlockingChain {
+    let blocking = first_blocked_flows(&chains, links).map(|(chain, hook, flow)| BlockingChain {
         hook,
         family: family.to_owned(),
         table: "filter".to_owned(),
@@ -170,8 +170,8 @@ pub fn legacy_blocking_chains(family: &str, rules: &str, links: &[&str]) -> Vec<
         is_iptables: true,
         incoming_link: flow.incoming.to_owned(),
         outgoing_link: flow.outgoing.to_owned(),
-    };
-    first_blocked_flows(&chains, links).map(blocking_chain).collect()
+    });
+    blocking.collect()
 }
 
 /// The hook of a built-in chain of iptables.
@@ -192,29 +192,36 @@ fn first_blocked_flows<'a>(
     chains: &'a Chains,
     links: &'a [&'a str],
 ) -> impl Iterator<Item = (&'a str, Hook, Flow<'a>)> {
-    let from_first_link = |outgoing| links.first().map(move |incoming| Flow { incoming, outgoing });
-    let flows = move |hook| {
-        let between_links = links.iter().flat_map(|incoming| {
-            links
-                .iter()
-                .filter(move |outgoing| *outgoing != incoming)
-                .map(|outgoing| Flow { incoming, outgoing })
-        });
-        let (between_max, other_link) = match hook {
-            Hook::Forward => (usize::MAX, "any other link"),
-            Hook::Input => (0, THIS_MACHINE),
-        };
-        between_links.take(between_max).chain(from_first_link(other_link))
-    };
     let base_chains = chains.iter().filter_map(|(name, chain)| Some((name, chain, chain.hook?)));
     base_chains.filter_map(move |(name, chain, hook)| {
-        let is_blocked = |flow: &Flow<'_>| match evaluate(chains, chain, *flow, 0) {
-            ChainVerdict::Accepted => false,
-            ChainVerdict::Dropped => true,
-            ChainVerdict::EndReached => chain.drops_by_default,
-        };
-        flows(hook).find(is_blocked).map(|flow| (name.as_str(), hook, flow))
+        let flow = flows(hook, links).into_iter().find(|flow| {
+            match evaluate(chains, chain, *flow, 0) {
+                ChainVerdict::Accepted => false,
+                ChainVerdict::Dropped => true,
+                ChainVerdict::EndReached => chain.drops_by_default,
+            }
+        })?;
+        Some((name.as_str(), hook, flow))
     })
+}
+
+/// The flows that the chains of a hook must let pass.
+fn flows<'a>(hook: Hook, links: &[&'a str]) -> Vec<Flow<'a>> {
+    let mut flows = Vec::new();
+    let outgoing = match hook {
+        Hook::Forward => {
+            for &incoming in links {
+                let others = links.iter().filter(|link| **link != incoming);
+                flows.extend(others.map(|&outgoing| Flow { incoming, outgoing }));
+            }
+            "any other link"
+        }
+        Hook::Input => THIS_MACHINE,
+    };
+    if let Some(&incoming) = links.first() {
+        flows.push(Flow { incoming, outgoing });
+    }
+    flows
 }
 
 /// Evaluates a chain for a packet.
@@ -243,13 +250,12 @@ fn evaluate(chains: &Chains, chain: &Chain, flow: Flow<'_>, depth: u32) -> Chain
 impl Rule {
     /// Whether a rule matches a packet whose links are known, but nothing else.
     fn matches(&self, flow: Flow<'_>) -> bool {
-        let matches_link = |link_match: &LinkMatch| {
+        let matches_links = self.links.iter().all(|link_match| {
             let link = if link_match.is_incoming { flow.incoming } else { flow.outgoing };
             link_match.names.iter().any(|name| matches_name(name, link)) != link_match.is_negated
-        };
+        });
         let accepts_input = flow.outgoing == THIS_MACHINE && self.verdict == Some(Verdict::Accept);
-        (!self.has_other_matches || accepts_input && !self.links.is_empty())
-            && self.links.iter().all(matches_link)
+        (!self.has_other_matches || accepts_input && !self.links.is_empty()) && matches_links
     }
 }
 

@@ -84,22 +84,11 @@ fn ports_summary(ports: &[PortFacts]) -> String {
 }
 
 fn port_finding(facts: &PortFacts) -> Option<Finding> {
-    let PortFacts { protocol, address, setting, clients, .. } = facts;
-    let finding = |program: &str| {
-        let fault = format!("{protocol} port {} is in use by {program}", address.port());
-        match clients {
-            PortClients::Members => Finding::failed(fault)
-                .why(format!("`fizz daemon` can't listen for other nodes there (`{setting}`)")),
-            PortClients::Api => Finding::warning(fault)
-                .why(format!("`fizz daemon` can't serve the API there (`{setting}`)")),
-            PortClients::Prometheus => Finding::warning(fault)
-                .why(format!("`fizz daemon` can't serve its metrics there (`{setting}`)")),
-        }
-    };
+    let PortFacts { protocol, address, setting, .. } = facts;
     match &facts.holder {
         Ok(Holder::Nobody | Holder::Fizz) => None,
         Ok(Holder::Other(program)) => Some(
-            finding(program)
+            port_in_use(facts, program)
                 .seen(format!("{program} is bound to {address} ({protocol})"))
                 .fix("stop that program if you don't need it")
                 .fix(format!(
@@ -110,6 +99,19 @@ fn port_finding(facts: &PortFacts) -> Option<Finding> {
             "can't check {protocol} port {}: {error}",
             address.port()
         ))),
+    }
+}
+
+fn port_in_use(facts: &PortFacts, program: &str) -> Finding {
+    let PortFacts { protocol, address, setting, clients, .. } = facts;
+    let fault = format!("{protocol} port {} is in use by {program}", address.port());
+    match clients {
+        PortClients::Members => Finding::failed(fault)
+            .why(format!("`fizz daemon` can't listen for other nodes there (`{setting}`)")),
+        PortClients::Api => Finding::warning(fault)
+            .why(format!("`fizz daemon` can't serve the API there (`{setting}`)")),
+        PortClients::Prometheus => Finding::warning(fault)
+            .why(format!("`fizz daemon` can't serve its metrics there (`{setting}`)")),
     }
 }
 

@@ -30,11 +30,9 @@ impl LinkAddress {
     /// Parses an address that has this port unless it names another.
     pub fn parse(text: &str, default_port: u16) -> Result<Self, InvalidAddress> {
         let invalid = || InvalidAddress(text.to_owned());
-        let with_default_port = || {
-            let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-            bare.unwrap_or(text).parse().map(|ip: IpAddr| (ip, default_port).into())
-        };
-        let address = match text.parse::<SocketAddr>().or_else(|_| with_default_port()) {
+        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        let with_default_port = bare.parse().map(|ip| SocketAddr::new(ip, default_port));
+        let address = match text.parse::<SocketAddr>().or(with_default_port) {
             Ok(address) if address.ip().is_unspecified() => return Err(invalid()),
             Ok(address) => Self::from(address),
             Err(_) => {
@@ -69,14 +67,14 @@ pub fn is_routable(address: IpAddr) -> bool {
 }
 
 fn is_host_name(text: &str) -> bool {
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
     let is_mistyped_address = text.chars().all(|c| c.is_ascii_digit() || c == '.');
     text.len() <= 253
         && text.strip_suffix('.').unwrap_or(text).split('.').all(is_label)
         && !is_mistyped_address
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 impl From<SocketAddr> for LinkAddress {

@@ -138,9 +138,9 @@ impl GatewayConfig {
 
 impl LinkConfig {
     pub(crate) fn catalogue(&self, is_retiring: bool) -> Catalogue {
-        let offer = |(key, export): (&ServiceKey, &Export)| {
+        let offers = self.exports.iter().map(|(key, export)| {
             (key.clone(), Offer { ports: export.ports.clone(), health: export.replicas.health })
-        };
-        Catalogue { is_retiring, services: self.exports.iter().map(offer).collect() }
+        });
+        Catalogue { is_retiring, services: offers.collect() }
     }
 }

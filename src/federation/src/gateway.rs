@@ -306,37 +306,45 @@ impl Gateway {
     /// The state of all links and imports.
     #[must_use]
     pub fn report(&self, now: MonotonicTime) -> GatewayReport {
-        let link_report = |link: &LinkId| {
-            let sessions = || self.catalogues(Some(*link));
-            sessions().next()?;
-            let services = sessions().flat_map(|(_, _, catalogue)| catalogue.services.keys());
-            let offer =
-                |key: &ServiceKey| Some((key.clone(), self.offer(Some(*link), key)?.clone()));
-            let report = LinkReport {
-                round_trip_ms: sessions()
-                    .filter_map(|(_, it, _)| it.round_trip)
-                    .min()
-                    .map(|it| it.0),
-                roster: sessions().filter_map(|(_, it, _)| it.roster.as_ref()).max().cloned(),
-                offers: services.take(SERVICES_MAX).filter_map(offer).collect(),
-            };
-            Some((*link, report))
-        };
-        let import_report = |(key, import): (&ServiceKey, &Import)| {
-            let source = self.source(import)?;
-            let ports = match &source.source {
-                ImportSource::Here => None,
-                ImportSource::Neighbour(name) => {
-                    Some(self.offer(self.link_to(name), &import.service)?.ports.clone())
-                }
-            };
-            Some((key.clone(), ImportReport { source, ports }))
-        };
+        let links =
+            self.config.links.keys().filter_map(|link| Some((*link, self.link_report(*link)?)));
+        let imports = self
+            .config
+            .imports
+            .iter()
+            .filter_map(|(key, import)| Some((key.clone(), self.import_report(import)?)));
         GatewayReport {
             is_settled: self.is_settled(now),
-            links: self.config.links.keys().filter_map(link_report).collect(),
-            imports: self.config.imports.iter().filter_map(import_report).collect(),
+            links: links.collect(),
+            imports: imports.collect(),
         }
+    }
+
+    /// `None` if no session of the link has a catalogue.
+    fn link_report(&self, link: LinkId) -> Option<LinkReport> {
+        let sessions = || self.catalogues(Some(link));
+        sessions().next()?;
+        let services = sessions().flat_map(|(_, _, catalogue)| catalogue.services.keys());
+        let offers = services
+            .take(SERVICES_MAX)
+            .filter_map(|key| Some((key.clone(), self.offer(Some(link), key)?.clone())));
+        Some(LinkReport {
+            round_trip_ms: sessions().filter_map(|(_, it, _)| it.round_trip).min().map(|it| it.0),
+            roster: sessions().filter_map(|(_, it, _)| it.roster.as_ref()).max().cloned(),
+            offers: offers.collect(),
+        })
+    }
+
+    /// `None` if the import has no source.
+    fn import_report(&self, import: &Import) -> Option<ImportReport> {
+        let source = self.source(import)?;
+        let ports = match &source.source {
+            ImportSource::Here => None,
+            ImportSource::Neighbour(name) => {
+                Some(self.offer(self.link_to(name), &import.service)?.ports.clone())
+            }
+        };
+        Some(ImportReport { source, ports })
     }
 
     fn is_settled(&self, now: MonotonicTime) -> bool {

@@ -87,23 +87,22 @@ impl World {
         let replicas = Replicas { health: self.health[me], weights: BTreeMap::new() };
         let export = Export { ports: [PORT].into(), replicas };
         let endorsement = *ENDORSEMENT;
-        let link_to = |other: usize| {
+        let mut links = BTreeMap::new();
+        for other in others() {
             let exports =
                 ["all", &format!("for-{other}")].map(|name| (key(name), export.clone())).into();
             let name = format!("c{other}").parse().unwrap();
             let role = Role::Guest(BTreeSet::new());
-            (
-                link(me, other),
-                LinkConfig { name, endorsement, trusted: nodes(other), role, exports },
-            )
-        };
+            let config = LinkConfig { name, endorsement, trusted: nodes(other), role, exports };
+            links.insert(link(me, other), config);
+        }
         let from = others().map(neighbour).collect();
         let import =
             Import { address: None, service: key("all"), from, local: Replicas::default() };
         GatewayConfig {
             is_retiring: false,
             roster: Roster { nodes: nodes(me), ..Roster::default() },
-            links: others().map(link_to).collect(),
+            links,
             imports: [(key("db"), import)].into(),
         }
     }

@@ -108,15 +108,17 @@ pub(crate) fn confine(command: &mut Command, home: &Path) {
         .env("GIT_TERMINAL_PROMPT", "0")
         .env("GIT_SSH_COMMAND", SSH);
     command.uid(NOBODY).gid(NOBODY).process_group(0).current_dir("/");
-    let restrict = || {
-        // Containers and builds must be able to read the files.
-        umask(Mode::S_IWGRP | Mode::S_IWOTH);
-        setrlimit(Resource::RLIMIT_FSIZE, EXPORT_BYTES_MAX, EXPORT_BYTES_MAX)?;
-        setrlimit(Resource::RLIMIT_DATA, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
-        Ok(prctl::set_no_new_privs()?)
-    };
-    // SAFETY: between `fork` and `exec`, the closure only makes system calls. It allocates nothing and takes no lock.
+    // SAFETY: between `fork` and `exec`, `restrict` only makes system calls. It allocates nothing and takes no lock.
     unsafe { command.pre_exec(restrict) };
+}
+
+/// Limits the child process. It runs between `fork` and `exec`, so it must not allocate or take a lock.
+fn restrict() -> io::Result<()> {
+    // Containers and builds must be able to read the files.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    setrlimit(Resource::RLIMIT_FSIZE, EXPORT_BYTES_MAX, EXPORT_BYTES_MAX)?;
+    setrlimit(Resource::RLIMIT_DATA, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+    Ok(prctl::set_no_new_privs()?)
 }
 
 /// A new Ed25519 key for SSH: its private and its public half.

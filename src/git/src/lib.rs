@@ -141,10 +141,10 @@ async fn is_too_large(directory: &Path) -> bool {
     let entries = WalkDir::new(directory).into_iter().flatten();
     let sizes =
         entries.map(|entry| entry.metadata().map_or(0, |it| it.len())).take(EXPORT_FILES_MAX + 1);
-    let count = move || {
+    let counted = tokio::task::spawn_blocking(move || {
         sizes.fold((0, 0_u64), |(files, bytes), size| (files + 1, bytes.saturating_add(size)))
-    };
-    let counted = tokio::task::spawn_blocking(count).await;
+    })
+    .await;
     counted.is_ok_and(|(files, bytes)| files > EXPORT_FILES_MAX || bytes >= EXPORT_BYTES_MAX)
 }
 

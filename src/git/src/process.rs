@@ -85,11 +85,6 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
 
 /// The first lines that say something, as one line. They may come from the server.
 fn summary(errors: &str) -> String {
-    let is_advice = |line: &str| {
-        ["hint:", "Please make sure", "and the repository", "@"]
-            .iter()
-            .any(|it| line.starts_with(it))
-    };
     let lines = errors
         .lines()
         .map(str::trim)
@@ -101,4 +96,8 @@ fn summary(errors: &str) -> String {
         lines.take(ERROR_LINES_MAX).collect::<Vec<_>>().join("; ")
     };
     text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()
+}
+
+fn is_advice(line: &str) -> bool {
+    ["hint:", "Please make sure", "and the repository", "@"].iter().any(|it| line.starts_with(it))
 }

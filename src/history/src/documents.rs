@@ -61,14 +61,15 @@ impl Selection {
     /// Whether it includes an entry of this project and service. One without a project concerns all projects.
     #[must_use]
     pub fn includes(&self, project: Option<&str>, service: Option<&str>) -> bool {
-        let is_selected = |name: &str| {
-            self.project.as_ref().is_none_or(|project| project.as_str() == name)
-                && (self.visible.is_all()
-                    || name.parse().is_ok_and(|name| self.visible.includes(&name)))
-        };
-        project.is_none_or(is_selected)
+        project.is_none_or(|name| self.includes_project(name))
             && (self.services.is_empty()
                 || service.is_some_and(|name| self.services.contains(name)))
+    }
+
+    fn includes_project(&self, name: &str) -> bool {
+        self.project.as_ref().is_none_or(|project| project.as_str() == name)
+            && (self.visible.is_all()
+                || name.parse().is_ok_and(|name| self.visible.includes(&name)))
     }
 }
 

@@ -96,15 +96,14 @@ pub(crate) fn append(
             let sequence = last_sequence(transaction, *kind, me)?
                 .saturating_add(1)
                 .max(integer(now.0.saturating_mul(1000)));
-            let project = project.clone();
-            let service = service.clone();
-            let data = data.clone();
-            insert(
-                transaction,
-                *kind,
-                me,
-                &StoredEntry { sequence, at_ms: integer(at.0), project, service, data },
-            )?;
+            let stored = StoredEntry {
+                sequence,
+                at_ms: integer(at.0),
+                project: project.clone(),
+                service: service.clone(),
+                data: data.clone(),
+            };
+            insert(transaction, *kind, me, &stored)?;
         }
         Ok(())
     })

@@ -78,18 +78,17 @@ impl History {
             database.transaction(Durability::Eventual, |it| {
                 Ok(it.execute(earlier, [&log.container])?)
             })?;
-            let mut rest = log.lines.as_slice();
-            let mut bytes = 0;
             let mut chunks = Vec::new();
-            while !rest.is_empty() {
-                let is_full = |line: &SavedLine| {
-                    bytes += size_of::<u64>() + line.text.len();
-                    bytes >= CHUNK_BYTES
-                };
-                let length = rest.iter().position(is_full).map_or(rest.len(), |last| last + 1);
-                chunks.push((&rest[..length], rest.len() - length));
-                rest = &rest[length..];
-                bytes = 0;
+            let mut start = 0;
+            let mut bytes = 0;
+            for (index, line) in log.lines.iter().enumerate() {
+                bytes += size_of::<u64>() + line.text.len();
+                let lines_after = log.lines.len() - index - 1;
+                if bytes >= CHUNK_BYTES || lines_after == 0 {
+                    chunks.push((&log.lines[start..=index], lines_after));
+                    start = index + 1;
+                    bytes = 0;
+                }
             }
             for step in chunks.chunks(CHUNKS_PER_STEP) {
                 // The exit of the container is written next, which makes these durable, too.

@@ -175,7 +175,7 @@ impl History {
     ) -> Result<T, Error> {
         let mut database = Arc::clone(&self.0.database).lock_owned().await;
         let shared = Arc::clone(&self.0);
-        let write = move || {
+        tokio::task::spawn_blocking(move || {
             let changes = database.changes();
             let result = work(&mut database, (shared.clock)());
             let mut failure = lock(&shared.failure);
@@ -191,8 +191,8 @@ impl History {
                 }
             }
             result
-        };
-        tokio::task::spawn_blocking(write).await?
+        })
+        .await?
     }
 
     /// Runs a query on all that was recorded so far.
@@ -204,11 +204,11 @@ impl History {
         drop(tokio::time::timeout(FLUSH_WAIT, self.flush()).await);
         let permit = Arc::clone(&self.0.readers).acquire_owned().await;
         let path = self.0.path.clone();
-        let read = move || {
+        let result = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             query(&database::open_reader(&path)?)
-        };
-        let result = tokio::task::spawn_blocking(read).await?;
+        })
+        .await?;
         if result.as_ref().is_err_and(Error::is_damage) {
             drop(self.write(|database, _| database.verify()).await);
         }

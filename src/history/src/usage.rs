@@ -87,13 +87,6 @@ fn read_series(
     selection: &Selection,
     step_ms: u64,
 ) -> Result<Vec<UsageSeries>, Error> {
-    let is_selected = |name: &str| match (subject, name.split_once('/')) {
-        (UsageSubject::Nodes, None) => true,
-        (UsageSubject::Services, Some((project, service))) => {
-            selection.includes(Some(project), Some(service))
-        }
-        (UsageSubject::Nodes, Some(_)) | (UsageSubject::Services, None) => false,
-    };
     let mut steps: BTreeMap<(NodeId, u64), Totals> = BTreeMap::new();
     let query = "SELECT origin, at_ms, data FROM entries WHERE kind IN (?1, ?2) AND at_ms BETWEEN ?3 AND ?4";
     let mut statement = connection.prepare(query)?;
@@ -106,7 +99,7 @@ fn read_series(
         steps
             .entry((entries::origin(row, 0), step))
             .or_default()
-            .add(entries::blob(row, 2), is_selected);
+            .add(entries::blob(row, 2), |name| is_selected(name, subject, selection));
     }
     let mut all: BTreeMap<(NodeId, String), UsageSeries> = BTreeMap::new();
     for ((node, at_ms), Totals { node_name, samples, series }) in steps {
@@ -123,6 +116,17 @@ fn read_series(
         }
     }
     Ok(all.into_values().collect())
+}
+
+/// Whether a series is asked for. Only those of services have a `/` in their names.
+fn is_selected(name: &str, subject: UsageSubject, selection: &Selection) -> bool {
+    match (subject, name.split_once('/')) {
+        (UsageSubject::Nodes, None) => true,
+        (UsageSubject::Services, Some((project, service))) => {
+            selection.includes(Some(project), Some(service))
+        }
+        (UsageSubject::Nodes, Some(_)) | (UsageSubject::Services, None) => false,
+    }
 }
 
 /// Merges the results of [`History::usage`] from several nodes. Of several copies of a step, the most complete one counts.

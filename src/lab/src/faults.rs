@@ -65,24 +65,23 @@ impl FromStr for Share {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let hundredths = |text: &str| {
-            let (percent, fraction) = text.strip_suffix('%')?.split_once('.').map_or_else(
-                || Some((text.strip_suffix('%')?, "0")),
-                |(percent, fraction)| Some((percent, fraction)),
-            )?;
-            let is_number =
-                |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-            if !is_number(percent) || !is_number(fraction) || fraction.len() > 2 {
-                return None;
-            }
-            let fraction: u16 = format!("{fraction:0<2}").parse().ok()?;
-            let total = percent.parse::<u16>().ok()?.checked_mul(100)?.checked_add(fraction)?;
-            (total <= SHARE_MAX).then_some(total)
-        };
-        hundredths(text).map(Self).ok_or_else(|| {
+        parse_hundredths(text).map(Self).ok_or_else(|| {
             format!("`{text}` is not a valid percentage; use 0% to 100%, like 10% or 0.5%")
         })
     }
+}
+
+/// Parses a percentage such as `0.5%` to hundredths of a percent.
+fn parse_hundredths(text: &str) -> Option<u16> {
+    let number = text.strip_suffix('%')?;
+    let (percent, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if !is_number(percent) || !is_number(fraction) || fraction.len() > 2 {
+        return None;
+    }
+    let fraction: u16 = format!("{fraction:0<2}").parse().ok()?;
+    let total = percent.parse::<u16>().ok()?.checked_mul(100)?.checked_add(fraction)?;
+    (total <= SHARE_MAX).then_some(total)
 }
 
 /// Parses a partition. In `a,b/c`, only nodes of the same group can communicate, and nodes that are not named are one
@@ -113,14 +112,13 @@ pub fn parse_partition(text: &str, nodes: &[LabNode]) -> Result<BlockedPairs, St
                 }
             }
             groups.push(unnamed);
-            let pairs_from = |group: &BTreeSet<_>| -> BlockedPairs {
-                groups
-                    .iter()
-                    .filter(|other_group| *other_group != group)
-                    .flat_map(|other_group| pairs(group, other_group))
-                    .collect()
-            };
-            groups.iter().flat_map(pairs_from).collect::<BlockedPairs>()
+            let mut blocked = BlockedPairs::new();
+            for group in &groups {
+                for other_group in groups.iter().filter(|other_group| *other_group != group) {
+                    blocked.extend(pairs(group, other_group));
+                }
+            }
+            blocked
         }
     };
     if blocked_pairs.is_empty() {
@@ -172,13 +170,6 @@ fn pairs<'a>(
 #[must_use]
 pub(crate) fn nft_rules(faults: &Faults) -> String {
     let mut text = "table bridge lab {}\ndelete table bridge lab\n".to_owned();
-    let set_elements = |elements: Vec<String>| {
-        if elements.is_empty() {
-            String::new()
-        } else {
-            format!("elements = {{ {} }};", elements.join(", "))
-        }
-    };
     let port = |node: &LabNode| format!("\"{}\"", node.switch_port());
     let blocked_pairs =
         faults.blocked_pairs.iter().map(|(from, to)| format!("{} . {}", port(from), port(to)));
@@ -213,6 +204,15 @@ pub(crate) fn nft_rules(faults: &Faults) -> String {
 "
     ));
     text
+}
+
+/// The `elements` statement of a set, which must be left out if the set is empty.
+fn set_elements(elements: Vec<String>) -> String {
+    if elements.is_empty() {
+        String::new()
+    } else {
+        format!("elements = {{ {} }};", elements.join(", "))
+    }
 }
 
 #[cfg(test)]

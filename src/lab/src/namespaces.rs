@@ -37,18 +37,20 @@ pub fn in_all<T: Send>(
     operation: impl FnOnce() -> Result<T, Error> + Send,
 ) -> Result<T, Error> {
     let files = open_namespaces(process, |_| true)?;
-    let enter_all = || {
-        // By default, threads share their root and working directory, and entering a mount namespace changes both.
-        unshare(CloneFlags::CLONE_FS)?;
-        let working_dir = std::env::current_dir();
-        enter_namespaces(files)?;
-        if let Ok(working_dir) = working_dir {
-            // If the node has no such directory, the working directory is the root.
-            drop(std::env::set_current_dir(working_dir));
-        }
-        Ok(())
-    };
-    on_new_thread(enter_all, operation)
+    on_new_thread(|| enter_all(files), operation)
+}
+
+/// Moves this thread into the namespaces, and keeps its working directory if possible.
+fn enter_all(files: Vec<(File, CloneFlags)>) -> io::Result<()> {
+    // By default, threads share their root and working directory, and entering a mount namespace changes both.
+    unshare(CloneFlags::CLONE_FS)?;
+    let working_dir = std::env::current_dir();
+    enter_namespaces(files)?;
+    if let Ok(working_dir) = working_dir {
+        // If the node has no such directory, the working directory is the root.
+        drop(std::env::set_current_dir(working_dir));
+    }
+    Ok(())
 }
 
 /// Runs an operation in a new network namespace.
@@ -63,16 +65,18 @@ pub(crate) fn in_new_network<T: Send>(
 pub(crate) fn in_new_node<T: Send>(
     operation: impl FnOnce() -> Result<T, Error> + Send,
 ) -> Result<T, Error> {
-    let create = || {
-        let namespaces =
-            NODE_NAMESPACES.iter().filter(|namespace| !matches!(namespace.0, "cgroup" | "pid"));
-        unshare(namespaces.fold(CloneFlags::empty(), |flags, namespace| flags | namespace.1))?;
-        // Later mounts do not propagate to the machine.
-        let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-        mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
-        Ok(())
-    };
-    on_new_thread(create, operation)
+    on_new_thread(create_node_namespaces, operation)
+}
+
+/// Moves this thread into new namespaces.
+fn create_node_namespaces() -> io::Result<()> {
+    let namespaces =
+        NODE_NAMESPACES.iter().filter(|namespace| !matches!(namespace.0, "cgroup" | "pid"));
+    unshare(namespaces.fold(CloneFlags::empty(), |flags, namespace| flags | namespace.1))?;
+    // Later mounts do not propagate to the machine.
+    let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+    mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
+    Ok(())
 }
 
 /// Makes the next process that this thread starts the init process of a

@@ -2,8 +2,9 @@
 
 use std::{
     fs::File,
-    io::Write as _,
-    process::{Command, Stdio},
+    io::{self, Write as _},
+    path::Path,
+    process::{Command, Output, Stdio},
 };
 
 use fizz_client::Error;
@@ -91,25 +92,27 @@ pub(crate) fn run_nft(switch: Process, rules: &str) -> Result<(), Error> {
     })?;
     namespaces::in_network(switch, || {
         let failed = Error::io("can't run nft");
-        let run = || {
-            let mut nft = Command::new(nft)
-                .args(["-f", "-"])
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .stderr(Stdio::piped())
-                .spawn()?;
-            if let Some(mut stdin) = nft.stdin.take() {
-                stdin.write_all(rules.as_bytes())?;
-            }
-            nft.wait_with_output()
-        };
-        let output = run().map_err(failed)?;
+        let output = pipe_to_nft(&nft, rules).map_err(failed)?;
         if output.status.success() {
             return Ok(());
         }
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         Err(Error::Failed(format!("nft rejected the switch's rules: {stderr}")))
     })
+}
+
+/// Runs the program `nft` with the rules as its input.
+fn pipe_to_nft(nft: &Path, rules: &str) -> io::Result<Output> {
+    let mut nft = Command::new(nft)
+        .args(["-f", "-"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    if let Some(mut stdin) = nft.stdin.take() {
+        stdin.write_all(rules.as_bytes())?;
+    }
+    nft.wait_with_output()
 }
 
 /// Applies the recorded faults, if there are any, to a switch that may have been started again.

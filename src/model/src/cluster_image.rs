@@ -52,8 +52,8 @@ impl ClusterImage {
 }
 
 fn is_architecture(text: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    (1..=16).contains(&text.len()) && text.bytes().all(is_allowed)
+    (1..=16).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 impl fmt::Display for ClusterImage {

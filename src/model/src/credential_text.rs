@@ -210,10 +210,6 @@ pub fn decode<const LENGTH: usize>(
 
 /// The text after the prefix.
 fn strip_prefix(kind: CredentialKind, text: &str) -> Result<&str, CredentialTextError> {
-    let strip = |found: CredentialKind| {
-        let (prefix, digits) = text.split_at_checked(found.prefix().len())?;
-        prefix.eq_ignore_ascii_case(found.prefix()).then_some((found, digits))
-    };
     // Join tokens come last, as all other prefixes start with theirs.
     let kinds = [
         CredentialKind::ClusterSecret,
@@ -222,7 +218,11 @@ fn strip_prefix(kind: CredentialKind, text: &str) -> Result<&str, CredentialText
         CredentialKind::Invitation,
         CredentialKind::JoinToken,
     ];
-    match kinds.into_iter().find_map(strip) {
+    let stripped = kinds.into_iter().find_map(|found| {
+        let (prefix, digits) = text.split_at_checked(found.prefix().len())?;
+        prefix.eq_ignore_ascii_case(found.prefix()).then_some((found, digits))
+    });
+    match stripped {
         Some((found, digits)) if found == kind => Ok(digits),
         // Text with a further hyphen has an unknown prefix.
         Some((CredentialKind::JoinToken, digits)) if digits.contains('-') => {

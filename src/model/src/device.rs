@@ -39,15 +39,19 @@ impl Device {
 
     /// Whether the driver is this device's vendor, and a capability its class.
     fn has_kind_of(&self, request: &DeviceRequest) -> bool {
-        let (vendor, class) = self.kind.split_once('/').unwrap_or_default();
-        let is_vendor = |driver: &str| {
-            ["", "cdi", vendor].contains(&driver) || vendor.split('.').next() == Some(driver)
-        };
-        let is_class = |capability: &String| {
-            capability == class
-                || (self.kind == NVIDIA_GPU && NVIDIA_CAPABILITIES.contains(&capability.as_str()))
-        };
-        request.driver.as_deref().is_none_or(is_vendor) && request.capabilities.iter().any(is_class)
+        request.driver.as_deref().is_none_or(|driver| self.has_driver(driver))
+            && request.capabilities.iter().any(|capability| self.has_capability(capability))
+    }
+
+    fn has_driver(&self, driver: &str) -> bool {
+        let (vendor, _) = self.kind.split_once('/').unwrap_or_default();
+        ["", "cdi", vendor].contains(&driver) || vendor.split('.').next() == Some(driver)
+    }
+
+    fn has_capability(&self, capability: &str) -> bool {
+        let (_, class) = self.kind.split_once('/').unwrap_or_default();
+        capability == class
+            || (self.kind == NVIDIA_GPU && NVIDIA_CAPABILITIES.contains(&capability))
     }
 }
 

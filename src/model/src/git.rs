@@ -119,23 +119,13 @@ pub enum GitRef {
 impl GitRef {
     /// The reference that a user's options select.
     pub fn new(branch: Option<&str>, tags: Option<&str>) -> Result<Self, String> {
-        let checked = |what: &str, text: &str, forbidden: &str| {
-            let is_valid = (1..=REF_BYTES_MAX).contains(&text.len())
-                && !text.starts_with('-')
-                && !text.contains(|c: char| {
-                    c.is_whitespace() || c.is_control() || forbidden.contains(c)
-                });
-            is_valid
-                .then(|| text.to_owned())
-                .ok_or_else(|| format!("`{}` is not {what}", text.escape_debug()))
-        };
         match (branch, tags) {
             (None, None) => Ok(Self::DefaultBranch),
             (Some(name), None) => {
-                checked("the name of a branch", name, "~^:?[\\*").map(Self::Branch)
+                checked_ref("the name of a branch", name, "~^:?[\\*").map(Self::Branch)
             }
             (None, Some(pattern)) => {
-                checked("a pattern of tags, in which only `*` is special", pattern, "~^:?[\\")
+                checked_ref("a pattern of tags, in which only `*` is special", pattern, "~^:?[\\")
                     .map(Self::Tags)
             }
             (Some(_), Some(_)) => {
@@ -181,22 +171,34 @@ fn matches(pattern: &str, text: &str) -> bool {
         .is_some()
 }
 
+/// Checks the name of a branch or a pattern of tags. `what` names it in the error.
+fn checked_ref(what: &str, text: &str, forbidden: &str) -> Result<String, String> {
+    let is_valid = (1..=REF_BYTES_MAX).contains(&text.len())
+        && !text.starts_with('-')
+        && !text.contains(|c: char| c.is_whitespace() || c.is_control() || forbidden.contains(c));
+    if !is_valid {
+        return Err(format!("`{}` is not {what}", text.escape_debug()));
+    }
+    Ok(text.to_owned())
+}
+
 /// Orders numbers by their values. A pre-release such as `v2.0-rc1` is lower than its release.
 fn compare_versions(a: &str, b: &str) -> Ordering {
-    let key = |text: &str| {
-        let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-        let ranked = runs.map(|run| match run {
-            [b'-', ..] => (0, 0, run.to_vec()),
-            [b'0'..=b'9', ..] => {
-                let digits: Vec<u8> =
-                    run.iter().copied().skip_while(|digit| *digit == b'0').collect();
-                (2, digits.len(), digits)
-            }
-            _ => (2, 0, run.to_vec()),
-        });
-        ranked.chain([(1, 0, vec![])]).collect::<Vec<_>>()
-    };
-    key(a).cmp(&key(b))
+    version_key(a).cmp(&version_key(b))
+}
+
+/// The runs of digits and of other characters, each with a rank: a `-` is lower than the end, and all else is higher.
+fn version_key(text: &str) -> Vec<(u8, usize, Vec<u8>)> {
+    let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    let ranked = runs.map(|run| match run {
+        [b'-', ..] => (0, 0, run.to_vec()),
+        [b'0'..=b'9', ..] => {
+            let digits: Vec<u8> = run.iter().copied().skip_while(|digit| *digit == b'0').collect();
+            (2, digits.len(), digits)
+        }
+        _ => (2, 0, run.to_vec()),
+    });
+    ranked.chain([(1, 0, vec![])]).collect()
 }
 
 #[cfg(test)]

@@ -64,10 +64,6 @@ impl FromStr for HostName {
 
     fn from_str(text: &str) -> Result<Self, InvalidName> {
         let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-        let is_label = |label: &str| {
-            (1..=LABEL_BYTES_MAX).contains(&label.len())
-                && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        };
         let rule = if !name.is_ascii() {
             "write an international name in its ASCII form, which begins with `xn--`"
         } else if name.contains([':', '/']) {
@@ -81,6 +77,11 @@ impl FromStr for HostName {
         };
         Err(InvalidName { text: text.to_owned(), expected: "a host name", rule })
     }
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=LABEL_BYTES_MAX).contains(&label.len())
+        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 impl Borrow<str> for HostName {

@@ -169,29 +169,47 @@ impl Schedule {
     /// The first tick after a minute.
     #[must_use]
     pub fn next_after(&self, zone: &TimeZone, after: ScheduledTime) -> Option<ScheduledTime> {
-        let step = |time: DateTime, skips_day: bool| {
-            if skips_day {
-                Some(time.date().tomorrow().ok()?.at(0, 0, 0, 0))
-            } else {
-                time.checked_add(1.hour()).ok()
-            }
-        };
         let start_offset = -i64::try_from(CLOCK_CHANGE_HOURS).unwrap_or(0);
-        self.nearest_tick(zone, after, start_offset, step, |tick| after < tick, |a, b| a < b)
+        self.nearest_tick(
+            zone,
+            after,
+            start_offset,
+            Self::next_hour,
+            |tick| after < tick,
+            |a, b| a < b,
+        )
     }
 
     /// The last tick until a minute, including that minute.
     #[must_use]
     pub fn last_until(&self, zone: &TimeZone, until: ScheduledTime) -> Option<ScheduledTime> {
-        let step = |time: DateTime, skips_day: bool| {
-            if skips_day {
-                Some(time.date().yesterday().ok()?.at(23, 0, 0, 0))
-            } else {
-                time.checked_sub(1.hour()).ok()
-            }
-        };
         let start_offset = i64::try_from(CLOCK_CHANGE_HOURS).unwrap_or(0);
-        self.nearest_tick(zone, until, start_offset, step, |tick| tick <= until, |a, b| b < a)
+        self.nearest_tick(
+            zone,
+            until,
+            start_offset,
+            Self::previous_hour,
+            |tick| tick <= until,
+            |a, b| b < a,
+        )
+    }
+
+    /// The next hour, or the first one of the next day.
+    fn next_hour(time: DateTime, skips_day: bool) -> Option<DateTime> {
+        if skips_day {
+            Some(time.date().tomorrow().ok()?.at(0, 0, 0, 0))
+        } else {
+            time.checked_add(1.hour()).ok()
+        }
+    }
+
+    /// The previous hour, or the last one of the previous day.
+    fn previous_hour(time: DateTime, skips_day: bool) -> Option<DateTime> {
+        if skips_day {
+            Some(time.date().yesterday().ok()?.at(23, 0, 0, 0))
+        } else {
+            time.checked_sub(1.hour()).ok()
+        }
     }
 
     /// The tick nearest to `origin` of those for which `is_in_range` holds.

@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeSet, io, net::IpAddr};
 
-use ipnet::IpNet;
 use rtnetlink::{
     packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload},
     packet_route::{
@@ -19,10 +18,10 @@ use crate::links;
 pub(crate) const MARK: u32 = 0xf122;
 
 pub(crate) fn is_marked(message: &AddressMessage) -> bool {
-    let is_single = |net: IpNet| net.prefix_len() == net.max_prefix_len();
     message.attributes.contains(&AddressAttribute::RoutePriority(MARK))
         && !message.header.flags.contains(AddressHeaderFlags::Permanent)
-        && links::interface_address(message).is_some_and(is_single)
+        && links::interface_address(message)
+            .is_some_and(|net| net.prefix_len() == net.max_prefix_len())
 }
 
 /// The addresses of this thread's network namespace that are not marked. Blocks as briefly as getifaddrs(3).

@@ -46,14 +46,18 @@ const DOCKER_BRIDGE_ID_DIGITS: usize = 12;
 
 /// The addresses by which other hosts may reach this one, in the order of its links. Floating addresses are none.
 pub fn external_addresses() -> impl Iterator<Item = IpAddr> {
-    let is_internal = |address: &InterfaceAddress| {
-        INTERNAL_LINK_PREFIXES.iter().any(|name| address.interface_name.starts_with(name))
-    };
-    let is_link_local =
-        |address: &IpAddr| matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
-    let external = getifaddrs().into_iter().flatten().filter(move |address| !is_internal(address));
+    let external =
+        getifaddrs().into_iter().flatten().filter(|address| !is_on_internal_link(address));
     let addresses = external.filter_map(|address| ip_of(&address)).filter(is_own());
-    addresses.filter(move |address| !address.is_loopback() && !is_link_local(address))
+    addresses.filter(|address| !address.is_loopback() && !is_link_local(address))
+}
+
+fn is_link_local(address: &IpAddr) -> bool {
+    matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
+}
+
+fn is_on_internal_link(address: &InterfaceAddress) -> bool {
+    INTERNAL_LINK_PREFIXES.iter().any(|name| address.interface_name.starts_with(name))
 }
 
 /// Tells the host's own addresses from floating ones. If the kernel does not say which are which, all are its own.
@@ -106,9 +110,12 @@ pub async fn routes(
             routes.push(HostRoute { destination, link, is_address: true });
         }
     }
-    let is_on_every_link = |network: &IpNet| matches!(network, IpNet::V6(v6) if v6.addr().is_unicast_link_local() || v6.addr().is_multicast());
     routes.retain(|route| !is_excluded(&route.link) && !is_on_every_link(&route.destination));
     Ok(routes)
+}
+
+fn is_on_every_link(network: &IpNet) -> bool {
+    matches!(network, IpNet::V6(v6) if v6.addr().is_unicast_link_local() || v6.addr().is_multicast())
 }
 
 fn host_route(message: &RouteMessage) -> Option<HostRoute> {
@@ -130,10 +137,10 @@ impl AddressChanges {
     /// Subscribes to the changes from now on.
     pub fn new(host: &Namespace) -> Result<Self, NetworkError> {
         let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
-        let listen = || rtnetlink::new_multicast_connection(&groups);
-        let (connection, _, messages) = host.run(listen).map_err(|error| {
-            NetworkError::Refused { operation: "watch the host's addresses".to_owned(), error }
-        })?;
+        let (connection, _, messages) =
+            host.run(|| rtnetlink::new_multicast_connection(&groups)).map_err(|error| {
+                NetworkError::Refused { operation: "watch the host's addresses".to_owned(), error }
+            })?;
         let changes = messages.filter(|(message, _)| ready(!is_about_floating(message)));
         let changes = changes.map(drop).boxed();
         Ok(Self { connection: connection.boxed(), changes })
@@ -185,13 +192,15 @@ fn host_link(message: &LinkMessage) -> Option<HostLink> {
     let name = message.attributes.iter().find_map(|attribute| {
         if let LinkAttribute::IfName(name) = attribute { Some(name.clone()) } else { None }
     });
-    let has_controller = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::Controller(index) if *index != 0);
     Some(HostLink {
         index: message.header.index,
         name: name?,
         is_ethernet: message.header.link_layer_type == LinkLayerType::Ether,
         is_loopback: message.header.link_layer_type == LinkLayerType::Loopback,
-        is_enslaved: message.attributes.iter().any(has_controller),
+        is_enslaved: message
+            .attributes
+            .iter()
+            .any(|attribute| matches!(attribute, LinkAttribute::Controller(index) if *index != 0)),
     })
 }
 
@@ -203,15 +212,16 @@ pub fn all_addresses() -> impl Iterator<Item = IpAddr> {
 impl Namespace {
     /// The cookie by which eBPF programs identify this namespace. `None` before Linux 5.14.
     pub fn cookie(&self) -> Result<Option<u64>, NetworkError> {
-        let operation = || "get a network namespace's cookie".to_owned();
-        self.run(netns_cookie)
-            .map_err(|error| NetworkError::Refused { operation: operation(), error })
+        self.run(netns_cookie).map_err(|error| NetworkError::Refused {
+            operation: "get a network namespace's cookie".to_owned(),
+            error,
+        })
     }
 
     /// Enables IPv6 on a link of this namespace; `all` means all links.
     pub(super) fn enable_ipv6(&self, link: &str, operation: &str) -> Result<(), NetworkError> {
-        let refused = |error| NetworkError::Refused { operation: operation.to_owned(), error };
-        self.run(|| enable_ipv6(link)).map_err(refused)
+        self.run(|| enable_ipv6(link))
+            .map_err(|error| NetworkError::Refused { operation: operation.to_owned(), error })
     }
 }
 
@@ -244,9 +254,10 @@ pub async fn outbound_mtu(
     host: &Namespace,
     advertised: Option<IpAddr>,
 ) -> Result<u32, NetworkError> {
-    let is_advertised =
-        |address: &InterfaceAddress| advertised.is_some() && ip_of(address) == advertised;
-    let advertised_link = getifaddrs().into_iter().flatten().find(is_advertised);
+    let advertised_link = getifaddrs()
+        .into_iter()
+        .flatten()
+        .find(|address| advertised.is_some() && ip_of(address) == advertised);
     let advertised_link =
         advertised_link.and_then(|address| if_nametoindex(address.interface_name.as_str()).ok());
     host.with_netlink("determine the host's MTU", async |handle| {
@@ -300,12 +311,12 @@ pub fn enable_forwarding() -> io::Result<()> {
 /// local network by it.
 #[must_use]
 pub fn is_runtime_bridge(link: &str) -> bool {
-    let is_id = |digits: &str| {
-        digits.len() == DOCKER_BRIDGE_ID_DIGITS
-            && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
-    };
-    link.strip_prefix("br-").is_some_and(is_id)
+    link.strip_prefix("br-").is_some_and(is_docker_bridge_id)
         || RUNTIME_BRIDGE_PREFIXES.iter().any(|prefix| link.starts_with(prefix))
+}
+
+fn is_docker_bridge_id(digits: &str) -> bool {
+    digits.len() == DOCKER_BRIDGE_ID_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Enables IPv6 on a link of this host, even if it is disabled for all others (ip-sysctl, `disable_ipv6`); `all` means all

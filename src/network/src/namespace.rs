@@ -47,10 +47,10 @@ pub struct Namespace(File);
 impl Namespace {
     /// Opens the namespace at a path, such as `/run/netns/NAME` or `/proc/PID/ns/net`.
     pub fn open(path: &Path) -> Result<Self, NetworkError> {
-        let operation = || format!("open the network namespace {}", path.display());
-        File::open(path)
-            .map(Self)
-            .map_err(|error| NetworkError::Refused { operation: operation(), error })
+        File::open(path).map(Self).map_err(|error| NetworkError::Refused {
+            operation: format!("open the network namespace {}", path.display()),
+            error,
+        })
     }
 
     /// The path of a named namespace.
@@ -135,8 +135,9 @@ impl Namespace {
         operation: &str,
         work: impl AsyncFnOnce(&Handle) -> Result<T, LinkError>,
     ) -> Result<T, NetworkError> {
-        let refused = |error| NetworkError::Refused { operation: operation.to_owned(), error };
-        let (connection, handle, _) = self.run(rtnetlink::new_connection).map_err(refused)?;
+        let (connection, handle, _) = self
+            .run(rtnetlink::new_connection)
+            .map_err(|error| NetworkError::Refused { operation: operation.to_owned(), error })?;
         let result = tokio::select! {
             result = work(&handle) => result,
             () = connection => Err(rtnetlink::Error::RequestFailed.into()),

@@ -8,7 +8,7 @@ use rtnetlink::{
         NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkDeserializable, NetlinkHeader, NetlinkMessage,
         NetlinkPayload, NetlinkSerializable,
     },
-    proto::{ConnectionHandle, NetlinkProtoError, new_connection, sys::SocketAddr},
+    proto::{ConnectionHandle, new_connection, sys::SocketAddr},
 };
 
 use super::Namespace;
@@ -81,8 +81,9 @@ where
             RequestKind::Single => 0,
         };
     let message = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
-    let to_io_error = |error: NetlinkProtoError| io::Error::other(error.to_string());
-    let mut responses = handle.request(message, SocketAddr::new(0, 0)).map_err(to_io_error)?;
+    let mut responses = handle
+        .request(message, SocketAddr::new(0, 0))
+        .map_err(|error| io::Error::other(error.to_string()))?;
     while let Some(response) = responses.next().await {
         if let NetlinkPayload::Error(error) = &response.payload
             && error.code.is_some()

@@ -31,8 +31,10 @@ pub fn count_incoming(namespace: &Namespace) -> Result<usize, NetworkError> {
         };
         Ok([read("tcp")?, read("tcp6")?])
     });
-    let operation = || "count a container's connections".to_owned();
-    let tables = tables.map_err(|error| NetworkError::Refused { operation: operation(), error })?;
+    let tables = tables.map_err(|error| NetworkError::Refused {
+        operation: "count a container's connections".to_owned(),
+        error,
+    })?;
     Ok(tables.iter().map(|table| count_in_table(table)).sum())
 }
 
@@ -54,8 +56,10 @@ pub async fn reset_leftover_connections(namespace: &Namespace) -> Result<usize, 
     // A socket without a process has no inode.
     let reset =
         diag::destroy(namespace, IPPROTO_TCP, StateFlags::FIN_WAIT1, |socket| socket.inode == 0);
-    let operation = || "reset a container's connections".to_owned();
-    reset.await.map_err(|error| NetworkError::Refused { operation: operation(), error })
+    reset.await.map_err(|error| NetworkError::Refused {
+        operation: "reset a container's connections".to_owned(),
+        error,
+    })
 }
 
 /// A TCP connection in a namespace.
@@ -120,30 +124,34 @@ pub fn serves_over_ipv6_with(
     tcp_listeners: Option<Vec<SocketAddr>>,
     udp_ports: &BTreeSet<u16>,
 ) -> Result<Option<bool>, NetworkError> {
-    let compare_listeners = || {
-        let read = |tables: [&str; 2]| -> io::Result<Vec<SocketAddr>> {
-            let all = listeners(tables[0])?.into_iter().chain(listeners(tables[1])?);
-            Ok(all.filter(|it| !it.is_connected).map(|it| (it.address, it.port).into()).collect())
-        };
-        let tcp = tcp_listeners.map_or_else(|| read(["tcp", "tcp6"]), Ok)?;
-        let mut udp = if udp_ports.is_empty() { vec![] } else { read(["udp", "udp6"])? };
-        udp.retain(|socket| udp_ports.contains(&socket.port()));
-        let mut v4_ports = BTreeSet::new();
-        let mut v6_ports = BTreeSet::new();
-        for (protocol, sockets) in [("tcp", tcp), ("udp", udp)] {
-            for socket in sockets.iter().filter(|socket| !socket.ip().is_loopback()) {
-                // An IPv6 socket usually accepts IPv4 connections, too.
-                let ports = if socket.is_ipv4() { &mut v4_ports } else { &mut v6_ports };
-                ports.insert((protocol, socket.port()));
-            }
-        }
-        let is_empty = v4_ports.is_empty() && v6_ports.is_empty();
-        Ok((!is_empty).then(|| v4_ports.is_subset(&v6_ports)))
+    namespace.run(|| compare_listeners(tcp_listeners, udp_ports)).map_err(|error| {
+        NetworkError::Refused { operation: "list a container's listening ports".to_owned(), error }
+    })
+}
+
+/// Whether each port with a listener for IPv4 has one for IPv6, in this thread's namespace. `None` without listeners.
+fn compare_listeners(
+    tcp_listeners: Option<Vec<SocketAddr>>,
+    udp_ports: &BTreeSet<u16>,
+) -> io::Result<Option<bool>> {
+    let read = |tables: [&str; 2]| -> io::Result<Vec<SocketAddr>> {
+        let all = listeners(tables[0])?.into_iter().chain(listeners(tables[1])?);
+        Ok(all.filter(|it| !it.is_connected).map(|it| (it.address, it.port).into()).collect())
     };
-    let operation = || "list a container's listening ports".to_owned();
-    namespace
-        .run(compare_listeners)
-        .map_err(|error| NetworkError::Refused { operation: operation(), error })
+    let tcp = tcp_listeners.map_or_else(|| read(["tcp", "tcp6"]), Ok)?;
+    let mut udp = if udp_ports.is_empty() { vec![] } else { read(["udp", "udp6"])? };
+    udp.retain(|socket| udp_ports.contains(&socket.port()));
+    let mut v4_ports = BTreeSet::new();
+    let mut v6_ports = BTreeSet::new();
+    for (protocol, sockets) in [("tcp", tcp), ("udp", udp)] {
+        for socket in sockets.iter().filter(|socket| !socket.ip().is_loopback()) {
+            // An IPv6 socket usually accepts IPv4 connections, too.
+            let ports = if socket.is_ipv4() { &mut v4_ports } else { &mut v6_ports };
+            ports.insert((protocol, socket.port()));
+        }
+    }
+    let is_empty = v4_ports.is_empty() && v6_ports.is_empty();
+    Ok((!is_empty).then(|| v4_ports.is_subset(&v6_ports)))
 }
 
 /// A socket that listens on a port.

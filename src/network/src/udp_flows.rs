@@ -9,10 +9,7 @@ use netlink_packet_netfilter::{
     NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
     conntrack::{ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Tuple},
 };
-use netlink_packet_sock_diag::{
-    constants::IPPROTO_UDP,
-    inet::{InetResponseHeader, StateFlags},
-};
+use netlink_packet_sock_diag::{constants::IPPROTO_UDP, inet::StateFlags};
 use rtnetlink::proto::sys::protocols::NETLINK_NETFILTER;
 
 use super::{
@@ -39,12 +36,13 @@ pub async fn end_flows(
 
 /// Destroys the sockets that are connected to these destinations.
 async fn disconnect(host: &Namespace, destinations: &BTreeSet<SocketAddr>) -> io::Result<()> {
-    let is_affected = |socket: &InetResponseHeader| {
+    diag::destroy(host, IPPROTO_UDP, StateFlags::ESTABLISHED, |socket| {
         let id = &socket.socket_id;
         destinations
             .contains(&SocketAddr::new(id.destination_address.to_canonical(), id.destination_port))
-    };
-    diag::destroy(host, IPPROTO_UDP, StateFlags::ESTABLISHED, is_affected).await.map(drop)
+    })
+    .await
+    .map(drop)
 }
 
 /// Deletes the connection tracking entries of flows to these destinations.
@@ -55,10 +53,12 @@ async fn delete_conntrack_entries(
     for family in [NetfilterProtoFamily::IPv4, NetfilterProtoFamily::IPv6] {
         let message = |content| NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), content);
         let mut tuples = vec![];
-        // There may be hundreds of thousands of other flows, so the responses are not collected.
-        let on_entry = |flow: NetfilterMessage| tuples.extend(original_tuple(destinations, flow));
         let get = vec![message(ConntrackMessage::Get(vec![]))];
-        receive_all(host, NETLINK_NETFILTER, RequestKind::Dump, get, on_entry).await?;
+        // There may be hundreds of thousands of other flows, so the responses are not collected.
+        receive_all(host, NETLINK_NETFILTER, RequestKind::Dump, get, |flow| {
+            tuples.extend(original_tuple(destinations, flow));
+        })
+        .await?;
         for tuple in tuples {
             let delete = vec![message(ConntrackMessage::Delete(vec![tuple]))];
             ignore_not_found(

@@ -49,10 +49,10 @@ impl VethPair {
         container: &Namespace,
     ) -> Result<(), NetworkError> {
         let operation = format!("connect a container through {}", self.name);
-        let find_peer = async |handle: &Handle| {
+        let peer = container.with_netlink(&operation, async |handle| {
             links::find_fizz_link(handle, &self.peer_name, LinkKind::Veth).await
-        };
-        let has_peer = container.with_netlink(&operation, find_peer).await?.is_some();
+        });
+        let has_peer = peer.await?.is_some();
         host.with_netlink(&operation, async |handle| {
             let link = links::find_fizz_link(handle, &self.name, LinkKind::Veth).await?;
             let is_complete = has_peer && link.is_some();
@@ -96,10 +96,10 @@ impl VethPair {
         let routes = routes_of(host, "read the routes to containers").await?;
         for pair in pairs {
             let operation = format!("route to a container through {}", pair.name);
-            let find_link = async |handle: &Handle| {
+            let link = host.with_netlink(&operation, async |handle| {
                 links::find_fizz_link(handle, &pair.name, LinkKind::Veth).await
-            };
-            if host.with_netlink(&operation, find_link).await?.is_some() {
+            });
+            if link.await?.is_some() {
                 pair.configure_host_end(host, &routes, &operation).await?;
             }
         }
@@ -114,13 +114,12 @@ impl VethPair {
         routes: &[RouteMessage],
         operation: &str,
     ) -> Result<(), NetworkError> {
-        let refused = |error| NetworkError::Refused { operation: operation.to_owned(), error };
-        let apply_settings = || {
+        host.run(|| {
             host::enable_ipv6(&self.name)?;
             host::ignore_router_advertisements(&self.name)?;
             host::enable_route_localnet(&self.name)
-        };
-        host.run(apply_settings).map_err(refused)?;
+        })
+        .map_err(|error| NetworkError::Refused { operation: operation.to_owned(), error })?;
         host.with_netlink(operation, async |handle| {
             Ok(self.set_up_host_end(handle, routes).await?)
         })
@@ -160,11 +159,11 @@ impl VethPair {
         links::set_mac(handle, &link, NODE_MAC).await?;
         links::set_mtu_and_up(handle, &link, self.mtu).await?;
         // Packets of the node itself have the container's gateway as their source address.
-        let route_source = |network: &IpNet| {
-            let has_same_family = |gateway: &&IpAddr| gateway.is_ipv4() == network.addr().is_ipv4();
-            (*network, self.gateways.iter().find(has_same_family).copied())
-        };
-        let routes = self.addresses.iter().map(route_source).collect();
+        let routes = self.addresses.iter().map(|network| {
+            let mut gateways = self.gateways.iter().copied();
+            (*network, gateways.find(|gateway| gateway.is_ipv4() == network.addr().is_ipv4()))
+        });
+        let routes = routes.collect();
         links::set_routes(handle, current, link.index, &routes).await?;
         for address in &self.addresses {
             links::add_neighbour(handle, link.index, address.addr(), self.mac()).await?;

@@ -115,7 +115,7 @@ impl NodeImages {
         progress: mpsc::Sender<Progress>,
     ) -> Result<Digest, RuntimeError> {
         let tag = format!("push-{:016x}", OsRng.next_u64());
-        let push = async |temporary_name: &str, credentials| {
+        self.transfer(name, &tag, &self.push_port, async |temporary_name: &str, credentials| {
             self.runtime.tag_image(&id.0, temporary_name).await?;
             self.runtime.push(temporary_name, Some(credentials), progress).await?;
             let digest = self.registry.take_pushed(&tag);
@@ -123,8 +123,8 @@ impl NodeImages {
                 digest.ok_or_else(|| failure("store", name, &"the engine sent no manifest"))?;
             self.runtime.tag_image(&id.0, &engine_name(name, (&digest).into(), None)).await?;
             Ok(digest)
-        };
-        self.transfer(name, &tag, &self.push_port, push).await
+        })
+        .await
     }
 
     /// Has the engine pull an image that is complete in the store, and gives it the name `engine_name`.

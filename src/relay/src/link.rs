@@ -68,8 +68,9 @@ pub(crate) async fn dial(
         let peer = endorsement.verify(hello.link, &key).filter(|peer| is_trusted(*peer));
         Ok(Dialled { stream, peer: peer.ok_or(LinkError::Untrusted)?, session })
     };
-    let no_answer = |_| io::Error::new(io::ErrorKind::TimedOut, "no answer");
-    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(no_answer)?
+    timeout(HANDSHAKE_TIMEOUT, handshake)
+        .await
+        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no answer"))?
 }
 
 pub(crate) async fn send(

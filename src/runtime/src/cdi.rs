@@ -167,14 +167,15 @@ fn spec_files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let others =
         entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with(OWN_FILE_PREFIX));
-    let is_spec = |path: &PathBuf| {
-        path.extension().is_some_and(|suffix| suffix == "json" || suffix == "yaml")
-            && path.is_file()
-    };
-    let mut paths: Vec<PathBuf> = others.map(|entry| entry.path()).filter(is_spec).collect();
+    let mut paths: Vec<PathBuf> =
+        others.map(|entry| entry.path()).filter(|path| is_spec_file(path)).collect();
     paths.sort();
     paths.truncate(SPECS_MAX);
     paths
+}
+
+fn is_spec_file(path: &Path) -> bool {
+    path.extension().is_some_and(|suffix| suffix == "json" || suffix == "yaml") && path.is_file()
 }
 
 fn read_spec(path: &Path) -> Result<CdiSpec, String> {
@@ -194,29 +195,35 @@ fn parse_spec(bytes: &[u8]) -> Result<CdiSpec, String> {
         let documents = yaml::parse(bytes, source, &mut problems).unwrap_or_default();
         documents.first().map(json::from_tree).ok_or("it is neither JSON nor YAML")
     })?;
-    let is_name = |text: &str| {
-        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.:".contains(c))
-    };
-    let is_kind = |kind: &&str| {
-        kind.split_once('/').is_some_and(|(vendor, class)| is_name(vendor) && is_name(class))
-    };
-    let device = |device: &Value| {
-        let name = &device["name"];
-        let name = name.as_str().map(str::to_owned).or_else(|| Some(name.as_u64()?.to_string()));
-        let name = name.filter(|name| is_name(name)).ok_or("a device has no valid `name`")?;
-        Ok((name, device["containerEdits"].clone()))
-    };
     let devices = root["devices"].as_array().ok_or("it has no list of `devices`")?;
     Ok(CdiSpec {
         version: root["cdiVersion"].as_str().ok_or("it has no `cdiVersion`")?.to_owned(),
         kind: root["kind"]
             .as_str()
-            .filter(is_kind)
+            .filter(|kind| is_valid_kind(kind))
             .ok_or("its `kind` is not VENDOR/CLASS")?
             .to_owned(),
         edits: root["containerEdits"].clone(),
-        devices: devices.iter().map(device).collect::<Result<_, String>>()?,
+        devices: devices.iter().map(parse_device).collect::<Result<_, String>>()?,
     })
+}
+
+/// Whether the text has the form `VENDOR/CLASS`.
+fn is_valid_kind(kind: &str) -> bool {
+    kind.split_once('/')
+        .is_some_and(|(vendor, class)| is_valid_name(vendor) && is_valid_name(class))
+}
+
+fn is_valid_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.:".contains(c))
+}
+
+/// The name and the edits of an entry of `devices`.
+fn parse_device(device: &Value) -> Result<(String, Value), String> {
+    let name = &device["name"];
+    let name = name.as_str().map(str::to_owned).or_else(|| Some(name.as_u64()?.to_string()));
+    let name = name.filter(|name| is_valid_name(name)).ok_or("a device has no valid `name`")?;
+    Ok((name, device["containerEdits"].clone()))
 }
 
 #[cfg(test)]

@@ -12,13 +12,6 @@ pub fn signal_number(text: &str) -> Option<u32> {
     }
     let upper = text.to_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let offset_signal = |rest: &str, base: u32| match rest {
-        "" => Some(base),
-        rest => {
-            let offset: i64 = rest.parse().ok()?;
-            u32::try_from(i64::from(base) + offset).ok().filter(|n| (34..=64).contains(n))
-        }
-    };
     if let Some(rest) = name.strip_prefix("RTMIN") {
         return offset_signal(rest, 34);
     }
@@ -32,6 +25,17 @@ pub fn signal_number(text: &str) -> Option<u32> {
         name => name,
     };
     Signal::from_str(&format!("SIG{name}")).ok().map(|signal| signal as u32)
+}
+
+/// The real-time signal at an offset from `base`. `rest` is the offset, such as `+3`, or is empty.
+fn offset_signal(rest: &str, base: u32) -> Option<u32> {
+    match rest {
+        "" => Some(base),
+        rest => {
+            let offset: i64 = rest.parse().ok()?;
+            u32::try_from(i64::from(base) + offset).ok().filter(|n| (34..=64).contains(n))
+        }
+    }
 }
 
 #[cfg(test)]

@@ -230,15 +230,9 @@ impl<'s, 'a> Colocation<'s, 'a> {
     fn lacks_image(&self, index: usize) -> bool {
         let id = self.context.node_table.entries()[index].node_info.id;
         self.context.requests.iter().any(|request| {
-            let runs_on_node = || {
-                request
-                    .containers
-                    .iter()
-                    .any(|container| container.node == id && container.is_up_to_date())
-            };
             self.context.missing_image(request, index).is_some()
                 && request.has_slots()
-                && !runs_on_node()
+                && !request.containers.iter().any(|it| it.node == id && it.is_up_to_date())
         })
     }
 
@@ -260,16 +254,11 @@ impl<'s, 'a> Colocation<'s, 'a> {
 
     /// Whether a node accepts new containers, meets the services' rules, and has their images and data.
     fn is_eligible(&self, index: usize) -> bool {
-        let has_images_and_data = || {
-            self.context
-                .requests
-                .iter()
-                .all(|request| self.context.has_image_and_data(request, index))
-        };
+        let requests = &self.context.requests;
         self.context.is_schedulable(index)
             && self.meets_constraints(index)
             && self.has_bound_data(index)
-            && has_images_and_data()
+            && requests.iter().all(|request| self.context.has_image_and_data(request, index))
     }
 
     /// The slots that fit on a node. Existing containers are placed first.
@@ -280,15 +269,12 @@ impl<'s, 'a> Colocation<'s, 'a> {
         for (request_index, request) in self.context.requests.iter().enumerate() {
             capacity.count = 0;
             let containers = &self.containers[request_index];
-            let container_of = |slot: Slot| {
-                let first = containers.partition_point(|container| container.slot < slot);
-                containers[first..]
-                    .iter()
-                    .take_while(|container| container.slot == slot)
-                    .find(|container| container.node == id)
+            let slots_with_containers = || {
+                request
+                    .slots()
+                    .into_iter()
+                    .map(|slot| (slot, Self::container_of(containers, slot, id)))
             };
-            let slots_with_containers =
-                || request.slots().into_iter().map(|slot| (slot, container_of(slot).copied()));
             let held_slots = slots_with_containers().filter(|(_, container)| container.is_some());
             for (slot, container) in held_slots
                 .chain(slots_with_containers().filter(|(_, container)| container.is_none()))
@@ -306,28 +292,33 @@ impl<'s, 'a> Colocation<'s, 'a> {
         fitting
     }
 
+    /// The container of a slot on a node. `containers` is sorted by slot.
+    fn container_of<'c>(
+        containers: &[&'c ExistingContainer],
+        slot: Slot,
+        node: NodeId,
+    ) -> Option<&'c ExistingContainer> {
+        let first = containers.partition_point(|container| container.slot < slot);
+        let of_slot = containers[first..].iter().take_while(|container| container.slot == slot);
+        of_slot.copied().find(|container| container.node == node)
+    }
+
     /// The reasons against a node, as they are reported for the service at `request_index`.
     pub(super) fn rejections(&self, index: usize, request_index: usize) -> Vec<Rejection> {
-        let report = |position: usize, rejection: Rejection| {
-            // An unschedulable node concerns the whole group, not one service.
-            if position == request_index || matches!(rejection, Rejection::Unschedulable(_)) {
-                return rejection;
-            }
-            let service = self.context.requests[position].service.service.clone();
-            Rejection::Colocated(service, Box::new(rejection))
-        };
         let requests = self.context.requests.iter().enumerate();
         let constraint_and_availability_rejections = requests.flat_map(|(position, request)| {
             let rejections = self.context.constraint_and_availability_rejections(request, index);
-            rejections.into_iter().map(move |rejection| report(position, rejection))
+            rejections.into_iter().map(move |rejection| (position, rejection))
         });
         let mut reported: Vec<Rejection> = Vec::new();
-        let unplaced = self
-            .fitting_slots(index)
-            .unplaced
-            .into_iter()
-            .map(|(position, _, rejection)| report(position, rejection));
-        for rejection in constraint_and_availability_rejections.chain(unplaced) {
+        let unplaced = self.fitting_slots(index).unplaced.into_iter();
+        let unplaced = unplaced.map(|(position, _, rejection)| (position, rejection));
+        for (position, mut rejection) in constraint_and_availability_rejections.chain(unplaced) {
+            // An unschedulable node concerns the whole group, not one service.
+            if position != request_index && !matches!(rejection, Rejection::Unschedulable(_)) {
+                let service = self.context.requests[position].service.service.clone();
+                rejection = Rejection::Colocated(service, Box::new(rejection));
+            }
             if !reported.contains(&rejection) {
                 reported.push(rejection);
             }

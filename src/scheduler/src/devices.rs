@@ -51,17 +51,23 @@ impl NodeDevices {
     /// Finds them among a node's local resources.
     #[must_use]
     pub fn from_resources(resources: &BTreeSet<String>) -> Self {
-        let device = |(kind, names): (&str, &str)| {
-            let mut names = names.split(',').map(str::to_owned);
-            Some(Device { kind: kind.to_owned(), name: names.next()?, aliases: names.collect() })
-        };
-        let generic = |(kind, number): (&str, &str)| Some((kind.to_owned(), number.parse().ok()?));
         let mut found = Self::default();
         for resource in resources.iter().map(|text| LocalResource::parse(text)) {
-            if let LocalResource::Device(text) = resource {
-                found.devices.extend(text.rsplit_once('=').and_then(device));
-            } else if let LocalResource::Generic(text) = resource {
-                found.generic.extend(text.rsplit_once('=').and_then(generic));
+            if let LocalResource::Device(text) = resource
+                && let Some((kind, names)) = text.rsplit_once('=')
+            {
+                let mut names = names.split(',').map(str::to_owned);
+                let name = names.next().unwrap_or_default();
+                found.devices.push(Device {
+                    kind: kind.to_owned(),
+                    name,
+                    aliases: names.collect(),
+                });
+            } else if let LocalResource::Generic(text) = resource
+                && let Some((kind, number)) = text.rsplit_once('=')
+                && let Ok(number) = number.parse()
+            {
+                found.generic.insert(kind.to_owned(), number);
             }
         }
         found

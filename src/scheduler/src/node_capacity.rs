@@ -95,18 +95,22 @@ impl<'a> PlacementContext<'a> {
             return BTreeMap::new();
         }
         let nodes = self.node_table.entries();
-        let is_allowed = |index: &usize| {
-            self.requests.iter().all(|request| {
-                let is_runtime = |violation| matches!(violation, RuleViolation::Runtime(_));
-                request.rules.allow(&nodes[*index], is_runtime)
-                    && self.missing_data(request, *index).is_none()
-            })
-        };
-        let allowed: Vec<_> =
-            (0..nodes.len()).filter(is_allowed).map(|index| &nodes[index].devices).collect();
+        let allowed: Vec<_> = (0..nodes.len())
+            .filter(|index| self.counts_devices_of(*index))
+            .map(|index| &nodes[index].devices)
+            .collect();
         let counted =
             claims.map(|(service, claim)| (service, claim.counted(&allowed, nodes.len() == 1)));
         counted.filter(|(_, claim)| !claim.is_empty()).collect()
+    }
+
+    /// Whether a node has the data of all services and meets their rules, apart from those about its runtime.
+    fn counts_devices_of(&self, index: usize) -> bool {
+        let node = &self.node_table.entries()[index];
+        self.requests.iter().all(|request| {
+            request.rules.allow(node, |violation| matches!(violation, RuleViolation::Runtime(_)))
+                && self.missing_data(request, index).is_none()
+        })
     }
 
     /// A node's capacity without the group's own containers, because these are being placed.

@@ -264,36 +264,41 @@ impl<'s, 'a> PlacedGroup<'s, 'a> {
     fn explain(&self, request_index: usize) -> Vec<NodeExplanation> {
         let mut placement = Placement::default();
         self.add_to(&mut placement);
+        let nodes = 0..self.context.node_table.entries().len();
+        nodes.map(|index| self.explain_node(index, request_index, &placement)).collect()
+    }
+
+    fn explain_node(
+        &self,
+        index: usize,
+        request_index: usize,
+        placement: &Placement,
+    ) -> NodeExplanation {
         let service = &self.context.requests[request_index].service.service;
-        let entries = self.context.node_table.entries();
-        let explanation = |index: usize| {
-            let node_info = &entries[index].node_info;
-            let assignments = placement.assignments.iter();
-            let assignments = assignments.filter(|assignment| {
-                assignment.node == node_info.id && assignment.service == *service
-            });
-            let slots: Vec<(Slot, PlacementReason)> =
-                assignments.map(|assignment| (assignment.slot, assignment.reason)).collect();
-            let mut rejections = match &self.kind {
-                GroupKind::Replicated(_, replicated) => replicated.rejections(index),
-                GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
-                GroupKind::Global(request, _) => {
-                    let mut rejections =
-                        self.context.constraint_and_availability_rejections(request, index);
-                    rejections
-                        .extend(self.context.rejections(request, &self.context.capacity(index)));
-                    rejections
-                }
-                GroupKind::Colocated(..) if !slots.is_empty() => Vec::new(),
-                GroupKind::Colocated(colocation, _) => colocation.rejections(index, request_index),
-            };
-            let has_choice = !matches!(self.kind, GroupKind::Global(..));
-            if has_choice && self.context.disk(index) == Disk::Full {
-                rejections.push(Rejection::FullDisk);
+        let node_info = &self.context.node_table.entries()[index].node_info;
+        let assignments = placement
+            .assignments
+            .iter()
+            .filter(|assignment| assignment.node == node_info.id && assignment.service == *service);
+        let slots: Vec<(Slot, PlacementReason)> =
+            assignments.map(|assignment| (assignment.slot, assignment.reason)).collect();
+        let mut rejections = match &self.kind {
+            GroupKind::Replicated(_, replicated) => replicated.rejections(index),
+            GroupKind::Global(..) if !slots.is_empty() => Vec::new(),
+            GroupKind::Global(request, _) => {
+                let mut rejections =
+                    self.context.constraint_and_availability_rejections(request, index);
+                rejections.extend(self.context.rejections(request, &self.context.capacity(index)));
+                rejections
             }
-            NodeExplanation { node: node_info.id, name: node_info.name.clone(), slots, rejections }
+            GroupKind::Colocated(..) if !slots.is_empty() => Vec::new(),
+            GroupKind::Colocated(colocation, _) => colocation.rejections(index, request_index),
         };
-        (0..entries.len()).map(explanation).collect()
+        let has_choice = !matches!(self.kind, GroupKind::Global(..));
+        if has_choice && self.context.disk(index) == Disk::Full {
+            rejections.push(Rejection::FullDisk);
+        }
+        NodeExplanation { node: node_info.id, name: node_info.name.clone(), slots, rejections }
     }
 }
 
@@ -303,38 +308,42 @@ fn place_global<'a>(
     context: &PlacementContext<'a>,
     request: &'a PlacementRequest<'a>,
 ) -> Vec<GlobalStatus> {
-    let status = |index: usize| {
-        let node_info = &context.node_table.entries()[index].node_info;
-        let keeps_containers = node_info.schedulability.keeps_containers();
-        let is_schedulable = node_info.schedulability == Schedulability::Schedulable;
-        if !keeps_containers || !context.meets_constraints(request, index) {
-            return GlobalStatus::Excluded;
-        }
-        let capacity = context.capacity(index);
-        let missing_image = context.missing_image(request, index);
-        let containers_on_node =
-            || request.containers.iter().filter(|container| container.node == node_info.id);
-        let mut may_stay = containers_on_node()
-            .filter(|container| missing_image.is_none() || container.is_up_to_date());
-        if may_stay.any(|container| context.fits(request, &capacity, Some(container))) {
-            return GlobalStatus::Placed(PlacementReason::Kept);
-        }
-        if let Some(missing_image) = missing_image {
-            let was_started = containers_on_node().any(|container| container.is_created());
-            return if was_started {
-                GlobalStatus::Unplaced(missing_image)
-            } else {
-                GlobalStatus::Excluded
-            };
-        }
-        match context.rejection(request, &capacity, None) {
-            _ if !is_schedulable => GlobalStatus::Excluded,
-            None => GlobalStatus::Placed(PlacementReason::Chosen),
-            Some(Rejection::Devices(shortage)) if shortage.node_has_too_few() => {
-                GlobalStatus::Excluded
-            }
-            Some(rejection) => GlobalStatus::Unplaced(rejection),
-        }
-    };
-    (0..context.node_table.entries().len()).map(status).collect()
+    let nodes = 0..context.node_table.entries().len();
+    nodes.map(|index| global_status(context, request, index)).collect()
+}
+
+fn global_status<'a>(
+    context: &PlacementContext<'a>,
+    request: &'a PlacementRequest<'a>,
+    index: usize,
+) -> GlobalStatus {
+    let node_info = &context.node_table.entries()[index].node_info;
+    let keeps_containers = node_info.schedulability.keeps_containers();
+    let is_schedulable = node_info.schedulability == Schedulability::Schedulable;
+    if !keeps_containers || !context.meets_constraints(request, index) {
+        return GlobalStatus::Excluded;
+    }
+    let capacity = context.capacity(index);
+    let missing_image = context.missing_image(request, index);
+    let containers_on_node =
+        || request.containers.iter().filter(|container| container.node == node_info.id);
+    let mut may_stay = containers_on_node()
+        .filter(|container| missing_image.is_none() || container.is_up_to_date());
+    if may_stay.any(|container| context.fits(request, &capacity, Some(container))) {
+        return GlobalStatus::Placed(PlacementReason::Kept);
+    }
+    if let Some(missing_image) = missing_image {
+        let was_started = containers_on_node().any(|container| container.is_created());
+        return if was_started {
+            GlobalStatus::Unplaced(missing_image)
+        } else {
+            GlobalStatus::Excluded
+        };
+    }
+    match context.rejection(request, &capacity, None) {
+        _ if !is_schedulable => GlobalStatus::Excluded,
+        None => GlobalStatus::Placed(PlacementReason::Chosen),
+        Some(Rejection::Devices(shortage)) if shortage.node_has_too_few() => GlobalStatus::Excluded,
+        Some(rejection) => GlobalStatus::Unplaced(rejection),
+    }
 }

@@ -404,12 +404,12 @@ impl Platform {
     /// predecessors, as in containerd's `platforms.Only`.
     fn runs_on(&self, node: &NodeEntry) -> bool {
         let actual = node.architecture.as_str();
-        let runs = |required: &String| {
+        let runs_one = self.architectures.iter().any(|required| {
             actual == required
                 || matches!((actual, required.as_str()), ("arm64", "arm") | ("amd64", "386"))
-        };
+        });
         let is_unknown = self.architectures.is_empty() || actual.is_empty();
-        self.is_linux() && (is_unknown || self.architectures.iter().any(runs))
+        self.is_linux() && (is_unknown || runs_one)
     }
 
     fn is_linux(&self) -> bool {
@@ -485,11 +485,10 @@ fn reachable_from(start: &ServiceName, project: &ProjectSpec) -> BTreeSet<Servic
 fn affinities_of(name: &ServiceName, project: &ProjectSpec) -> BTreeSet<ServiceName> {
     let spec = project.services.get(name);
     let affinities = spec.into_iter().flat_map(|service| &service.x_fizz.affinities);
-    let exists = |service: &ServiceName| project.services.contains_key(service);
     affinities
         .filter(|affinity| affinity.is_near)
         .map(|affinity| affinity.service.clone())
-        .filter(exists)
+        .filter(|service| project.services.contains_key(service))
         .collect()
 }
 

@@ -92,20 +92,23 @@ impl fmt::Display for TakenPortOrName {
 mod tests {
     use super::*;
 
-    #[test]
-    fn published_strings_round_trip() {
-        let port = |address: Option<&str>, owner: &str| TakenPortOrName::Port {
+    fn taken_port(address: Option<&str>, owner: &str) -> TakenPortOrName {
+        TakenPortOrName::Port {
             port: HostPort {
                 address: address.map(|text| text.parse().unwrap()),
                 port: 53,
                 protocol: Protocol::Udp,
             },
             owner: owner.to_owned(),
-        };
+        }
+    }
+
+    #[test]
+    fn published_strings_round_trip() {
         for (taken, text) in [
             (TakenPortOrName::Name("web".parse().unwrap()), "taken/name/web"),
-            (port(None, "container a"), "taken/port/udp/53/*/container a"),
-            (port(Some("::1"), "a/b (process 7)"), "taken/port/udp/53/::1/a/b (process 7)"),
+            (taken_port(None, "container a"), "taken/port/udp/53/*/container a"),
+            (taken_port(Some("::1"), "a/b (process 7)"), "taken/port/udp/53/::1/a/b (process 7)"),
         ] {
             assert_eq!(taken.to_text(), text);
             assert_eq!(TakenPortOrName::parse(text), Some(taken));

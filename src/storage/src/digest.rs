@@ -79,8 +79,6 @@ impl<'a> Hasher<'a> {
             length => length?,
         };
         let is_acl = |name: &[u8]| name.starts_with(ACL_ATTRIBUTES.as_bytes());
-        let is_local =
-            |name: &[u8]| LOCAL_ATTRIBUTES.iter().any(|local| name.starts_with(local.as_bytes()));
         let mut names: Vec<&[u8]> = list[..length].split(|byte| *byte == 0).collect();
         names.retain(|name| !name.is_empty() && (is_acl(name) || !is_local(name)));
         names.sort_unstable();
@@ -127,6 +125,10 @@ impl<'a> Hasher<'a> {
         }
         Ok(())
     }
+}
+
+fn is_local(name: &[u8]) -> bool {
+    LOCAL_ATTRIBUTES.iter().any(|local| name.starts_with(local.as_bytes()))
 }
 
 /// The offset of the first block from `offset` on that is not a hole. It is beyond any file's end if there is none.

@@ -175,10 +175,9 @@ impl Listing {
         let now = clock_gettime(ClockId::CLOCK_REALTIME_COARSE)?;
         let now_ns = nanoseconds(now.tv_sec(), now.tv_nsec());
         let is_settled = move |version: Version| version.changed_ns < now_ns - SETTLE_NS;
-        let gains = |entry: &Entry| entry.digest.is_none() && is_settled(entry.version);
         let mut flushed_device = None;
         if writers == Writers::Running
-            && self.0.iter().any(gains)
+            && self.0.iter().any(|entry| entry.digest.is_none() && is_settled(entry.version))
             && statfs(root)?.filesystem_type() != TMPFS_MAGIC
         {
             // The root may be a pipe.

@@ -118,9 +118,9 @@ impl Tree {
     ) -> Job<()> {
         let mut surplus = own.unlinked_files(FILE_BYTES_MIN);
         surplus.retain(|path| original.entry(path).is_none());
-        let is_new =
-            |large: &&LargeFile| own.entry(&large.path).is_none() && own.has_parent_of(&large.path);
-        let new = large_files.iter().filter(is_new);
+        let new = large_files
+            .iter()
+            .filter(|large| own.entry(&large.path).is_none() && own.has_parent_of(&large.path));
         let mut new_paths: BTreeMap<_, _> =
             new.map(|it| ((it.bytes, it.modified), it.path.clone())).collect();
         self.start("prepare the copy of", move |root, progress| {
@@ -158,11 +158,14 @@ impl Listing {
     /// right. As they are in this listing, their paths lead through no symbolic link.
     #[must_use]
     pub fn patchable(&self, original: &Self, large_files: &[LargeFile]) -> Vec<usize> {
-        let is_patchable = |large: &LargeFile| {
-            let entries = self.entry(&large.path).zip(original.entry(&large.path));
-            entries.is_some_and(|(own, expected)| own.is_unlinked_file() && !own.equals(expected))
-        };
-        (0..large_files.len()).filter(|index| is_patchable(&large_files[*index])).collect()
+        (0..large_files.len())
+            .filter(|index| self.is_patchable(original, &large_files[*index]))
+            .collect()
+    }
+
+    fn is_patchable(&self, original: &Self, large: &LargeFile) -> bool {
+        let entries = self.entry(&large.path).zip(original.entry(&large.path));
+        entries.is_some_and(|(own, expected)| own.is_unlinked_file() && !own.equals(expected))
     }
 }
 

@@ -165,9 +165,11 @@ async fn a_revert_completes_after_an_interruption_at_any_step_and_never_replaces
     let revert = async |case: usize, before: [Option<&str>; 3]| {
         let paths = ["db", "copy", "kept"].map(|name| scratch.0.join(format!("{case}/{name}")));
         for (path, content) in paths.iter().zip(before) {
-            content.inspect(|_| fs::create_dir_all(path).unwrap());
-            let row = content.filter(|row| !row.is_empty());
-            row.inspect(|row| fs::write(path.join("row"), row).unwrap());
+            let Some(row) = content else { continue };
+            fs::create_dir_all(path).unwrap();
+            if !row.is_empty() {
+                fs::write(path.join("row"), row).unwrap();
+            }
         }
         let [data, copy, kept] = paths.each_ref().map(|path| path.to_str().unwrap());
         let result = store.lock(data).await.revert(copy, kept, [].into()).await;

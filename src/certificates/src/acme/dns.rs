@@ -91,14 +91,17 @@ impl ChallengeDns {
                 _ => return Vec::new(),
             }
         };
-        let addresses_of = async |record: &RData| {
-            let RData::NS(server) = record else { return Vec::new() };
-            let name = server.0.to_ascii();
-            let lookups = [RecordType::A, RecordType::AAAA]
-                .map(|kind| self.query(&self.resolvers, &name, kind));
-            join_all(lookups).await.iter().flatten().flatten().filter_map(RData::ip_addr).collect()
-        };
-        join_all(records.iter().take(NAME_SERVERS_MAX).map(addresses_of)).await
+        join_all(records.iter().take(NAME_SERVERS_MAX).map(|record| self.addresses_of(record)))
+            .await
+    }
+
+    /// The addresses of the server that an NS record names.
+    async fn addresses_of(&self, record: &RData) -> Vec<IpAddr> {
+        let RData::NS(server) = record else { return Vec::new() };
+        let name = server.0.to_ascii();
+        let lookups =
+            [RecordType::A, RecordType::AAAA].map(|kind| self.query(&self.resolvers, &name, kind));
+        join_all(lookups).await.iter().flatten().flatten().filter_map(RData::ip_addr).collect()
     }
 
     /// The records of one type, from the first of some servers that answers. `None` if none does.

@@ -110,12 +110,12 @@ impl Authority {
         validity: Validity,
         serial: [u8; 16],
     ) -> Vec<u8> {
-        let alt_name = |name: &ServerName| match name {
+        let alt_names = names.iter().filter_map(|name| match name {
             ServerName::Dns(name) => name.parse().ok().map(SanType::DnsName),
             ServerName::Ip(address) => Some(SanType::IpAddress(*address)),
-        };
+        });
         let mut params = certificate_params(serial, validity);
-        params.subject_alt_names = names.iter().filter_map(alt_name).collect();
+        params.subject_alt_names = alt_names.collect();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;

@@ -155,16 +155,20 @@ impl Gossip {
     ) {
         let Some(mut fetch) = self.fetches.end(peer) else { return };
         let held_back_writes = std::mem::take(&mut fetch.held_back_writes);
-        let is_complete = |fetched: &Fetched| {
-            // The inventory of a full state has the peer's version vector, and the dots of all its live writes.
-            let peer_vector = match fetched {
-                Fetched::Delta(peer_vector) | Fetched::Partial(peer_vector, _) => peer_vector,
-                Fetched::Full(inventory) => inventory.version_vector(),
-            };
-            !fetch.is_incomplete
-                && self.deliver_held_back_writes(held_back_writes, peer_vector, state, now)
+        let complete = match fetched {
+            Some(fetched) if !fetch.is_incomplete => {
+                // The inventory of a full state has the peer's version vector, and the dots of all its live writes.
+                let peer_vector = match &fetched {
+                    Fetched::Delta(peer_vector) | Fetched::Partial(peer_vector, _) => peer_vector,
+                    Fetched::Full(inventory) => inventory.version_vector(),
+                };
+                let is_delivered =
+                    self.deliver_held_back_writes(held_back_writes, peer_vector, state, now);
+                is_delivered.then_some(fetched)
+            }
+            _ => None,
         };
-        match fetched.filter(is_complete) {
+        match complete {
             Some(Fetched::Delta(peer_vector)) => {
                 self.merge_version_vector(
                     peer,

@@ -339,15 +339,19 @@ fn packets_for_peer(
     let packet_count = u16::try_from(batches.len()).unwrap_or(u16::MAX);
     // Only the first packet has the versions.
     let mut versions = Some(BucketVersions { buckets, vector, allows_tombstone_gc });
-    let packet = |(writes, index)| Packet::Writes {
-        number,
-        to_initiator,
-        index,
-        packet_count,
-        versions: versions.take(),
-        writes,
-    };
-    batches.into_iter().zip(0..).map(packet).collect()
+    let mut packets = vec![];
+    for (writes, index) in batches.into_iter().zip(0..) {
+        let versions = versions.take();
+        packets.push(Packet::Writes {
+            number,
+            to_initiator,
+            index,
+            packet_count,
+            versions,
+            writes,
+        });
+    }
+    packets
 }
 
 /// The short digests of all buckets that are not empty.

@@ -119,7 +119,12 @@ impl Fetches {
     ) -> Vec<(Dot, Vec<RelayRange>)> {
         let arrived: Vec<Dot> =
             self.announcements.keys().copied().filter(|dot| has_arrived(*dot)).collect();
-        let take = |dot| Some((dot, self.announcements.remove(&dot)?.ranges));
-        arrived.into_iter().filter_map(take).collect()
+        let mut taken = vec![];
+        for dot in arrived {
+            if let Some(announcement) = self.announcements.remove(&dot) {
+                taken.push((dot, announcement.ranges));
+            }
+        }
+        taken
     }
 }

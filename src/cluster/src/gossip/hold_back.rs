@@ -110,20 +110,24 @@ impl HoldBack {
     ) -> (Vec<Write>, Vec<Write>) {
         let writes: Vec<Write> =
             writes.into_iter().filter(|write| !state.has_seen(write.dot)).collect();
-        let is_partial = |write: &&Write| {
+        let mut projects: BTreeSet<ProjectName> = BTreeSet::new();
+        for write in &writes {
             // The peer lacks an earlier write of this writer. If the writer was removed, that may never arrive.
             let follows_gap =
                 !peer_vector.contains(write.dot) && state.is_known_writer(write.dot.writer);
-            follows_gap || lacks_revision(write, &writes, state)
-        };
-        let projects = writes.iter().filter(is_partial).filter_map(|write| write.change.project());
-        let projects: BTreeSet<ProjectName> = projects.cloned().collect();
+            if follows_gap || lacks_revision(write, &writes, state) {
+                projects.extend(write.change.project().cloned());
+            }
+        }
         self.partial_projects
             .retain(|_, first_seen_at| now < *first_seen_at + PARTIAL_MAX + PARTIAL_MAX);
-        let ignored = projects.into_iter().filter(|name| {
-            now < *self.partial_projects.entry(name.clone()).or_insert(now) + PARTIAL_MAX
-        });
-        let ignored: BTreeSet<ProjectName> = ignored.collect();
+        let mut ignored = BTreeSet::new();
+        for name in projects {
+            let first_seen_at = *self.partial_projects.entry(name.clone()).or_insert(now);
+            if now < first_seen_at + PARTIAL_MAX {
+                ignored.insert(name);
+            }
+        }
         let (partial, complete): (Vec<Write>, Vec<Write>) = writes
             .into_iter()
             .partition(|write| write.change.project().is_some_and(|name| ignored.contains(name)));

@@ -527,7 +527,9 @@ mod tests {
         fn the_replay_window_accepts_each_counter_once_in_any_order(
             counts in proptest::collection::vec(1..3_000_u64, 0..400),
         ) {
-            let (mut window, mut received, mut latest) = (ReplayWindow::default(), BTreeSet::new(), 0);
+            let mut window = ReplayWindow::default();
+            let mut received = BTreeSet::new();
+            let mut latest = 0;
             for count in counts {
                 let is_in_window = latest < count + WINDOW;
                 let expected = is_in_window && received.insert(count);

@@ -95,9 +95,11 @@ mod tests {
     use proptest::prelude::*;
 
     fn secret() -> ClusterSecret {
-        let cluster = ClusterId(0x0102 << 100);
-        let epoch = Epoch(7);
-        ClusterSecret { cluster, epoch, root: Key::new([231; 32]) }
+        ClusterSecret {
+            cluster: ClusterId(0x0102 << 100),
+            epoch: Epoch(7),
+            root: Key::new([231; 32]),
+        }
     }
 
     #[test]
@@ -125,7 +127,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_secret_round_trips(cluster: u128, epoch: u32, root: [u8; 32]) {
-            let (cluster, epoch) = (ClusterId(cluster), Epoch(epoch));
+            let cluster = ClusterId(cluster);
+            let epoch = Epoch(epoch);
             let secret = ClusterSecret { cluster, epoch, root: Key::new(root) };
             prop_assert_eq!(secret.text().parse(), Ok(secret));
         }

@@ -289,7 +289,8 @@ mod tests {
         fn a_token_round_trips(
             cluster: [u8; 6], id: u64, expires: u64, uses: u16,
         ) {
-            let (cluster, id) = (ClusterHash(cluster), TokenId(id));
+            let cluster = ClusterHash(cluster);
+            let id = TokenId(id);
             let fields = TokenFields { cluster, id, expires, uses, ..fields() };
             let token = Token::mint(&keys(), fields).unwrap();
             prop_assert_eq!(token.text().parse(), Ok(token));
@@ -306,7 +307,7 @@ mod tests {
                 character.chars().all(|c| c.is_ascii_alphabetic() || ('2'..='7').contains(&c));
             match parsed {
                 _ if is_same => prop_assert!(parsed.is_ok()),
-                Err(CredentialTextError::Mistyped(_)) => prop_assert!(is_digit && 5 <= index),
+                Err(CredentialTextError::Mistyped(_)) => prop_assert!(is_digit && index >= 5),
                 Err(CredentialTextError::InvalidCharacter { position, .. }) => prop_assert_eq!(position, index + 1),
                 Err(CredentialTextError::WrongPrefix(_)) => prop_assert!(index < 5),
                 // Spaces around a token are ignored, so a space at its end makes it shorter.

@@ -27,16 +27,18 @@ const REDUCTION: u8 = 0x1d;
 /// Splits a key into shares, at the points 1 to [`SHARES`]. `random`: the other coefficients of the polynomials, which
 /// must be new random bytes for each key.
 pub(super) fn split(key: &Key, random: &[Key; THRESHOLD - 1]) -> Vec<(u8, Key)> {
-    let share = |point: u8| {
-        let mut values = Key::default();
-        for (index, value) in values.iter_mut().enumerate() {
-            // Horner's method, from the highest coefficient down.
-            let coefficients = random.iter().rev().chain([key]).map(|bytes| bytes[index]);
-            *value = coefficients.fold(0, |sum, coefficient| multiply(sum, point) ^ coefficient);
-        }
-        (point, values)
-    };
-    (1..=SHARES).map(share).collect()
+    (1..=SHARES).map(|point| (point, evaluate(key, random, point))).collect()
+}
+
+/// The values of the polynomials at one point.
+fn evaluate(key: &Key, random: &[Key; THRESHOLD - 1], point: u8) -> Key {
+    let mut values = Key::default();
+    for (index, value) in values.iter_mut().enumerate() {
+        // Horner's method, from the highest coefficient down.
+        let coefficients = random.iter().rev().chain([key]).map(|bytes| bytes[index]);
+        *value = coefficients.fold(0, |sum, coefficient| multiply(sum, point) ^ coefficient);
+    }
+    values
 }
 
 /// Recovers the key from shares with different points, by Lagrange interpolation at 0.
@@ -107,7 +109,8 @@ mod tests {
         #[test]
         fn all_triples_of_shares_give_the_key_and_no_pair_does(key in key(), random in [key(), key()]) {
             let shares = split(&key, &random);
-            let (triples, pairs) = (subsets(&shares, 3), subsets(&shares, 2));
+            let triples = subsets(&shares, 3);
+            let pairs = subsets(&shares, 2);
             prop_assert_eq!((triples.len(), pairs.len()), (10, 10));
             for triple in triples {
                 prop_assert_eq!(&combine(&triple), &key);

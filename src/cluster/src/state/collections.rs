@@ -116,31 +116,29 @@ record_kinds!(derive_collections);
 impl Collections {
     /// The live write of a key with the latest timestamp. For volumes, the later term wins first, as in Raft.
     pub(super) fn latest_write(&self, record_key: &RecordKey) -> Option<Write> {
-        let term = |change: &Change| {
-            let Change::Volume(_, Some(record)) = change else { return None };
-            Some((record.term, record.revision))
-        };
-        self.live_writes(record_key)
-            .into_iter()
-            .max_by_key(|write| (term(&write.change), write.stamp, write.dot))
+        self.live_writes(record_key).into_iter().max_by_key(|write| {
+            let term = if let Change::Volume(_, Some(record)) = &write.change {
+                Some((record.term, record.revision))
+            } else {
+                None
+            };
+            (term, write.stamp, write.dot)
+        })
     }
 }
 
 fn sibling<V>(write: &Write, value: &Option<Arc<V>>) -> Sibling<V> {
-    let dot = write.dot;
-    let stamp = write.stamp;
-    let past = write.past.clone();
-    Sibling { dot, stamp, past, value: value.clone() }
+    Sibling { dot: write.dot, stamp: write.stamp, past: write.past.clone(), value: value.clone() }
 }
 
 fn writes<V>(siblings: &[Sibling<V>], change: impl Fn(Option<Arc<V>>) -> Change) -> Vec<Write> {
-    let write = |sibling: &Sibling<V>| Write {
+    let writes = siblings.iter().map(|sibling| Write {
         dot: sibling.dot,
         stamp: sibling.stamp,
         past: sibling.past.clone(),
         change: change(sibling.value.clone()),
-    };
-    siblings.iter().map(write).collect()
+    });
+    writes.collect()
 }
 
 fn collectable<K: Ord + Clone, V>(

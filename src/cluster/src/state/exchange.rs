@@ -154,17 +154,16 @@ impl ClusterState {
             record_key.collection().is_map() && !sender.has_seen(**dot)
         });
         let record_keys: BTreeSet<&RecordKey> = unseen.map(|(_, record_key)| record_key).collect();
-        let needs_write = |record_key: &&RecordKey| {
+        let mut unknown = vec![];
+        for record_key in record_keys {
             let writes = self.collections.live_writes(record_key);
             let mut values = writes.iter().filter(|write| !write.change.is_removal());
             let has_unseen_value = values.clone().any(|value| !sender.has_seen(value.dot));
-            has_unseen_value && !values.any(|value| sender.live.contains(&value.dot))
-        };
-        record_keys
-            .into_iter()
-            .filter(needs_write)
-            .filter_map(|record_key| self.collections.latest_write(record_key))
-            .collect()
+            if has_unseen_value && !values.any(|value| sender.live.contains(&value.dot)) {
+                unknown.extend(self.collections.latest_write(record_key));
+            }
+        }
+        unknown
     }
 
     fn merge_inventory(&mut self, sender: &Inventory, update: &mut StateUpdate) {

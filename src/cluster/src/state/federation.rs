@@ -1,7 +1,7 @@
 //! What follows for federation from the replicated state: whom a neighbour's name stands for, which nodes are gateways,
 //! and which nodes may speak for this cluster.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::cmp::Reverse;
 
 use fizz_model::{
     NeighbourName, NodeId,
@@ -79,18 +79,18 @@ impl ClusterState {
     /// The nodes that may speak for this cluster, with the addresses of the first candidates for gateways.
     #[must_use]
     pub fn roster(&self) -> Roster {
-        let changed = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
+        let change_times = self.nodes().iter().map(|(id, node)| {
             if self.has_left(*id) {
                 node.state_since.0
             } else {
                 node.admission.as_ref().map_or(0, |admission| admission.admitted_at.0)
             }
-        };
+        });
         let candidates = self.gateway_candidates();
         let addresses = candidates.iter().filter_map(|(_, node)| Some(node.address?.ip()));
         Roster {
             epoch: self.members().map(|(_, node)| node.key_epoch).max().unwrap_or(0),
-            changed_ms: self.nodes().iter().map(changed).max().unwrap_or(0),
+            changed_ms: change_times.max().unwrap_or(0),
             nodes: self.members().map(|(id, _)| id).collect(),
             addresses: addresses.take(ADDRESSES_MAX).collect(),
         }

@@ -207,11 +207,11 @@ impl RecordKeyEncoding {
             Self::Node(id) => RecordKey::Node(NodeId(id)),
             Self::Service(project, service) => RecordKey::Service(service_key(&project, &service)?),
             Self::Deployment(name) => RecordKey::Deployment(name.parse()?),
-            Self::Revision(project, version, content) => {
-                let project = project.parse()?;
-                let content = ContentHash(content);
-                RecordKey::Revision(RevisionKey { project, version, content })
-            }
+            Self::Revision(project, version, content) => RecordKey::Revision(RevisionKey {
+                project: project.parse()?,
+                version,
+                content: ContentHash(content),
+            }),
             Self::ProjectSecret(project, key) => {
                 RecordKey::Secret(SecretPath::Project(project.parse()?, key))
             }

@@ -58,11 +58,11 @@ impl ClusterState {
         let cutoff = self.standby_cutoff(volume);
         volume.standby.iter().filter_map(move |(holder, copy)| {
             let time = (*copy)?;
-            let has_copy = |name: &String| {
+            let has_all = volume.group.iter().all(|name| {
                 self.volume(name).is_some_and(|other| other.standby.get(holder) == Some(copy))
                     && !self.is_copy_removed(name, *holder, time)
-            };
-            volume.group.iter().all(has_copy).then(|| StandbyCopy {
+            });
+            has_all.then(|| StandbyCopy {
                 holder: *holder,
                 time,
                 is_outdated: time < cutoff,
@@ -82,11 +82,11 @@ impl ClusterState {
     #[must_use]
     pub fn writes_lost_after(&self, volume: &VolumeRecord) -> Option<WallTime> {
         let copy = volume.failover_copy_time?;
-        let was_idle = |name: &String| {
+        let was_idle = volume.group.iter().all(|name| {
             let record = volume.previous_owner.and_then(|node| self.standby_record(name, node));
             record.is_some_and(|record| record.is_idle && record.cutoff <= copy)
-        };
-        (!volume.group.iter().all(was_idle)).then_some(copy)
+        });
+        if was_idle { None } else { Some(copy) }
     }
 
     /// Why a holder could not start the services of a volume, if the owner or the holder itself has found that.

@@ -129,8 +129,10 @@ pub(super) fn decode_envelope(bytes: &[u8]) -> Result<Envelope, CodecError> {
 /// Decodes the dot of a write, in any encoding version. `None`: the bytes are invalid.
 #[must_use]
 pub fn decode_dot(bytes: &[u8]) -> Option<Dot> {
-    let envelope = || decode_envelope(bytes).map(|envelope| envelope.dot);
-    decode_write(bytes).map(|write| write.dot).or_else(|_| envelope()).ok()
+    match decode_write(bytes) {
+        Ok(write) => Some(write.dot),
+        Err(_) => Some(decode_envelope(bytes).ok()?.dot),
+    }
 }
 
 /// Encodes a version vector.

@@ -201,23 +201,22 @@ impl Swim {
     /// The updates for a joining node: all members whose state differs from the replicated records.
     #[must_use]
     pub fn membership_updates(&self) -> Vec<MembershipUpdate> {
-        let claim = |member: &Member| match member.state {
-            NodeState::Unreachable => {
-                Some(MemberClaim::Suspected { accuser: self.me, confirmations: 0 })
-            }
-            NodeState::Dead => Some(MemberClaim::Dead),
-            NodeState::Left => Some(MemberClaim::Left),
-            NodeState::Alive => {
-                (member.start_incarnation < member.incarnation).then_some(MemberClaim::Alive)
-            }
-            NodeState::Joining | NodeState::JoinFailed => None,
-        };
-        let update = |(id, member): (NodeId, &Member)| {
-            let incarnation = member.incarnation;
-            let claim = claim(member)?;
-            Some(MembershipUpdate { member: id, incarnation, claim })
-        };
-        self.members.iter().filter_map(update).collect()
+        let mut updates = vec![];
+        for (id, member) in self.members.iter() {
+            let claim = match member.state {
+                NodeState::Unreachable => {
+                    MemberClaim::Suspected { accuser: self.me, confirmations: 0 }
+                }
+                NodeState::Dead => MemberClaim::Dead,
+                NodeState::Left => MemberClaim::Left,
+                NodeState::Alive if member.start_incarnation < member.incarnation => {
+                    MemberClaim::Alive
+                }
+                NodeState::Alive | NodeState::Joining | NodeState::JoinFailed => continue,
+            };
+            updates.push(MembershipUpdate { member: id, incarnation: member.incarnation, claim });
+        }
+        updates
     }
 
     /// The round-trip time to a member; `None` before its first ack.
@@ -292,11 +291,9 @@ impl Swim {
 
     fn leave(&mut self) {
         self.has_left = true;
-        let member = self.me;
-        let incarnation = self.incarnation;
         self.outputs.push(Output::Broadcast(vec![MembershipUpdate {
-            member,
-            incarnation,
+            member: self.me,
+            incarnation: self.incarnation,
             claim: MemberClaim::Left,
         }]));
     }

@@ -90,9 +90,11 @@ impl Swim {
         }
         self.incarnation = Incarnation(claimed.0.saturating_add(1));
         self.local_health_score = (self.local_health_score + 1).min(LOCAL_HEALTH_SCORE_MAX);
-        let member = self.me;
-        let incarnation = self.incarnation;
-        self.broadcast_update(MembershipUpdate { member, incarnation, claim: MemberClaim::Alive });
+        self.broadcast_update(MembershipUpdate {
+            member: self.me,
+            incarnation: self.incarnation,
+            claim: MemberClaim::Alive,
+        });
     }
 
     /// Handles the suspicions that are due.

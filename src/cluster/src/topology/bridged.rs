@@ -94,14 +94,12 @@ impl TopologyView<'_> {
             && let Some(spec) = project.services.get(&key.service)
             && let NetworkMode::Networks(attachments) = &spec.container.network
         {
-            let is_shared = |network: &String| {
-                project
-                    .networks
-                    .get(network)
-                    .is_some_and(|it| client.addresses.contains_key(&it.name))
-            };
-            let shared = attachments.iter().filter(|(network, _)| is_shared(network));
-            names.extend(shared.flat_map(|(_, attachment)| attachment.aliases.iter().cloned()));
+            for (network, attachment) in attachments {
+                let network = project.networks.get(network);
+                if network.is_some_and(|it| client.addresses.contains_key(&it.name)) {
+                    names.extend(attachment.aliases.iter().cloned());
+                }
+            }
         }
         if client.service.project == key.project
             && let Some(spec) = self.service_spec(&client.service)

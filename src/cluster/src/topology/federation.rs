@@ -56,11 +56,7 @@ fn in_mesh<'a>(
     state: &'a ClusterState,
     projects: &'a Projects,
 ) -> impl Iterator<Item = &'a ProjectSpec> {
-    let is_in_mesh = |project: &&Arc<ProjectSpec>| {
-        let deployment = state.deployments().get(&project.name);
-        deployment.is_some_and(|deployment| deployment.overlay)
-    };
-    projects.values().filter(is_in_mesh).map(AsRef::as_ref)
+    projects.values().filter(|project| state.uses_overlay(&project.name)).map(AsRef::as_ref)
 }
 
 /// An address that takes connections for a service.
@@ -102,17 +98,19 @@ impl<'a> FederationView<'a> {
     #[must_use]
     pub fn replicas(&self, key: &ServiceKey) -> (ServiceHealth, Vec<Endpoint>) {
         let topology = self.topology;
-        // A pool falls back to unhealthy replicas, but an import falls back to the next cluster.
-        let is_healthy = |(backend, weight): &(Backend, u32)| {
-            topology.container(backend.container).is_some_and(|container| container.is_serving())
-                && topology.reaches(backend.node)
-                && topology.plan().contains(backend.address.into())
-                && *weight != 0
-        };
-        let healthy = self.pool(key).weights_on(topology.me()).into_iter().filter(is_healthy);
-        let endpoints: Vec<Endpoint> = healthy
-            .map(|(Backend { address, node, .. }, weight)| Endpoint { address, node, weight })
-            .collect();
+        let mut endpoints = vec![];
+        for (Backend { container, address, node, .. }, weight) in
+            self.pool(key).weights_on(topology.me())
+        {
+            // A pool falls back to unhealthy replicas, but an import falls back to the next cluster.
+            let is_healthy =
+                topology.container(container).is_some_and(|container| container.is_serving())
+                    && topology.reaches(node)
+                    && topology.plan().contains(address.into());
+            if is_healthy && weight != 0 {
+                endpoints.push(Endpoint { address, node, weight });
+            }
+        }
         let is_updating = topology.service_record(key).is_some_and(|record| {
             record.desired_state == DesiredState::Run
                 && matches!(record.rollout.stage, Stage::Progressing | Stage::RollingBack)
@@ -161,12 +159,12 @@ impl<'a> FederationView<'a> {
             let record = self.topology.state().nodes().get(node);
             record.is_some_and(|record| record.settings.availability != Availability::Draining)
         });
-        let endpoint = |(node, it): (NodeId, &ImportEndpoint)| Endpoint {
+        let endpoints = gateways.into_iter().map(|(node, it)| Endpoint {
             address: it.address,
             node,
             weight: 1,
-        };
-        ImportRoute { source, endpoints: gateways.into_iter().map(endpoint).collect() }
+        });
+        ImportRoute { source, endpoints: endpoints.collect() }
     }
 
     /// An import on the gateways that this node reaches.
@@ -191,12 +189,13 @@ impl TopologyView<'_> {
     /// The imports, as the DNS zone has them.
     pub(super) fn zone_imports(&self) -> Vec<Import> {
         let mut view = None;
-        let import = |(key, spec)| {
+        let mut imports = vec![];
+        for (key, spec) in deployed_imports(self.state(), self.projects()) {
             let route = view.get_or_insert_with(|| FederationView::new(self)).route(&key, spec);
             let addresses = route.endpoints.iter().map(|it| (it.node, it.address)).collect();
-            Import { networks: self.networks_of_import(&key, spec), key, addresses }
-        };
-        deployed_imports(self.state(), self.projects()).map(import).collect()
+            imports.push(Import { networks: self.networks_of_import(&key, spec), key, addresses });
+        }
+        imports
     }
 
     /// The replicas of services that are imported from this cluster itself, each with the networks of those imports.
@@ -221,13 +220,17 @@ impl TopologyView<'_> {
     pub fn import_clients(&self) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
         let Some(record) = self.state().gateways().get(&self.me()) else { return BTreeMap::new() };
         let members = self.addresses_by_network();
-        let clients = |(key, spec)| {
-            let networks = self.networks_of_import(&key, spec);
-            let clients = networks.iter().filter_map(|network| members.get(network)).flatten();
-            Some((record.imports.get(&key)?.address, clients.copied().collect()))
-        };
-        let imports = deployed_imports(self.state(), self.projects()).filter_map(clients);
-        imports.filter(|(address, _)| self.is_in_blocks_of(self.me(), *address)).collect()
+        let mut by_address = BTreeMap::new();
+        for (key, spec) in deployed_imports(self.state(), self.projects()) {
+            if let Some(import) = record.imports.get(&key)
+                && self.is_in_blocks_of(self.me(), import.address)
+            {
+                let networks = self.networks_of_import(&key, spec);
+                let clients = networks.iter().filter_map(|network| members.get(network)).flatten();
+                by_address.insert(import.address, clients.copied().collect());
+            }
+        }
+        by_address
     }
 
     fn networks_of_import(&self, key: &ServiceKey, import: &ImportSpec) -> BTreeSet<NetworkName> {

@@ -74,14 +74,15 @@ pub fn port_publisher(
     projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
     address: SocketAddr,
 ) -> Option<ServiceKey> {
-    let has_port = |container: &ContainerSpec| {
-        let is_host_proxy =
-            container.network == NetworkMode::Host && is_proxy_image(&container.image);
-        (is_host_proxy && [80, 443].contains(&address.port()))
-            || container.ports.iter().any(|port| may_listen_at(port, address))
-    };
-    let (project, spec) = services(projects).find(|(_, spec)| has_port(&spec.container))?;
+    let (project, spec) =
+        services(projects).find(|(_, spec)| takes_port(&spec.container, address))?;
     Some(ServiceKey { project: project.clone(), service: spec.name.clone() })
+}
+
+fn takes_port(container: &ContainerSpec, address: SocketAddr) -> bool {
+    let is_host_proxy = container.network == NetworkMode::Host && is_proxy_image(&container.image);
+    (is_host_proxy && [80, 443].contains(&address.port()))
+        || container.ports.iter().any(|port| may_listen_at(port, address))
 }
 
 /// Whether a published port may be at this address.

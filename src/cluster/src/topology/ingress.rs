@@ -10,7 +10,7 @@ use std::{
 
 use fizz_model::{
     ObservedPort,
-    spec::{PortSpec, Protocol, ServiceSpec},
+    spec::{Protocol, ServiceSpec},
 };
 
 use super::{
@@ -44,16 +44,15 @@ impl PublishedPort {
     fn for_ingress(port: &ObservedPort, spec: Option<&ServiceSpec>) -> Self {
         let published = Self::from_observed(port);
         let any_v4 = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-        let is_v4_only = |declared: &PortSpec| {
-            let has_port = |(first, last)| (first..=last).contains(&port.published);
+        let mut declared_ports = spec.into_iter().flat_map(|service| &service.container.ports);
+        let is_v4_only = declared_ports.any(|declared| {
             declared.host_ip == Some(any_v4)
                 && (declared.target, declared.protocol) == (port.target, published.protocol)
-                && declared.range().is_none_or(has_port)
-        };
-        let host_ip = port.host_ip.parse().ok().filter(|address| {
-            *address != any_v4
-                || spec.is_some_and(|service| service.container.ports.iter().any(is_v4_only))
+                && declared
+                    .range()
+                    .is_none_or(|(first, last)| (first..=last).contains(&port.published))
         });
+        let host_ip = port.host_ip.parse().ok().filter(|address| *address != any_v4 || is_v4_only);
         Self { host_ip, ..published }
     }
 

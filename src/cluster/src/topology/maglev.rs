@@ -151,7 +151,8 @@ mod tests {
             let slots = table(&backends);
             prop_assert_eq!(slots.len(), MAGLEV_TABLE_SIZE);
             let counts = slot_counts(&slots, backends.len());
-            let (most, least) = (counts.iter().max(), counts.iter().min());
+            let most = counts.iter().max();
+            let least = counts.iter().min();
             prop_assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1));
             let mut rotated = backends.clone();
             rotated.rotate_left(rotation.index(backends.len()));

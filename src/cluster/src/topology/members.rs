@@ -56,12 +56,14 @@ fn host_names(
 ) -> Vec<String> {
     let is_only_member = spec.x_fizz.group.is_some()
         && state.services().get(&container.service).is_some_and(|service| service.replicas == 1);
-    let has_placeholder = |name: &str| {
-        spec.x_fizz.placeholders
-            && Placeholder::all_in(name).into_iter().any(Placeholder::identifies_replica)
-    };
     let host =
-        spec.container.hostname.as_deref().filter(|it| is_only_member || has_placeholder(it));
+        spec.container.hostname.as_deref().filter(|name| {
+            is_only_member || (spec.x_fizz.placeholders && identifies_replica(name))
+        });
     let host = host.map(|name| identity_of(state, container, spec).expand(name));
     host.into_iter().chain(is_only_member.then(|| spec.name.to_string())).collect()
+}
+
+fn identifies_replica(name: &str) -> bool {
+    Placeholder::all_in(name).into_iter().any(Placeholder::identifies_replica)
 }

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use fizz_model::{NodeId, PublicKey, WallTime};
+use fizz_model::{NodeId, PublicKey};
 use ipnet::{IpNet, Ipv4Net};
 
 use super::{
@@ -166,12 +166,7 @@ fn endpoints(
 #[must_use]
 pub fn assign_blocks(plan: &AddressLayout, nodes: &[MeshNode]) -> Blocks {
     let claims = nodes.iter().flat_map(|node| {
-        let claim = |(block, since): (&Ipv4Net, &WallTime)| BlockClaim {
-            node: node.id,
-            block: *block,
-            since: *since,
-        };
-        node.claims.iter().map(claim)
+        node.claims.iter().map(|(&block, &since)| BlockClaim { node: node.id, block, since })
     });
     Blocks::from_claims(plan, claims)
 }
@@ -186,7 +181,7 @@ fn gateways(plan: &AddressLayout, block: Ipv4Net) -> [IpNet; 2] {
 
 #[cfg(test)]
 mod tests {
-    use fizz_model::ClusterId;
+    use fizz_model::{ClusterId, WallTime};
     use proptest::prelude::*;
 
     use super::*;

@@ -147,11 +147,10 @@ fn maglev_slots<T: Copy>(
     weights: &BTreeMap<Backend, u32>,
     key_of: impl Fn(&Backend) -> T,
 ) -> Vec<T> {
-    let weighted = |(backend, weight): (&Backend, &u32)| WeightedBackend {
-        hash: backend.hash(),
-        weight: *weight,
-    };
-    let weighted_backends: Vec<WeightedBackend> = weights.iter().map(weighted).collect();
+    let weighted_backends: Vec<WeightedBackend> = weights
+        .iter()
+        .map(|(backend, &weight)| WeightedBackend { hash: backend.hash(), weight })
+        .collect();
     let keys: Vec<T> = weights.keys().map(key_of).collect();
     maglev::table(&weighted_backends).into_iter().map(|index| keys[index]).collect()
 }

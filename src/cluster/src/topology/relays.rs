@@ -21,18 +21,22 @@ pub fn relays(
     let by_id: BTreeMap<NodeId, &MeshNode> =
         nodes.iter().filter(|node| node.key.is_some()).map(|node| (node.id, node)).collect();
     let Some(my_node) = by_id.get(&me) else { return BTreeMap::new() };
-    let relay = |other: &MeshNode| {
+    let mut relays = BTreeMap::new();
+    for other in by_id.values() {
+        if other.id == me || !cannot_reach_each_other(my_node, other) {
+            continue;
+        }
         let candidates = by_id.values().filter(|node| {
             ![me, other.id].contains(&node.id)
                 && !unreachable.contains(&node.id)
                 && !cannot_reach_each_other(node, my_node)
                 && !cannot_reach_each_other(node, other)
         });
-        candidates.map(|node| node.id).min_by_key(|node| relay_sort_key(me, other.id, *node))
-    };
-    let others =
-        by_id.values().filter(|node| node.id != me && cannot_reach_each_other(my_node, node));
-    others.filter_map(|node| Some((node.id, relay(node)?))).collect()
+        if let Some(relay) = candidates.min_by_key(|node| relay_sort_key(me, other.id, node.id)) {
+            relays.insert(other.id, relay.id);
+        }
+    }
+    relays
 }
 
 /// Whether one of two nodes receives nothing from the other over the direct path.
@@ -100,8 +104,10 @@ mod tests {
                 mesh_node(id, &unreachable_peers.collect::<Vec<_>>())
             }).collect();
             for (a, b) in (1..8).flat_map(|a| (1..8).map(move |b| (a, b))).filter(|pair| pair.0 != pair.1) {
-                let (relays_a, relays_b) = (relays_of(a, &nodes, &unreachable), relays_of(b, &nodes, &unreachable));
-                let (a, b) = (NodeId(a.into()), NodeId(b.into()));
+                let relays_a = relays_of(a, &nodes, &unreachable);
+                let relays_b = relays_of(b, &nodes, &unreachable);
+                let a = NodeId(a.into());
+                let b = NodeId(b.into());
                 prop_assert_eq!(relays_a.get(&b), relays_b.get(&a));
                 if let Some(relay) = relays_a.get(&b) {
                     prop_assert!(!relays_a.contains_key(relay) && !relays_b.contains_key(relay), "the relay needs a relay");

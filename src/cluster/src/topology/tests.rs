@@ -312,23 +312,19 @@ fn a_host_mode_port_is_routed_to_local_containers_only() {
     }
 }
 
+fn published_port(cluster: &TestCluster) -> (Option<IpAddr>, [bool; 2]) {
+    let unreachable = BTreeSet::new();
+    let view =
+        TopologyView::new(cluster.plan, NodeId(1), &cluster.state, &cluster.projects, &unreachable);
+    let mut ports = view.ingress().into_keys();
+    let port = ports.next().unwrap();
+    assert_eq!(ports.next(), None);
+    (port.host_ip, [false, true].map(|ipv6| port.has_family(ipv6)))
+}
+
 #[test]
 fn a_port_on_the_any_address_serves_its_own_family_only() {
     let mut cluster = TestCluster::new(&json!({}), Stage::Done, &[NEW], false);
-    let published_port = |cluster: &TestCluster| {
-        let unreachable = BTreeSet::new();
-        let view = TopologyView::new(
-            cluster.plan,
-            NodeId(1),
-            &cluster.state,
-            &cluster.projects,
-            &unreachable,
-        );
-        let mut ports = view.ingress().into_keys();
-        let port = ports.next().unwrap();
-        assert_eq!(ports.next(), None);
-        (port.host_ip, [false, true].map(|ipv6| port.has_family(ipv6)))
-    };
     let v4 = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let v6 = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
     for (compose_port, recorded_host_ip, expected) in [
@@ -393,7 +389,8 @@ proptest! {
         percent in 0_u32..=100,
         local_first: bool,
     ) {
-        let (canaries, others) = (backends(0, canary_count), backends(canary_count, other_count));
+        let canaries = backends(0, canary_count);
+        let others = backends(canary_count, other_count);
         let active = &canaries | &others;
         let group = CanaryGroup { percent, canaries: canaries.clone(), others };
         let pool = Pool { active, canary_groups: vec![group], local_first, ..Pool::default() };

@@ -11,8 +11,8 @@ use std::{
 use fizz_model::{
     ContainerId, NodeId, ProjectName, ServiceKey,
     spec::{
-        ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec, ProjectSpec, Protocol,
-        ServiceSpec, swarm_service_name,
+        ContainerSpec, NetworkMode, NetworkSpec, ProjectSpec, Protocol, ServiceSpec,
+        swarm_service_name,
     },
 };
 use ipnet::IpNet;
@@ -71,18 +71,19 @@ type AddressPrecedence = (bool, bool, bool, Reverse<ContainerId>);
 #[must_use]
 pub fn mesh_nodes(state: &ClusterState) -> Vec<MeshNode> {
     let current_nodes = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
-    let mesh_node = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
-        let Some(mesh) = &node.mesh else { return MeshNode::new(*id) };
-        MeshNode {
-            id: *id,
-            key: Some(mesh.key),
-            endpoints: mesh.endpoints.clone(),
-            observed_endpoints: mesh.observed_endpoints.clone(),
-            peers_without_direct_path: mesh.peers_without_direct_path.clone(),
-            claims: mesh.claims.clone(),
-        }
-    };
-    current_nodes.map(mesh_node).collect()
+    current_nodes.map(|(id, node)| mesh_node(*id, node)).collect()
+}
+
+fn mesh_node(id: NodeId, node: &NodeRecord) -> MeshNode {
+    let Some(mesh) = &node.mesh else { return MeshNode::new(id) };
+    MeshNode {
+        id,
+        key: Some(mesh.key),
+        endpoints: mesh.endpoints.clone(),
+        observed_endpoints: mesh.observed_endpoints.clone(),
+        peers_without_direct_path: mesh.peers_without_direct_path.clone(),
+        claims: mesh.claims.clone(),
+    }
 }
 
 /// Whether a node is behind a NAT: others see it at another endpoint than it announces.
@@ -311,18 +312,18 @@ impl<'a> TopologyView<'a> {
         let local_query_sources =
             self.mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]).collect();
         let current_nodes = self.state.nodes().iter().filter(|(id, _)| !self.state.has_left(**id));
-        let host = |(id, node): (&NodeId, &Arc<NodeRecord>)| Host {
+        let hosts = current_nodes.filter(|(_, node)| node.mesh.is_some()).map(|(id, node)| Host {
             id: *id,
             name: node.name.clone(),
             addresses: [IpAddr::V6(self.plan.node_address(*id))].into(),
-        };
+        });
         ZoneInputs {
             me: self.me,
             local_query_sources,
             ranges: vec![self.plan.overlay().into(), self.plan.cluster_ipv6_prefix().into()],
             order,
             internal_networks: self.internal_networks(),
-            hosts: current_nodes.filter(|(_, node)| node.mesh.is_some()).map(host).collect(),
+            hosts: hosts.collect(),
             services: self.services(),
             replicas: self.replicas(),
             imports: self.zone_imports(),
@@ -342,11 +343,12 @@ impl<'a> TopologyView<'a> {
                 // The value of `{{.Service.Name}}` resolves, as in Swarm.
                 let swarm_name = (service.x_fizz.placeholders)
                     .then(|| swarm_service_name(project.as_str(), name.as_str()));
-                let network = |(key, attachment): (&String, &NetworkAttachment)| {
-                    let name = NetworkName(spec.networks.get(key)?.name.as_str().into());
-                    Some((name, attachment.aliases.iter().chain(&swarm_name).cloned().collect()))
-                };
-                let networks = attachments.iter().filter_map(network).collect();
+                let mut networks = BTreeMap::new();
+                for (key, attachment) in attachments {
+                    let Some(network) = spec.networks.get(key) else { continue };
+                    let aliases = attachment.aliases.iter().chain(&swarm_name).cloned().collect();
+                    networks.insert(NetworkName(network.name.as_str().into()), aliases);
+                }
                 let resolvers = self.resolvers(&service.container, &networks);
                 let links = service.container.links.iter();
                 services.push(Service {
@@ -373,39 +375,41 @@ impl<'a> TopologyView<'a> {
         spec: &ContainerSpec,
         networks: &BTreeMap<NetworkName, BTreeSet<String>>,
     ) -> Vec<IpAddr> {
-        let to_overlay = |address: IpAddr| {
-            let mut containers =
-                networks.keys().filter_map(|name| self.static_addresses.get(name)?.get(&address));
-            containers.next().map_or(address, |address| IpAddr::V4(*address))
-        };
-        spec.dns.iter().filter_map(|text| text.parse().ok()).map(to_overlay).collect()
+        let mut resolvers = vec![];
+        for address in spec.dns.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
+            let overlay =
+                networks.keys().find_map(|name| self.static_addresses.get(name)?.get(&address));
+            resolvers.push(overlay.map_or(address, |overlay| IpAddr::V4(*overlay)));
+        }
+        resolvers
     }
 
     fn replicas(&self) -> Vec<Replica> {
         let primaries = self.primaries();
-        let replica = |(id, v4): (&ContainerId, &Ipv4Addr)| {
-            let record = self.state.container(*id)?;
-            let publish_aaaa = self.serves_over_ipv6(*id);
-            let addresses = |network: &NetworkName| Addresses {
-                v4: Some(*v4),
-                v6: Some(self.plan.v6(*v4)),
-                publish_aaaa: publish_aaaa && !self.ipv4_only_networks.contains(network),
-            };
-            Some(Replica {
+        let mut replicas = vec![];
+        for (id, v4) in &self.addresses {
+            let Some(record) = self.state.container(*id) else { continue };
+            let serves_over_ipv6 = self.serves_over_ipv6(*id);
+            let mut networks = BTreeMap::new();
+            for network in networks_of(record) {
+                let publish_aaaa = serves_over_ipv6 && !self.ipv4_only_networks.contains(&network);
+                let addresses =
+                    Addresses { v4: Some(*v4), v6: Some(self.plan.v6(*v4)), publish_aaaa };
+                networks.insert(network, addresses);
+            }
+            replicas.push(Replica {
                 key: record.service.clone(),
                 slot: record.one_off.is_none().then_some(record.slot),
                 name: record.name.clone(),
                 node: record.node,
-                networks: networks_of(record)
-                    .map(|network| (network.clone(), addresses(&network)))
-                    .collect(),
+                networks,
                 healthy: record.is_serving(),
                 starting: record.is_starting(),
                 reachable: self.reaches(record.node),
                 member: member(self.state, &primaries, record, self.service_spec(&record.service)),
-            })
-        };
-        self.addresses.iter().filter_map(replica).collect()
+            });
+        }
+        replicas
     }
 }
 

@@ -171,24 +171,14 @@ pub fn check_shared(project: &ProjectSpec, owners: &ResourceOwners) -> Problems 
 
 /// Reports each route that can take requests that are meant for another project.
 fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Problems) {
-    let owner_of = |host: &HostName| {
-        let mut others = owners.hosts.iter().filter(|(_, owner)| *owner != project.name);
-        // A wildcard must not reveal the hosts that it covers.
-        others.find_map(|(other, owner)| {
-            if other.covers(host.as_str()) {
-                Some((other.clone(), owner))
-            } else {
-                host.covers(other.as_str()).then(|| (host.clone(), owner))
-            }
-        })
-    };
     for service in project.services.values() {
         let path =
             Path::default().key("services").key(service.name.as_str()).key("x-fizz").key("http");
         for (index, route) in service.x_fizz.http.iter().enumerate() {
             let auth_project =
                 route.filters.forward_auth.as_ref().and_then(|auth| auth.project.as_ref());
-            let reason = match route.host.as_ref().map(owner_of) {
+            let conflict = route.host.as_ref().map(|host| other_owner(host, &project.name, owners));
+            let reason = match conflict {
                 None => "a route without a host matches all hosts; specify one".to_owned(),
                 Some(Some((host, owner))) => {
                     format!("project `{owner}` has routes for `{host}`; use another host")
@@ -205,4 +195,25 @@ fn check_hosts(project: &ProjectSpec, owners: &ResourceOwners, problems: &mut Pr
             problems.error(Position::default(), path.index(index), message);
         }
     }
+}
+
+/// Another project that has routes for some requests to a host, and the name to report for them.
+fn other_owner<'a>(
+    host: &'a HostName,
+    project: &ProjectName,
+    owners: &'a ResourceOwners,
+) -> Option<(&'a HostName, &'a ProjectName)> {
+    for (other, owner) in &owners.hosts {
+        if owner == project {
+            continue;
+        }
+        if other.covers(host.as_str()) {
+            return Some((other, owner));
+        }
+        // A wildcard must not reveal the hosts that it covers.
+        if host.covers(other.as_str()) {
+            return Some((host, owner));
+        }
+    }
+    None
 }

@@ -120,18 +120,19 @@ fn logging(cursor: &Cursor<'_>) -> Option<LoggingSpec> {
 }
 
 fn hooks(cursor: &Cursor<'_>) -> Vec<HookSpec> {
-    let hook = |cursor: &Cursor<'_>| {
-        let command = cursor.key("command").strings();
-        if command.is_empty() {
-            cursor.key("command").error("a hook needs a command");
-        }
-        HookSpec {
-            command,
-            user: cursor.key("user").string(),
-            privileged: cursor.key("privileged").flag().unwrap_or(false),
-            working_dir: cursor.key("working_dir").string(),
-            environment: cursor.key("environment").variables(),
-        }
-    };
     cursor.items().iter().map(hook).collect()
+}
+
+fn hook(cursor: &Cursor<'_>) -> HookSpec {
+    let command = cursor.key("command").strings();
+    if command.is_empty() {
+        cursor.key("command").error("a hook needs a command");
+    }
+    HookSpec {
+        command,
+        user: cursor.key("user").string(),
+        privileged: cursor.key("privileged").flag().unwrap_or(false),
+        working_dir: cursor.key("working_dir").string(),
+        environment: cursor.key("environment").variables(),
+    }
 }

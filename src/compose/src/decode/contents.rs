@@ -84,17 +84,20 @@ pub fn secret_values(
     environment: &BTreeMap<String, String>,
     problems: &mut Problems,
 ) -> BTreeMap<String, Vec<u8>> {
-    let secrets = root.get("secrets").and_then(Node::as_map).into_iter().flatten();
-    let value = |(key, entry): (&String, &Entry)| {
+    let mut values = BTreeMap::new();
+    for (key, entry) in root.get("secrets").and_then(Node::as_map).into_iter().flatten() {
+        let Some(map) = entry.node.as_map().filter(|map| !tree_query::is_external(map)) else {
+            continue;
+        };
         let path = Path::default().key("secrets").key(key);
-        let map = entry.node.as_map().filter(|map| !tree_query::is_external(map))?;
         // A build reports a missing secret itself, as most commands build nothing.
         let mut ignored = problems.empty_for_same_files();
         let problems = if is_only_for_builds(root, key) { &mut ignored } else { &mut *problems };
-        let (_, bytes) = read_content(map, &path, files, environment, problems)?;
-        Some((key.clone(), bytes?))
-    };
-    secrets.filter_map(value).collect()
+        if let Some((_, Some(bytes))) = read_content(map, &path, files, environment, problems) {
+            values.insert(key.clone(), bytes);
+        }
+    }
+    values
 }
 
 /// Whether a build uses a secret, and no service mounts it.

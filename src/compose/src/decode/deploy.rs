@@ -151,9 +151,10 @@ const PPM_MAX: u64 = 1_000_000;
 
 /// A ratio from 0 to 1, in parts per million.
 fn ratio_ppm(cursor: &Cursor<'_>) -> u32 {
-    let parse_ppm = |text: &str| {
-        let ppm = text::fixed(text, 6).filter(|number| *number <= PPM_MAX)?;
-        u32::try_from(ppm).ok()
-    };
     cursor.parse("a ratio from 0 to 1", parse_ppm).unwrap_or(0)
+}
+
+fn parse_ppm(text: &str) -> Option<u32> {
+    let ppm = text::fixed(text, 6).filter(|number| *number <= PPM_MAX)?;
+    u32::try_from(ppm).ok()
 }

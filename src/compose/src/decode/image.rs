@@ -58,9 +58,9 @@ fn is_host_label(text: &str) -> bool {
 }
 
 fn is_digest(text: &str) -> bool {
-    let is_hex = |b: u8| matches!(b, b'0'..=b'9' | b'a'..=b'f');
     text.split_once(':').is_some_and(|(algorithm, digits)| {
-        DIGESTS.contains(&(algorithm, digits.len())) && digits.bytes().all(is_hex)
+        DIGESTS.contains(&(algorithm, digits.len()))
+            && digits.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
     })
 }
 

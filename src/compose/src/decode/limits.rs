@@ -65,8 +65,7 @@ fn matching_setting<T: PartialEq>(
 
 /// A number of CPUs, in billionths of a CPU; 0 means not set.
 fn nano_cpus(cursor: &Cursor<'_>) -> Option<u64> {
-    let cores = |text: &str| text::fixed(text, 9);
-    cursor.parse("a number of CPUs such as `1.5`", cores).filter(|n| *n != 0)
+    cursor.parse("a number of CPUs such as `1.5`", |text| text::fixed(text, 9)).filter(|n| *n != 0)
 }
 
 /// The resource limits of setrlimit(2), as container engines spell them.
@@ -185,40 +184,38 @@ fn device(cursor: &Cursor<'_>) -> Option<DeviceSpec> {
 
 /// Device rules such as `c 1:3 mr`: a type, a major and a minor number, and permissions.
 fn device_rules(cursor: &Cursor<'_>) -> Vec<String> {
+    cursor.parse_items("a device rule such as `c 1:3 mr`", parse_device_rule)
+}
+
+fn parse_device_rule(text: &str) -> Option<String> {
     let is_number = |text: &str| text == "*" || text.parse::<u32>().is_ok();
-    let parse_rule = |text: &str| {
-        let words: Vec<&str> = text.split_whitespace().collect();
-        let [kind, numbers, permissions] = words[..] else { return None };
-        let (major, minor) = numbers.split_once(':')?;
-        let is_valid = ["a", "b", "c"].contains(&kind)
-            && is_number(major)
-            && is_number(minor)
-            && permissions.bytes().all(|byte| b"rwm".contains(&byte));
-        is_valid.then(|| text.to_owned())
-    };
-    cursor.parse_items("a device rule such as `c 1:3 mr`", parse_rule)
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let [kind, numbers, permissions] = words[..] else { return None };
+    let (major, minor) = numbers.split_once(':')?;
+    let is_valid = ["a", "b", "c"].contains(&kind)
+        && is_number(major)
+        && is_number(minor)
+        && permissions.bytes().all(|byte| b"rwm".contains(&byte));
+    is_valid.then(|| text.to_owned())
 }
 
 fn device_requests(gpus: &Cursor<'_>, reserved: &Cursor<'_>) -> Vec<DeviceRequest> {
-    let decode_gpu = |cursor: &Cursor<'_>| {
-        let mut request = device_request(cursor);
+    let mut requests = Vec::new();
+    for item in gpus.items() {
+        let mut request = device_request(&item);
         if !request.capabilities.iter().any(|capability| capability == "gpu") {
             request.capabilities.push("gpu".to_owned());
         }
-        request
-    };
-    let decode_reservation = |cursor: &Cursor<'_>| {
-        let request = device_request(cursor);
+        requests.push(request);
+    }
+    for item in reserved.items() {
+        let request = device_request(&item);
         if request.capabilities.is_empty() {
-            cursor.error("has no `capabilities`; list the required ones, such as [gpu]");
+            item.error("has no `capabilities`; list the required ones, such as [gpu]");
         }
-        request
-    };
-    gpus.items()
-        .iter()
-        .map(decode_gpu)
-        .chain(reserved.items().iter().map(decode_reservation))
-        .collect()
+        requests.push(request);
+    }
+    requests
 }
 
 fn device_request(cursor: &Cursor<'_>) -> DeviceRequest {
@@ -241,9 +238,10 @@ fn device_request(cursor: &Cursor<'_>) -> DeviceRequest {
 }
 
 fn generic_resources(cursor: &Cursor<'_>) -> BTreeMap<String, i64> {
-    let decode_one = |cursor: &Cursor<'_>| {
-        let cursor = cursor.key("discrete_resource_spec");
-        Some((cursor.key("kind").string()?, cursor.key("value").integer(0, i64::MAX)?))
-    };
-    cursor.items().iter().filter_map(decode_one).collect()
+    cursor.items().iter().filter_map(generic_resource).collect()
+}
+
+fn generic_resource(cursor: &Cursor<'_>) -> Option<(String, i64)> {
+    let cursor = cursor.key("discrete_resource_spec");
+    Some((cursor.key("kind").string()?, cursor.key("value").integer(0, i64::MAX)?))
 }

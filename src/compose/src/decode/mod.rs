@@ -69,12 +69,12 @@ fn decode(root: &Cursor<'_>, mode: DecodeMode) -> Option<ProjectSpec> {
     }
     let name: ProjectName = name.name()?;
     let names = DeclaredNames::of(root, &name, mode);
-    let service = |(key, cursor): (&str, Cursor<'_>)| {
-        let name = parse_service(key, &cursor)?;
-        Some((name.clone(), Arc::new(service::decode(&cursor, &names, name))))
-    };
-    let services: BTreeMap<ServiceName, Arc<ServiceSpec>> =
-        root.key("services").entries().into_iter().filter_map(service).collect();
+    let mut services = BTreeMap::new();
+    for (key, cursor) in root.key("services").entries() {
+        if let Some(name) = parse_service(key, &cursor) {
+            services.insert(name.clone(), Arc::new(service::decode(&cursor, &names, name)));
+        }
+    }
     if mode == DecodeMode::Complete {
         check_pre_deploy(root, &services);
         check_init_containers(root, &services);

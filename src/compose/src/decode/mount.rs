@@ -117,32 +117,36 @@ fn mode(cursor: &Cursor<'_>) -> Option<u32> {
 
 /// `tmpfs`: paths with mount options after a colon.
 pub(super) fn tmpfs(cursor: &Cursor<'_>) -> Vec<(String, String)> {
-    let decode_one = |cursor: &Cursor<'_>| {
-        let text = cursor.string()?;
+    let mut mounts = Vec::new();
+    for item in cursor.items() {
+        let Some(text) = item.string() else { continue };
         let (path, options) = text.split_once(':').unwrap_or((&text, ""));
-        Some((absolute(path.to_owned(), cursor)?, options.to_owned()))
-    };
-    cursor.items().iter().filter_map(decode_one).collect()
+        if let Some(path) = absolute(path.to_owned(), &item) {
+            mounts.push((path, options.to_owned()));
+        }
+    }
+    mounts
 }
 
 /// `volumes_from`: `service[:ro]` or `container:name[:ro]`. The prefix `service:` is added to services.
 pub(super) fn volumes_from(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Vec<String> {
-    let decode_one = |cursor: &Cursor<'_>| {
-        let text = cursor.string()?;
-        let (kind, reference) = match text.strip_prefix("container:") {
-            Some(reference) => ("container", reference),
-            None => ("service", text.strip_prefix("service:").unwrap_or(&text)),
-        };
-        let (name, access) = reference.split_once(':').unwrap_or((reference, "rw"));
-        if !["ro", "rw"].contains(&access) {
-            cursor.error(format!("`{access}` is not an access mode; use `ro` or `rw`"));
-        }
-        if kind == "service" {
-            names.service(name, cursor)?;
-        }
-        Some(format!("{kind}:{reference}"))
+    cursor.items().iter().filter_map(|item| volumes_source(item, names)).collect()
+}
+
+fn volumes_source(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Option<String> {
+    let text = cursor.string()?;
+    let (kind, reference) = match text.strip_prefix("container:") {
+        Some(reference) => ("container", reference),
+        None => ("service", text.strip_prefix("service:").unwrap_or(&text)),
     };
-    cursor.items().iter().filter_map(decode_one).collect()
+    let (name, access) = reference.split_once(':').unwrap_or((reference, "rw"));
+    if !["ro", "rw"].contains(&access) {
+        cursor.error(format!("`{access}` is not an access mode; use `ro` or `rw`"));
+    }
+    if kind == "service" {
+        names.service(name, cursor)?;
+    }
+    Some(format!("{kind}:{reference}"))
 }
 
 /// `configs`: files, by default at `/NAME`.

@@ -36,20 +36,23 @@ fn attachments(
     cursor: &Cursor<'_>,
     names: &DeclaredNames<'_>,
 ) -> BTreeMap<String, NetworkAttachment> {
-    let decode_one = |(key, cursor): (&str, Cursor<'_>)| {
+    let mut attachments = BTreeMap::new();
+    for (key, cursor) in cursor.entries() {
         names.check_declared("networks", key, &cursor);
-        (key.to_owned(), attachment(&cursor))
-    };
-    cursor.entries().into_iter().map(decode_one).collect()
+        attachments.insert(key.to_owned(), attachment(&cursor));
+    }
+    attachments
 }
 
 fn attachment(cursor: &Cursor<'_>) -> NetworkAttachment {
-    let ipv4 = |text: &str| text::address(text).filter(|address| address.is_ipv4());
-    let ipv6 = |text: &str| text::address(text).filter(|address| address.is_ipv6());
     NetworkAttachment {
         aliases: cursor.key("aliases").strings(),
-        ipv4: cursor.key("ipv4_address").parse("an IPv4 address", ipv4),
-        ipv6: cursor.key("ipv6_address").parse("an IPv6 address", ipv6),
+        ipv4: cursor.key("ipv4_address").parse("an IPv4 address", |text| {
+            text::address(text).filter(|address| address.is_ipv4())
+        }),
+        ipv6: cursor.key("ipv6_address").parse("an IPv6 address", |text| {
+            text::address(text).filter(|address| address.is_ipv6())
+        }),
         link_local: cursor.key("link_local_ips").parse_items("an IP address", text::address),
         mac_address: mac_address(&cursor.key("mac_address")),
         interface_name: cursor.key("interface_name").string(),
@@ -105,50 +108,56 @@ fn port(cursor: &Cursor<'_>) -> Option<PortSpec> {
 
 /// The ports under `expose`.
 pub(super) fn expose(cursor: &Cursor<'_>) -> Vec<String> {
-    let port = |text: &str| {
-        let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        let is_valid = text::ports(range).is_some_and(|(first, _)| first != 0)
-            && Protocol::from_name(protocol).is_some();
-        is_valid.then(|| text.to_owned())
-    };
-    cursor.parse_items("a port, `8080-8090` or `53/udp`", port)
+    cursor.parse_items("a port, `8080-8090` or `53/udp`", parse_exposed_port)
+}
+
+fn parse_exposed_port(text: &str) -> Option<String> {
+    let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let is_valid = text::ports(range).is_some_and(|(first, _)| first != 0)
+        && Protocol::from_name(protocol).is_some();
+    is_valid.then(|| text.to_owned())
 }
 
 /// The name servers under `dns`.
 pub(super) fn dns_servers(cursor: &Cursor<'_>) -> Vec<String> {
-    let server = |text: &str| text::address(text).map(|_| text.to_owned());
-    cursor.parse_items("an IP address", server)
+    cursor.parse_items("an IP address", |text| text::address(text).map(|_| text.to_owned()))
 }
 
 /// `extra_hosts`: `name=address` in the canonical form; `name:address` is read too.
 pub(super) fn extra_hosts(cursor: &Cursor<'_>) -> Vec<(String, String)> {
-    let host = |text: &str| {
-        let (name, address) = text.split_once('=').or_else(|| text.split_once(':'))?;
-        let without_brackets = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        let address = without_brackets.unwrap_or(address);
-        let is_valid = address == "host-gateway" || text::address(address).is_some();
-        (is_valid && !name.is_empty()).then(|| (name.to_owned(), address.to_owned()))
-    };
     let expected = "a host and its address; use `name=ADDRESS` or `name=host-gateway`";
-    cursor.parse_items(expected, host)
+    cursor.parse_items(expected, parse_extra_host)
+}
+
+fn parse_extra_host(text: &str) -> Option<(String, String)> {
+    let (name, address) = text.split_once('=').or_else(|| text.split_once(':'))?;
+    let without_brackets = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let address = without_brackets.unwrap_or(address);
+    let is_valid = address == "host-gateway" || text::address(address).is_some();
+    (is_valid && !name.is_empty()).then(|| (name.to_owned(), address.to_owned()))
 }
 
 /// `links`: `service` or `service:alias`.
 pub(super) fn links(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> Vec<(ServiceName, String)> {
-    let decode_one = |cursor: &Cursor<'_>| {
-        let text = cursor.string()?;
-        let (service, alias) = text.split_once(':').unwrap_or((&text, &text));
-        Some((names.service(service, cursor)?, alias.to_owned()))
-    };
-    cursor.items().iter().filter_map(decode_one).collect()
+    let mut links = Vec::new();
+    for item in cursor.items() {
+        if let Some((service, alias)) = link(&item)
+            && let Some(service) = names.service(&service, &item)
+        {
+            links.push((service, alias));
+        }
+    }
+    links
 }
 
 /// `external_links`: `container` or `container:alias`.
 pub(super) fn external_links(cursor: &Cursor<'_>) -> Vec<(String, String)> {
-    let decode_one = |cursor: &Cursor<'_>| {
-        let text = cursor.string()?;
-        let (container, alias) = text.split_once(':').unwrap_or((&text, &text));
-        Some((container.to_owned(), alias.to_owned()))
-    };
-    cursor.items().iter().filter_map(decode_one).collect()
+    cursor.items().iter().filter_map(link).collect()
+}
+
+/// The target of a link, and its alias.
+fn link(cursor: &Cursor<'_>) -> Option<(String, String)> {
+    let text = cursor.string()?;
+    let (target, alias) = text.split_once(':').unwrap_or((&text, &text));
+    Some((target.to_owned(), alias.to_owned()))
 }

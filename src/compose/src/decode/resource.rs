@@ -31,9 +31,9 @@ pub(super) fn decode_each<T>(
 
 /// The name of a resource in the container runtime.
 fn name(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> String {
-    let default_name =
-        || if is_external(cursor) { key.to_owned() } else { format!("{project}_{key}") };
-    cursor.key("name").string().unwrap_or_else(default_name)
+    cursor.key("name").string().unwrap_or_else(|| {
+        if is_external(cursor) { key.to_owned() } else { format!("{project}_{key}") }
+    })
 }
 
 fn is_external(cursor: &Cursor<'_>) -> bool {
@@ -56,22 +56,28 @@ pub(super) fn network(cursor: &Cursor<'_>, project: &ProjectName, key: &str) -> 
 }
 
 fn ipam(cursor: &Cursor<'_>) -> IpamSpec {
-    let cidr = |cursor: &Cursor<'_>| {
-        let parse_network = |text: &str| text::is_network(text).then(|| text.to_owned());
-        cursor.parse("a network such as `10.1.0.0/24`", parse_network)
-    };
-    let parse_address = |text: &str| text::address(text).map(|_| text.to_owned());
-    let pool = |cursor: &Cursor<'_>| IpamPool {
-        subnet: cidr(&cursor.key("subnet")),
-        gateway: cursor.key("gateway").parse("an IP address", parse_address),
-        ip_range: cidr(&cursor.key("ip_range")),
-        reserved: cursor.key("aux_addresses").pairs(),
-    };
     IpamSpec {
         driver: cursor.key("driver").string(),
-        pools: cursor.key("config").items().iter().map(pool).collect(),
+        pools: cursor.key("config").items().iter().map(ipam_pool).collect(),
         options: cursor.key("options").pairs(),
     }
+}
+
+fn ipam_pool(cursor: &Cursor<'_>) -> IpamPool {
+    IpamPool {
+        subnet: cidr(&cursor.key("subnet")),
+        gateway: cursor
+            .key("gateway")
+            .parse("an IP address", |text| text::address(text).map(|_| text.to_owned())),
+        ip_range: cidr(&cursor.key("ip_range")),
+        reserved: cursor.key("aux_addresses").pairs(),
+    }
+}
+
+fn cidr(cursor: &Cursor<'_>) -> Option<String> {
+    cursor.parse("a network such as `10.1.0.0/24`", |text| {
+        text::is_network(text).then(|| text.to_owned())
+    })
 }
 
 pub(super) fn volume(cursor: &Cursor<'_>, names: &DeclaredNames<'_>, key: &str) -> VolumeSpec {

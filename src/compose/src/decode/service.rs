@@ -94,14 +94,15 @@ fn init_containers(
     service: &ServiceName,
 ) -> Vec<ServiceName> {
     let service_image = cursor.key("image").text();
-    let name = |(index, step): (usize, &Cursor<'_>)| {
+    let mut jobs = Vec::new();
+    for (index, step) in cursor.key("pre_start").items().iter().enumerate() {
         let image = step.key("image");
         if let Some(text) = image.text().filter(|text| Some(*text) != service_image) {
             names.check_image(text, "", &image);
         }
-        parse_service(&init::job_name(service.as_str(), index), step)
-    };
-    cursor.key("pre_start").items().iter().enumerate().filter_map(name).collect()
+        jobs.extend(parse_service(&init::job_name(service.as_str(), index), step));
+    }
+    jobs
 }
 
 /// The name of the image: the value of `image`, else the default name of the built image.
@@ -176,7 +177,8 @@ fn dependencies(
         ("service_healthy", DependencyCondition::Healthy),
         ("service_completed_successfully", DependencyCondition::Completed),
     ];
-    let decode_one = |(key, cursor): (&str, Cursor<'_>)| {
+    let mut dependencies = BTreeMap::new();
+    for (key, cursor) in cursor.entries() {
         let required = cursor.key("required").flag().unwrap_or(true);
         if key == service_name.as_str() {
             cursor.error("a service cannot wait for itself");
@@ -190,9 +192,11 @@ fn dependencies(
             restart: cursor.key("restart").flag().unwrap_or(false),
             required,
         };
-        Some((name?, dependency))
-    };
-    cursor.entries().into_iter().filter_map(decode_one).collect()
+        if let Some(name) = name {
+            dependencies.insert(name, dependency);
+        }
+    }
+    dependencies
 }
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;

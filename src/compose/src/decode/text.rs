@@ -86,9 +86,11 @@ pub(crate) fn is_mac(text: &str) -> bool {
 /// Parses a port or an inclusive range of ports: `80`, `8080-8090`.
 pub(crate) fn ports(text: &str) -> Option<(u16, u16)> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let is_number = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    let first = is_number(first).then(|| first.parse().ok())??;
-    let last = is_number(last).then(|| last.parse().ok())??;
+    if !first.bytes().chain(last.bytes()).all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    let first = first.parse().ok()?;
+    let last = last.parse().ok()?;
     (first <= last).then_some((first, last))
 }
 

@@ -85,9 +85,10 @@ fn add_missing(service: &mut Map, key: &str, values: BTreeMap<String, String>, p
     if values.is_empty() {
         return;
     }
-    let empty_mapping =
-        || Entry { key_position: position, node: Node::new(Value::Map(Map::new()), position) };
-    let entry = service.entry(key.to_owned()).or_insert_with(empty_mapping);
+    let entry = service.entry(key.to_owned()).or_insert_with(|| Entry {
+        key_position: position,
+        node: Node::new(Value::Map(Map::new()), position),
+    });
     let Some(map) = entry.node.as_map_mut() else { return };
     for (key, value) in values {
         map.entry(key)

@@ -69,9 +69,10 @@ fn join_default_network(root: &mut Node) {
         }
     });
     let (Some(position), Some(root)) = (used_at, root.as_map_mut()) else { return };
-    let empty_mapping =
-        || Entry { key_position: position, node: Node::new(Value::Map(Map::new()), position) };
-    let networks = root.entry("networks".to_owned()).or_insert_with(empty_mapping);
+    let networks = root.entry("networks".to_owned()).or_insert_with(|| Entry {
+        key_position: position,
+        node: Node::new(Value::Map(Map::new()), position),
+    });
     if let Some(networks) = networks.node.as_map_mut() {
         let null_entry = Entry { key_position: position, node: Node::new(Value::Null, position) };
         networks.entry("default".to_owned()).or_insert(null_entry);
@@ -154,9 +155,10 @@ fn add_implied_dependencies(service: &mut Map, position: Position) {
     if dependencies.is_empty() {
         return;
     }
-    let empty_mapping =
-        || Entry { key_position: position, node: Node::new(Value::Map(Map::new()), position) };
-    let depends_on = service.entry("depends_on".to_owned()).or_insert_with(empty_mapping);
+    let depends_on = service.entry("depends_on".to_owned()).or_insert_with(|| Entry {
+        key_position: position,
+        node: Node::new(Value::Map(Map::new()), position),
+    });
     let Some(depends_on) = depends_on.node.as_map_mut() else { return };
     for (name, restart, position) in dependencies {
         depends_on.entry(name).or_insert_with(|| Entry {

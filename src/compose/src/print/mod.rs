@@ -72,11 +72,10 @@ pub fn printable(mut model: Node) -> Node {
         }
     });
     let Some(root) = model.as_map_mut() else { return model };
-    let empty_entry = |value| Entry {
+    root.entry("services".into()).or_insert_with(|| Entry {
         key_position: Position::default(),
-        node: Node::new(value, Position::default()),
-    };
-    root.entry("services".into()).or_insert_with(|| empty_entry(Value::Map(Map::new())));
+        node: Node::new(Value::Map(Map::new()), Position::default()),
+    });
     model
 }
 

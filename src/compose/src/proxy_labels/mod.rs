@@ -256,17 +256,11 @@ fn unroutable_reason(service: Service<'_>) -> Option<&'static str> {
 /// The routes in `x-fizz.http` of the active services. Their problems are reported when the project is decoded.
 fn written_routes<'a>(services: &[Service<'a>]) -> Routes<'a> {
     let problems = RefCell::default();
-    let routes_of = |service: &Service<'a>| {
-        let name = service.name;
+    let routes = services.iter().filter(|service| service.is_active).flat_map(|service| {
         let routes = http::routes(&Cursor::root(service.node, &problems), &|_| None);
-        routes.into_iter().map(move |route| (name, route))
-    };
-    services
-        .iter()
-        .filter(|service| service.is_active)
-        .flat_map(routes_of)
-        .take(ROUTES_MAX + 1)
-        .collect()
+        routes.into_iter().map(move |route| (service.name, route))
+    });
+    routes.take(ROUTES_MAX + 1).collect()
 }
 
 #[cfg(test)]

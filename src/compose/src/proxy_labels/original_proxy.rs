@@ -62,8 +62,7 @@ fn mount_targets<'a>(service: Service<'a>) -> impl Iterator<Item = &'a str> {
 /// Why the labels alone do not show what caddy-docker-proxy or nginx-proxy allows, if they do not.
 pub(super) fn unread_files(proxy: Service<'_>) -> Option<String> {
     const FILES: [&str; 5] = ["Caddyfile", "/vhost.d", "/conf.d/", "nginx.conf", "nginx.tmpl"];
-    let is_config = |target: &&str| FILES.iter().any(|name| target.contains(name));
     mount_targets(proxy)
-        .find(is_config)
+        .find(|target| FILES.iter().any(|name| target.contains(name)))
         .map(|target| unread_reason(proxy, &format!("reads `{target}`")))
 }

@@ -62,23 +62,22 @@ fn decide_scheme<'a, 'b>(claims: &[&'b Claim<'a>], cell: &Cell, scheme: Scheme) 
         Action::Deny(_) => return Verdict::Deny(winner),
     };
     // The original proxy may give some of the requests to a claim that matches only in part, or has the same priority.
-    let mut rivals = matching.iter().take_while(|(claim, _)| winner.priority <= claim.priority);
-    let is_bypassed = |(rival, found): &&(&Claim<'a>, Match)| match &rival.action {
-        Action::Forward(other) => {
-            let other = other.route_for(&cell.path);
-            // Another service or port may be a login proxy, and another path may be one that the original proxy hides.
-            let is_same_target = (rival.service, other.port) == (winner.service, route.port)
-                && (&other.strip, &other.filters.add_prefix)
-                    == (&route.strip, &route.filters.add_prefix);
-            !(is_same_target || *found == Match::Yes) || !has_restrictions_of(&route, &other)
+    let rivals = matching.iter().take_while(|(claim, _)| winner.priority <= claim.priority);
+    for (rival, found) in rivals {
+        let other = match &rival.action {
+            Action::Forward(forwarding) => forwarding.route_for(&cell.path),
+            Action::Redirect => return Verdict::Redirect,
+            Action::Deny(_) => return Verdict::Deny(rival),
+        };
+        // Another service or port may be a login proxy, and another path may be one that the original proxy hides.
+        let is_same_target = (rival.service, other.port) == (winner.service, route.port)
+            && (&other.strip, &other.filters.add_prefix)
+                == (&route.strip, &route.filters.add_prefix);
+        if !(is_same_target || *found == Match::Yes) || !has_restrictions_of(&route, &other) {
+            return Verdict::Deny(rival);
         }
-        Action::Redirect | Action::Deny(_) => true,
-    };
-    match rivals.find(is_bypassed) {
-        Some((rival, _)) if matches!(rival.action, Action::Redirect) => Verdict::Redirect,
-        Some((rival, _)) => Verdict::Deny(rival),
-        None => Verdict::Forward(winner, Box::new(route)),
     }
+    Verdict::Forward(winner, Box::new(route))
 }
 
 /// Whether a route forwards no request that the other one keeps from its service.

@@ -7,19 +7,20 @@ use crate::tree::{Entry, Node, PathRef, Value};
 
 /// Converts a list of `KEY=VALUE` or `KEY` to a mapping. A `KEY` without a value gets null.
 pub(crate) fn to_map(node: &mut Node) {
-    let Value::List(list) = &mut node.value else { return };
+    let Value::List(list) = &node.value else { return };
     if list.iter().any(|item| item.as_text().is_none()) {
         return;
     }
-    let entry = |item: Node| {
-        let text = item.as_text().unwrap_or_default();
-        let (key, node) = match text.split_once('=') {
-            Some((key, value)) => (key, Node::string(value, item.position)),
-            None => (text, Node::new(Value::Null, item.position)),
-        };
-        (key.to_owned(), Entry { key_position: item.position, node })
+    node.value = Value::Map(list.iter().map(to_entry).collect());
+}
+
+fn to_entry(item: &Node) -> (String, Entry) {
+    let text = item.as_text().unwrap_or_default();
+    let (key, node) = match text.split_once('=') {
+        Some((key, value)) => (key, Node::string(value, item.position)),
+        None => (text, Node::new(Value::Null, item.position)),
     };
-    node.value = Value::Map(std::mem::take(list).into_iter().map(entry).collect());
+    (key.to_owned(), Entry { key_position: item.position, node })
 }
 
 /// Converts variables to a mapping. A key without a value gets it from the environment later. In a list, a space before
@@ -130,8 +131,8 @@ pub(crate) fn hosts_to_list(node: &mut Node) {
             Value::Null | Value::Scalar(_) | Value::Map(_) => list.push((host, &entry.node)),
         }
     }
-    let to_item = |(host, address): (&String, &Node)| {
+    let items = list.into_iter().map(|(host, address)| {
         Node::string(format!("{host}={}", address.as_text().unwrap_or_default()), address.position)
-    };
-    node.value = Value::List(list.into_iter().map(to_item).collect());
+    });
+    node.value = Value::List(items.collect());
 }

@@ -104,13 +104,15 @@ fn secrets(cursor: &Cursor<'_>, names: &DeclaredNames<'_>) -> BTreeMap<BackupCre
     if cursor.key("password").string().is_none() {
         cursor.error("has no `password`; specify the secret that contains the repository password");
     }
-    let secret = |(key, credential)| {
+    let mut secrets = BTreeMap::new();
+    for (key, credential) in BackupCredential::ALL {
         let cursor = cursor.key(key);
-        let name = cursor.string()?;
-        names.check_backup_secret(&name, &cursor);
-        Some((credential, name))
-    };
-    BackupCredential::ALL.into_iter().filter_map(secret).collect()
+        if let Some(name) = cursor.string() {
+            names.check_backup_secret(&name, &cursor);
+            secrets.insert(credential, name);
+        }
+    }
+    secrets
 }
 
 /// The retention policy: a number of snapshots, or a number for each of restic's `--keep-*` rules.

@@ -35,20 +35,23 @@ pub(super) fn export(service: &Cursor<'_>) -> Option<ExportSpec> {
     }
     let to = cursor.key("to");
     let ports = cursor.key("ports");
-    let neighbour = |item: &Cursor<'_>| match item.name()? {
+    let to =
+        required_items(&to, "the neighbours that may connect, as in `[paris]`", NEIGHBOURS_MAX);
+    let ports = required_items(&ports, "the TCP ports of the container, as in `[5432]`", PORTS_MAX);
+    Some(ExportSpec {
+        to: to.iter().filter_map(neighbour).collect(),
+        ports: ports.iter().filter_map(port).collect(),
+    })
+}
+
+fn neighbour(item: &Cursor<'_>) -> Option<NeighbourName> {
+    match item.name()? {
         ImportSource::Neighbour(name) => Some(name),
         ImportSource::Here => {
             item.error(format!("`{HERE}` is this cluster, which needs no export; remove it"));
             None
         }
-    };
-    let to =
-        required_items(&to, "the neighbours that may connect, as in `[paris]`", NEIGHBOURS_MAX);
-    let ports = required_items(&ports, "the TCP ports of the container, as in `[5432]`", PORTS_MAX);
-    Some(ExportSpec {
-        to: to.iter().filter_map(neighbour).collect::<BTreeSet<NeighbourName>>(),
-        ports: ports.iter().filter_map(port).collect(),
-    })
+    }
 }
 
 /// Decodes `x-fizz.import` of a project.
@@ -56,17 +59,20 @@ pub(super) fn imports(
     cursor: &Cursor<'_>,
     names: &DeclaredNames<'_>,
 ) -> BTreeMap<ServiceName, ImportSpec> {
-    let decode = |(key, cursor): (&str, Cursor<'_>)| {
-        let name = parse_service(key, &cursor)?;
+    let mut imports = BTreeMap::new();
+    for (key, cursor) in cursor.entries() {
+        let Some(name) = parse_service(key, &cursor) else { continue };
         if names.is_name_of_service(key) {
             cursor.error(format!(
                 "a service of this project is named `{key}`, too; rename the import, and list `{HERE}` in its `from` to use \
                  that service"
             ));
         }
-        Some((name.clone(), import(&cursor, name, names)?))
-    };
-    cursor.entries().into_iter().filter_map(decode).collect()
+        if let Some(spec) = import(&cursor, name.clone(), names) {
+            imports.insert(name, spec);
+        }
+    }
+    imports
 }
 
 fn import(cursor: &Cursor<'_>, name: ServiceName, names: &DeclaredNames<'_>) -> Option<ImportSpec> {
@@ -116,14 +122,15 @@ fn networks(import: &Cursor<'_>, names: &DeclaredNames<'_>, has_routes: bool) ->
         }
         return ["default".to_owned()].into();
     }
-    let declared = |item: &Cursor<'_>| {
-        let key = item.text()?;
+    let mut keys = BTreeSet::new();
+    for item in cursor.items() {
+        let Some(key) = item.text() else { continue };
         if key != "default" {
-            names.check_declared("networks", key, item);
+            names.check_declared("networks", key, &item);
         }
-        Some(key.to_owned())
-    };
-    cursor.items().iter().filter_map(declared).collect()
+        keys.insert(key.to_owned());
+    }
+    keys
 }
 
 /// The imports of a project, before they are decoded.

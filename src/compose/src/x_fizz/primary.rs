@@ -27,8 +27,9 @@ pub(super) fn check(cursor: &Cursor<'_>) -> Option<PrimaryCheck> {
         cursor.error("needs exactly one check; set `http`, `tcp`, or `test` with a command");
     }
     let duration = |key: &str| {
-        let positive = |text: &str| text::duration(text).filter(|time| *time != Millis(0));
-        cursor.key(key).parse("a duration of more than 0, such as `1s`", positive)
+        cursor.key(key).parse("a duration of more than 0, such as `1s`", |text| {
+            text::duration(text).filter(|time| *time != Millis(0))
+        })
     };
     Some(PrimaryCheck {
         interval: duration("interval").unwrap_or(INTERVAL),

@@ -7,7 +7,7 @@ use fizz_model::{
     spec::{
         Affinity, ConcurrencyPolicy, CronSpec, DependencyCondition, DeployMode, HealthSpec,
         HealthTest, HttpCheck, IngressSpec, JobSpec, MissedRunPolicy, NetworkPartitionMode,
-        RestartCondition, ServiceSpec, TcpCheck,
+        ProjectSpec, RestartCondition, ServiceSpec, TcpCheck,
     },
 };
 use serde_json::{Value, json};
@@ -244,20 +244,22 @@ fn a_job_that_always_restarts_is_refused() {
     assert!(error.contains("runs to completion"), "{error}");
 }
 
+fn decode_with_pre_deploy(pre_deploy_job: Value) -> Result<ProjectSpec, String> {
+    let web = json!({"image": "web", "x-fizz": {"pre_deploy": {"service": "first"}}});
+    let indirect =
+        json!({"image": "more", "depends_on": {"web": {"condition": "service_started"}}});
+    let root =
+        json!({"name": "p", "services": {"web": web, "first": pre_deploy_job, "more": indirect}});
+    let mut problems = Problems::default();
+    let project = decode::project(&to_tree(&root), &mut problems);
+    match project {
+        Some(project) if !problems.has_errors() => Ok(project),
+        _ => Err(problems.to_string()),
+    }
+}
+
 #[test]
 fn a_pre_deploy_job_must_complete_and_not_depend_on_its_service() {
-    let decode_with_pre_deploy = |pre_deploy_job: Value| {
-        let web = json!({"image": "web", "x-fizz": {"pre_deploy": {"service": "first"}}});
-        let indirect =
-            json!({"image": "more", "depends_on": {"web": {"condition": "service_started"}}});
-        let root = json!({"name": "p", "services": {"web": web, "first": pre_deploy_job, "more": indirect}});
-        let mut problems = Problems::default();
-        let project = decode::project(&to_tree(&root), &mut problems);
-        match project {
-            Some(project) if !problems.has_errors() => Ok(project),
-            _ => Err(problems.to_string()),
-        }
-    };
     let error = decode_with_pre_deploy(json!({"image": "first"})).unwrap_err();
     assert!(
         error.contains("services.web.x-fizz.pre_deploy: `first` is not a one-time job"),

@@ -73,14 +73,16 @@ pub(super) fn explain_syntax_error(text: &str, line: usize) -> Option<(TextPosit
         if index + 1 == line && content.trim_start().starts_with("```") {
             return Some((TextPosition { line, column: 1 }, FENCE.to_owned()));
         }
-        let lookalike_at_end = || {
-            let c = content.chars().next_back().filter(|c| is_space_lookalike(*c))?;
-            Some((content.chars().count() - 1, c))
-        };
-        let (offset, c) = find_in_structure(content).or_else(lookalike_at_end)?;
+        let (offset, c) = find_in_structure(content).or_else(|| lookalike_at_end(content))?;
         Some((TextPosition { line: index + 1, column: offset + 1 }, structure_message(c)))
     });
     explanations.last()
+}
+
+/// The last character of a line and its offset, if it only looks like a space.
+fn lookalike_at_end(line: &str) -> Option<(usize, char)> {
+    let c = line.chars().next_back().filter(|c| is_space_lookalike(*c))?;
+    Some((line.chars().count() - 1, c))
 }
 
 #[cfg(test)]

@@ -68,24 +68,33 @@ fn is_yaml_1_1_boolean(text: &str) -> bool {
 
 /// Whether a text is a sexagesimal number or a date in YAML 1.1.
 fn is_yaml_1_1_number(text: &str) -> bool {
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_sexagesimal(text) || is_date(text)
+}
+
+fn is_sexagesimal(text: &str) -> bool {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let mut fields = unsigned.split(':');
-    let first = fields.next().unwrap_or_default().replace('_', "");
-    let is_sexagesimal_digit = |text: &str| {
-        let whole = text.split('.').next().unwrap_or_default();
-        is_digits(whole) && (whole.len() == 1 || whole.len() == 2 && whole < "60")
-    };
-    let is_sexagesimal =
-        unsigned.contains(':') && is_digits(&first) && fields.all(is_sexagesimal_digit);
-    let mut date_fields = text.splitn(3, '-');
-    let mut is_date_field = |length: std::ops::RangeInclusive<usize>| {
-        date_fields.next().is_some_and(|field| {
-            let number = field.split(['T', 't', ' ']).next().unwrap_or_default();
-            is_digits(number) && length.contains(&number.len())
-        })
-    };
-    is_sexagesimal || (is_date_field(4..=4) && is_date_field(1..=2) && is_date_field(1..=2))
+    let Some((first, rest)) = unsigned.split_once(':') else { return false };
+    is_digits(&first.replace('_', "")) && rest.split(':').all(is_sexagesimal_digit)
+}
+
+fn is_sexagesimal_digit(text: &str) -> bool {
+    let whole = text.split('.').next().unwrap_or_default();
+    is_digits(whole) && (whole.len() == 1 || whole.len() == 2 && whole < "60")
+}
+
+fn is_date(text: &str) -> bool {
+    let fields: Vec<&str> = text.splitn(3, '-').collect();
+    let [year, month, day] = fields[..] else { return false };
+    is_date_field(year, 4..=4) && is_date_field(month, 1..=2) && is_date_field(day, 1..=2)
+}
+
+fn is_date_field(field: &str, length: std::ops::RangeInclusive<usize>) -> bool {
+    let number = field.split(['T', 't', ' ']).next().unwrap_or_default();
+    is_digits(number) && length.contains(&number.len())
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn integer(plain: &str) -> Option<i128> {

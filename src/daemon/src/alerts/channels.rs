@@ -96,24 +96,26 @@ impl AlertManager {
             return;
         };
         let result = self.deliver(&destination, &message).await;
-        let action = self.memory().outboxes.get_mut(channel).map(|outbox| match result {
-            Ok(()) => {
-                info!(%name, firing = message.firing.len(), resolved = message.resolved.len(), "sent a notification");
-                outbox.delivered(&message, self.clock.now());
-                ChannelAction::Delivered(message.entries)
+        let action = {
+            let mut memory = self.memory();
+            let Some(outbox) = memory.outboxes.get_mut(channel) else { return };
+            match result {
+                Ok(()) => {
+                    info!(%name, firing = message.firing.len(), resolved = message.resolved.len(), "sent a notification");
+                    outbox.delivered(&message, self.clock.now());
+                    ChannelAction::Delivered(message.entries)
+                }
+                Err(rejection) => {
+                    warn!(%name, why = rejection.reason, "can't send a notification");
+                    ChannelAction::Failed(outbox.failed(rejection, self.clock.now()))
+                }
             }
-            Err(rejection) => {
-                warn!(%name, why = rejection.reason, "can't send a notification");
-                ChannelAction::Failed(outbox.failed(rejection, self.clock.now()))
-            }
-        });
+        };
         // The failure of this node says nothing about the channel if another node has reached it meanwhile.
         let last_delivery =
             |view: &NodeView| view.state.channels().get(name).and_then(|it| it.last_delivery);
         let is_outdated = last_delivery(view) != last_delivery(&self.node.view());
-        if let Some(action) =
-            action.filter(|it| !(is_outdated && matches!(it, ChannelAction::Failed(_))))
-        {
+        if !(is_outdated && matches!(action, ChannelAction::Failed(_))) {
             self.record(name, action).await;
         }
     }

@@ -45,8 +45,9 @@ pub(super) fn collect(state: &ClusterState) -> Option<Vec<SavedData>> {
 /// restoring node.
 pub(super) fn restore(backup: &Backup, restorer: &RestoringNode) -> Result<Vec<Change>, String> {
     let projects = backup.projects.iter();
-    let assumed = || projects.flat_map(|(name, saved)| configured(name, saved, restorer)).collect();
-    let data: Vec<SavedData> = backup.data.clone().unwrap_or_else(assumed);
+    let data: Vec<SavedData> = backup.data.clone().unwrap_or_else(|| {
+        projects.flat_map(|(name, saved)| configured(name, saved, restorer)).collect()
+    });
     data.iter().map(|saved| record_change(saved, restorer)).collect()
 }
 

@@ -96,10 +96,11 @@ fn node_changes(
     backup: &Backup,
     restorer: &RestoringNode,
 ) -> Result<(Vec<Change>, Option<NodeId>), String> {
-    let has_same_name = |(_, saved): &(&String, &SavedNode)| saved.name == restorer.name.as_str();
-    let has_same_id = |(id, _): &(&String, &SavedNode)| **id == restorer.id.to_string();
-    let saved_restorer =
-        backup.nodes.iter().find(has_same_name).or_else(|| backup.nodes.iter().find(has_same_id));
+    let saved_restorer = backup
+        .nodes
+        .iter()
+        .find(|(_, saved)| saved.name == restorer.name.as_str())
+        .or_else(|| backup.nodes.iter().find(|(id, _)| **id == restorer.id.to_string()));
     let restorer_record = NodeRecord {
         settings: saved_restorer
             .map(|(_, saved)| node_settings(saved))
@@ -204,13 +205,14 @@ fn earlier_value_changes(
     values: &[SecretValue],
     vault: &Vault,
 ) -> Result<Vec<Change>, String> {
-    let change = |value: &SecretValue| {
+    let mut changes = Vec::new();
+    for value in values {
         let sealed =
             vault.seal(&secret.current_path(), &value.0).map_err(|error| error.to_string())?;
         let path = SecretPath::PastVersion(secret.clone(), sealed.version());
-        Ok(Change::Secret(path, Some(Arc::new(sealed))))
-    };
-    values.iter().map(change).collect()
+        changes.push(Change::Secret(path, Some(Arc::new(sealed))));
+    }
+    Ok(changes)
 }
 
 /// The same changes as `fizz up` writes for a deployment: its record, its secrets and its services.

@@ -19,11 +19,13 @@ pub struct DeviceSettings {
 
 impl DeviceSettings {
     pub(super) fn new(file: DevicesFile) -> Result<Self, ConfigError> {
-        let parse_dirs = |list: String| {
-            let dirs = list.split(',').map(str::trim).filter(|text| !text.is_empty());
-            CdiDirs(dirs.map(PathBuf::from).collect())
-        };
-        let cdi_dirs = file.cdi_dirs.map(parse_dirs).unwrap_or_default();
+        let cdi_dirs = file
+            .cdi_dirs
+            .map(|list| {
+                let dirs = list.split(',').map(str::trim).filter(|text| !text.is_empty());
+                CdiDirs(dirs.map(PathBuf::from).collect())
+            })
+            .unwrap_or_default();
         if let Some(dir) = cdi_dirs.0.iter().find(|dir| dir.is_relative()) {
             return Err(ConfigError::Invalid(format!(
                 "`devices.cdi_dirs`: `{}` must be an absolute path",

@@ -224,13 +224,12 @@ fn file_mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, 
 fn history_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     yaml::parse_optional(deserializer, |text| {
         let bytes = units::parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
-        let problem = || {
+        bytes.filter(|bytes| *bytes >= SIZE_MIN).ok_or_else(|| {
             format!(
                 "`{text}` is not a size of at least {}MiB; use a value like 256MiB or 2GiB",
                 SIZE_MIN >> 20
             )
-        };
-        bytes.filter(|bytes| *bytes >= SIZE_MIN).ok_or_else(problem)
+        })
     })
 }
 

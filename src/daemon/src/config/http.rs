@@ -48,12 +48,7 @@ impl HttpSettings {
                            `http.trusted_proxies`";
             return Err(ConfigError::Invalid(message.to_owned()));
         }
-        let is_plain = |path: &str| {
-            path.starts_with('/')
-                && !path.contains("//")
-                && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
-        };
-        if let Some(path) = settings.health_path.as_ref().filter(|path| !is_plain(path)) {
+        if let Some(path) = settings.health_path.as_ref().filter(|path| !is_plain_path(path)) {
             let message = format!(
                 "`http.health_path`: `{path}` is not a plain path; use one like `/fizz-health`"
             );
@@ -69,15 +64,22 @@ impl HttpSettings {
     }
 }
 
+fn is_plain_path(path: &str) -> bool {
+    path.starts_with('/')
+        && !path.contains("//")
+        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
+}
+
 /// Parses addresses and ranges with commas between them.
 fn parse_ranges(list: &str) -> Result<Vec<IpNet>, ConfigError> {
-    let parse = |text: &str| {
-        let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        range.map_err(|_| {
+    list.split(',').map(str::trim).filter(|text| !text.is_empty()).map(parse_range).collect()
+}
+
+fn parse_range(text: &str) -> Result<IpNet, ConfigError> {
+    let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    range.map_err(|_| {
             ConfigError::Invalid(format!(
                 "`http.trusted_proxies`: `{text}` is not an address or range; use a list like `10.0.0.0/8, 192.0.2.7`"
             ))
         })
-    };
-    list.split(',').map(str::trim).filter(|text| !text.is_empty()).map(parse).collect()
 }

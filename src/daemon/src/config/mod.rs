@@ -335,15 +335,16 @@ fn absolute_path(path: PathBuf) -> Result<PathBuf, ConfigError> {
 
 /// Parses the public keys of minisign.
 fn parse_trusted_keys(keys: &BTreeMap<String, String>) -> Result<Vec<PublicKey>, ConfigError> {
-    let parse_key = |(name, text): (&String, &String)| {
-        PublicKey::from_base64(text).map_err(|_| {
+    keys.iter().map(|(name, text)| parse_trusted_key(name, text)).collect()
+}
+
+fn parse_trusted_key(name: &str, text: &str) -> Result<PublicKey, ConfigError> {
+    PublicKey::from_base64(text).map_err(|_| {
             ConfigError::Invalid(format!(
                 "`upgrades.trusted_keys.{name}`: `{text}` is not a minisign public key; use the second line of the \
                  `.pub` file"
             ))
         })
-    };
-    keys.iter().map(parse_key).collect()
 }
 
 impl NetworkSettings {

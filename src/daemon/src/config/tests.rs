@@ -11,16 +11,17 @@ use clap::Parser;
 /// `#key: value`. `with_commented_keys` includes these keys.
 fn example(with_commented_keys: bool) -> String {
     let text = include_str!("../../../../examples/config.yaml");
-    let line = |line: &str| {
+    let mut result = String::new();
+    for line in text.lines() {
         let indent = line.len() - line.trim_start().len();
         let commented_key =
             line.trim_start().strip_prefix('#').filter(|text| !text.starts_with(' '));
         match commented_key {
-            Some(key) if with_commented_keys => format!("{}{key}\n", &line[..indent]),
-            Some(_) | None => format!("{line}\n"),
+            Some(key) if with_commented_keys => result += &format!("{}{key}\n", &line[..indent]),
+            Some(_) | None => result += &format!("{line}\n"),
         }
-    };
-    text.lines().map(line).collect()
+    }
+    result
 }
 
 /// The error for a configuration file with this text.

@@ -112,9 +112,6 @@ fn rewrite(path: &Path, entries: &HostEntries) -> io::Result<()> {
 fn with_entries(text: &str, entries: &HostEntries) -> String {
     let others = || text.lines().filter(|line| !line.ends_with(MARK));
     let taken: BTreeSet<&str> = others().flat_map(|line| line.split_whitespace().skip(1)).collect();
-    let is_host_name = |name: &str| {
-        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-    };
     let mut text: String = others().flat_map(|line| [line, "\n"]).collect();
     for (name, addresses) in entries {
         if !is_host_name(name) || taken.contains(&**name) {
@@ -126,6 +123,10 @@ fn with_entries(text: &str, entries: &HostEntries) -> String {
         }
     }
     text
+}
+
+fn is_host_name(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 #[cfg(test)]

@@ -73,23 +73,13 @@ impl Source {
 
 impl Cgroup {
     fn parse(text: &str, id: &str) -> Option<Self> {
-        let directory = |controller: &str| {
-            let (mount, path) = text.lines().find_map(|line| {
-                let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-                controllers.split(',').any(|name| name == controller).then_some((controllers, path))
-            })?;
-            // The process may be in a cgroup below the container's, as with systemd in a container.
-            let start = path.find(id)?;
-            let end = path[start..].find('/').map_or(path.len(), |length| start + length);
-            Some(PathBuf::from(format!("{CGROUP_ROOT}/{mount}{}", &path[..end])))
-        };
-        match directory("memory") {
+        match cgroup_directory(text, id, "memory") {
             Some(memory) => {
                 let [cpu, io] = ["cpuacct", "blkio"]
-                    .map(|name| directory(name).unwrap_or_else(|| memory.clone()));
+                    .map(|name| cgroup_directory(text, id, name).unwrap_or_else(|| memory.clone()));
                 Some(Self::V1 { cpu, memory, io })
             }
-            None => directory("").map(Self::V2),
+            None => cgroup_directory(text, id, "").map(Self::V2),
         }
     }
 
@@ -139,6 +129,18 @@ impl Cgroup {
     }
 }
 
+/// The directory of a container's cgroup for one controller, from the text of `/proc/PID/cgroup`.
+fn cgroup_directory(text: &str, id: &str, controller: &str) -> Option<PathBuf> {
+    let (mount, path) = text.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        controllers.split(',').any(|name| name == controller).then_some((controllers, path))
+    })?;
+    // The process may be in a cgroup below the container's, as with systemd in a container.
+    let start = path.find(id)?;
+    let end = path[start..].find('/').map_or(path.len(), |length| start + length);
+    Some(PathBuf::from(format!("{CGROUP_ROOT}/{mount}{}", &path[..end])))
+}
+
 /// The counters of the whole machine.
 pub(crate) fn of_machine() -> Counters {
     let stat = read("/proc/stat");
@@ -152,10 +154,7 @@ pub(crate) fn of_machine() -> Counters {
         .filter(|(column, _)| ![3, 4].contains(column))
         .map(|(_, ticks)| ticks)
         .sum();
-    let is_physical = |name: &str| {
-        !name.contains('.') && PHYSICAL_INTERFACES.iter().any(|start| name.starts_with(start))
-    };
-    let (rx_bytes, tx_bytes) = traffic(&read("/proc/self/net/dev"), is_physical);
+    let (rx_bytes, tx_bytes) = traffic(&read("/proc/self/net/dev"), is_physical_interface);
     Counters {
         cpu_us: busy * TICK_US,
         memory_bytes: field(&memory, "MemTotal:").saturating_sub(field(&memory, "MemAvailable:"))
@@ -165,6 +164,10 @@ pub(crate) fn of_machine() -> Counters {
         rx_bytes,
         tx_bytes,
     }
+}
+
+fn is_physical_interface(name: &str) -> bool {
+    !name.contains('.') && PHYSICAL_INTERFACES.iter().any(|start| name.starts_with(start))
 }
 
 fn read(path: impl AsRef<Path>) -> String {

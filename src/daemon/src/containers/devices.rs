@@ -38,8 +38,10 @@ impl DeviceDiscovery {
         runtime: &dyn Runtime,
     ) -> Result<NodeDevices, RuntimeError> {
         let settings = self.settings.clone();
-        let read = move || (settings.cdi_dirs.read(), nvidia_gpus(&settings.nvidia_dir));
-        let (specs, gpus) = tasks::blocking(read).await.unwrap_or_default();
+        let (specs, gpus) =
+            tasks::blocking(move || (settings.cdi_dirs.read(), nvidia_gpus(&settings.nvidia_dir)))
+                .await
+                .unwrap_or_default();
         self.log_new_problems(specs.problems());
         let mut devices = specs.devices();
         if !devices.is_empty() || !gpus.is_empty() {
@@ -85,11 +87,13 @@ fn nvidia_gpus(dir: &Path) -> Vec<Device> {
     let texts = paths.iter().filter_map(|path| fs::read_to_string(path).ok());
     let usable =
         texts.filter(|text| field(text, "GPU Excluded:").is_none_or(|value| value != "Yes"));
-    let gpu = |(index, text): (usize, String)| {
+    let mut gpus = Vec::new();
+    for (index, text) in usable.enumerate() {
         // The driver prints question marks until the GPU was used once.
-        let is_known = |uuid: &String| uuid.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-        let aliases = field(&text, "GPU UUID:").filter(is_known).into_iter().collect();
-        Device { kind: NVIDIA_GPU.to_owned(), name: index.to_string(), aliases }
-    };
-    usable.enumerate().map(gpu).collect()
+        let uuid = field(&text, "GPU UUID:")
+            .filter(|uuid| uuid.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'));
+        let aliases = uuid.into_iter().collect();
+        gpus.push(Device { kind: NVIDIA_GPU.to_owned(), name: index.to_string(), aliases });
+    }
+    gpus
 }

@@ -126,6 +126,7 @@ fn addresses(view: &NodeView, is_selected: impl Fn(&ContainerRecord) -> bool) ->
     let selected = allocations
         .filter(|it| view.state.container(it.container).is_some_and(|it| is_selected(it)));
     let v4 = selected.filter_map(|allocation| allocation.v4());
-    let with_v6 = |v4| [Some(IpAddr::V4(v4)), view.address_plan.map(|it| IpAddr::V6(it.v6(v4)))];
-    v4.flat_map(with_v6).flatten().collect()
+    v4.flat_map(|v4| [Some(IpAddr::V4(v4)), view.address_plan.map(|it| IpAddr::V6(it.v6(v4)))])
+        .flatten()
+        .collect()
 }

@@ -25,11 +25,10 @@ pub(crate) async fn remove(runtime: &dyn Runtime) {
         }
         // An engine removes the name of an image that is in use if the image has another name.
         if containers.iter().all(|it| it.node.is_none()) {
-            let is_own = |name: &&String| {
-                name.starts_with(CLUSTER_IMAGE_PREFIX) || name.starts_with(PAUSE_IMAGE_PREFIX)
-            };
-            for name in runtime.image_names().await?.iter().filter(is_own) {
-                drop(runtime.remove_image(name).await);
+            for name in runtime.image_names().await? {
+                if name.starts_with(CLUSTER_IMAGE_PREFIX) || name.starts_with(PAUSE_IMAGE_PREFIX) {
+                    drop(runtime.remove_image(&name).await);
+                }
             }
         }
         Ok::<_, RuntimeError>(())

@@ -131,14 +131,14 @@ impl Observer {
         let inventory = self.query_inventory().await?;
         let evidence = self.evidence.clone();
         let mut oom_events = OomEvents::default();
-        let count_kill = move |event: &Result<RuntimeEvent, RuntimeError>| {
+        let events = self.runtime.events(self.node).inspect(move |event| {
             if let Ok(RuntimeEvent { container, kind: RuntimeEventKind::OutOfMemory, .. }) = event
                 && oom_events.record(*container, Instant::now())
             {
                 evidence.lock().record_oom_kill(*container);
             }
-        };
-        let mut stream = self.runtime.events(self.node).inspect(count_kill).boxed();
+        });
+        let mut stream = events.boxed();
         let mut pending = BTreeMap::new();
         // A runtime counts as available only once it has listed its containers.
         let listed = self.list_containers(&mut stream, &mut pending).await?;
@@ -321,8 +321,9 @@ fn record_event(
     pending: &mut BTreeMap<ContainerId, RuntimeId>,
     event: Option<Result<RuntimeEvent, RuntimeError>>,
 ) -> Result<(), Disconnected> {
-    let ended = || Disconnected::Runtime("the container runtime closed the connection".to_owned());
-    let event = event.ok_or_else(ended)??;
+    let event = event.ok_or_else(|| {
+        Disconnected::Runtime("the container runtime closed the connection".to_owned())
+    })??;
     pending.insert(event.container, event.runtime_id);
     Ok(())
 }

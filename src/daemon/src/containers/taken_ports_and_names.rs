@@ -27,16 +27,19 @@ pub(crate) async fn inspect(
         others.flat_map(container_uses).collect();
     let required_ports = required_ports(view, planned);
     if !required_ports.is_empty() {
-        let find_programs = move || -> Vec<TakenPortOrName> {
-            let listeners = port_holders::Listeners::read();
-            let port_use = |port| {
-                Some(TakenPortOrName::Port { port, owner: listeners.external_program(&port)? })
-            };
-            required_ports.into_iter().filter_map(port_use).collect()
-        };
-        taken_ports_and_names.extend(tasks::blocking(find_programs).await.unwrap_or_default());
+        let taken = tasks::blocking(move || taken_by_programs(required_ports)).await;
+        taken_ports_and_names.extend(taken.unwrap_or_default());
     }
     Ok(taken_ports_and_names)
+}
+
+/// The ports that other programs on this machine have. Blocks.
+fn taken_by_programs(ports: BTreeSet<HostPort>) -> Vec<TakenPortOrName> {
+    let listeners = port_holders::Listeners::read();
+    let taken = ports.into_iter().filter_map(|port| {
+        Some(TakenPortOrName::Port { port, owner: listeners.external_program(&port)? })
+    });
+    taken.collect()
 }
 
 fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = TakenPortOrName> {
@@ -54,11 +57,8 @@ fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = TakenPor
 /// The host ports that must be free for services. Excludes the ports of services with a running or restarting container
 /// on this node, as their own processes may listen on them.
 fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<HostPort> {
-    let may_listen = |container: &ContainerRecord| {
-        let restarts = container.state == ContainerState::Pending && container.has_run();
-        container.node == view.me && (container.state.is_up() || restarts)
-    };
-    let local_services = view.state.containers().filter(|container| may_listen(container));
+    let local_services =
+        view.state.containers().filter(|container| may_listen_here(view, container));
     let local_services: BTreeSet<&ServiceKey> =
         local_services.map(|container| &container.service).collect();
     let mut local_service_ports = BTreeSet::new();
@@ -79,6 +79,11 @@ fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<Ho
     required_ports.extend(planned.flat_map(|service| host_ports(&service.container, false)));
     required_ports.retain(|port| !local_service_ports.contains(port));
     required_ports
+}
+
+fn may_listen_here(view: &NodeView, container: &ContainerRecord) -> bool {
+    let restarts = container.state == ContainerState::Pending && container.has_run();
+    container.node == view.me && (container.state.is_up() || restarts)
 }
 
 fn host_ports(container: &ContainerSpec, uses_overlay: bool) -> impl Iterator<Item = HostPort> {

@@ -320,11 +320,11 @@ impl Memory {
         let hangs = || io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding");
         let probe = Arc::clone(self.probes.entry(name.to_owned()).or_default());
         let guard = probe.try_lock_owned().map_err(|_| hangs())?;
-        let look = move || {
+        let probing = tasks::blocking(move || {
             let _guard = guard;
             look()
-        };
-        let probed = timeout(ANSWER_TIMEOUT, tasks::blocking(look)).await;
+        });
+        let probed = timeout(ANSWER_TIMEOUT, probing).await;
         probed.map_err(|_| hangs())?.map_err(io::Error::other)?
     }
 }

@@ -67,15 +67,15 @@ impl KnownDirectories {
         }
         let file = self.file.clone();
         let contents = Contents { version: FORMAT_VERSION, directories: self.current.clone() };
-        let write = move || {
+        let write = tasks::blocking(move || {
             let bytes = serde_json::to_vec(&contents).unwrap_or_default();
             match disk::write_durably(&file, &bytes, 0o600) {
                 Ok(()) => *saved = contents.directories,
                 Err(error) => debug!(%error, "can't save the known directories"),
             }
-        };
+        });
         // It only fails if the daemon is stopping.
-        drop(tasks::blocking(write).await);
+        drop(write.await);
     }
 }
 

@@ -260,8 +260,9 @@ impl Delivery {
         reference: &GitRef,
         references: &References,
     ) -> Result<SharedRoot, Failure> {
-        let missing = || Failure::Temporary(format!("{url} has no {reference}"));
-        let (name, commit) = references.select(reference).ok_or_else(missing)?;
+        let (name, commit) = references
+            .select(reference)
+            .ok_or_else(|| Failure::Temporary(format!("{url} has no {reference}")))?;
         self.exports
             .of_commit(&self.git(url).map_err(Failure::Temporary)?, url, (name, commit))
             .await

@@ -83,12 +83,12 @@ impl Exports {
             *entry = Arc::downgrade(&shared);
             shared
         };
-        let export = async || {
+        let export = shared.get_or_try_init(async || {
             let mut root = self.new_root()?;
             root.commit = Some(git.export(url, name, &root.files()).await?);
             Ok(root)
-        };
-        match shared.get_or_try_init(export).await.map(drop) {
+        });
+        match export.await.map(drop) {
             Ok(()) => Ok(shared),
             Err(GitError::Unavailable(why)) => {
                 Err(Failure::Temporary(format!("can't fetch {url}: {why}")))
@@ -101,19 +101,21 @@ impl Exports {
 
     /// An export with one Compose file.
     pub(super) fn of_file(&self, text: &str) -> Result<SharedRoot, Failure> {
-        let write = || {
-            let root = self.new_root()?;
-            let path = root.files().join("compose.yaml");
-            fs::File::create_new(&path).and_then(|mut file| {
-                io::Write::write_all(&mut file, text.as_bytes())?;
-                file.set_permissions(Permissions::from_mode(0o644))
-            })?;
-            io::Result::Ok(root)
-        };
-        let root = write().map_err(|error| {
+        let root = self.new_root_with(text).map_err(|error| {
             Failure::Temporary(format!("can't write to {}: {error}", parent().display()))
         })?;
         Ok(Arc::new(OnceCell::new_with(Some(root))))
+    }
+
+    /// A new root whose only file is a Compose file with this text.
+    fn new_root_with(&self, text: &str) -> io::Result<Root> {
+        let root = self.new_root()?;
+        let path = root.files().join("compose.yaml");
+        fs::File::create_new(&path).and_then(|mut file| {
+            io::Write::write_all(&mut file, text.as_bytes())?;
+            file.set_permissions(Permissions::from_mode(0o644))
+        })?;
+        Ok(root)
     }
 
     fn new_root(&self) -> io::Result<Root> {

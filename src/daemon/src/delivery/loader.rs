@@ -176,12 +176,11 @@ async fn exchange(child: &mut Child, job: &Job, log: &Log) -> io::Result<Outcome
     };
     tokio::join!(send, read_outcome, read_log).1?;
     let status = child.wait().await?;
-    let crash = || {
-        Failure::Permanent(format!(
+    Ok(serde_json::from_slice(&outcome).unwrap_or_else(|_| {
+        Outcome::Failed(Failure::Permanent(format!(
             "the loader has ended without a result ({status}); the project may be too large"
-        ))
-    };
-    Ok(serde_json::from_slice(&outcome).unwrap_or_else(|_| Outcome::Failed(crash())))
+        )))
+    }))
 }
 
 #[cfg(test)]

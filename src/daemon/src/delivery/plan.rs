@@ -17,9 +17,9 @@ pub(super) async fn plan(
     project: &ProjectName,
     changes: PlanSource,
 ) -> Result<SourcePlan, Failure> {
-    let busy =
-        |_| Failure::Temporary("this node computes other plans; try again in a moment".to_owned());
-    let _permit = delivery.plans.try_acquire().map_err(busy)?;
+    let _permit = delivery.plans.try_acquire().map_err(|_| {
+        Failure::Temporary("this node computes other plans; try again in a moment".to_owned())
+    })?;
     let view = delivery.node.view();
     let mut source = match view.state.sources().get(project) {
         Some(source) => SourceRecord::clone(source),

@@ -59,9 +59,9 @@ const LOAD_TIME_MAX: Duration = Duration::from_secs(120);
 pub fn run_loader(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let [command, root]: [OsString; 2] = arguments.collect::<Vec<_>>().try_into().ok()?;
     (command == COMMAND).then(|| {
-        let failed =
-            |error| Outcome::Failed(Failure::Temporary(format!("can't start the loader: {error}")));
-        finish(&work(Path::new(&root)).unwrap_or_else(failed))
+        finish(&work(Path::new(&root)).unwrap_or_else(|error| {
+            Outcome::Failed(Failure::Temporary(format!("can't start the loader: {error}")))
+        }))
     })
 }
 
@@ -213,11 +213,13 @@ async fn deploy(
     }
     let mut request = prepare(&client, planned, &|image, event| output.show(image, event)).await?;
     request.images.extend(kept);
-    let built = |(service, inputs): (String, String)| {
-        let image = request.images.get(&service)?.clone();
-        Some((service, BuiltImage { inputs, image }))
-    };
-    let builds = inputs.into_iter().filter_map(built).collect();
+    let builds = inputs
+        .into_iter()
+        .filter_map(|(service, inputs)| {
+            let image = request.images.get(&service)?.clone();
+            Some((service, BuiltImage { inputs, image }))
+        })
+        .collect();
     for service in plan.services.iter().filter(|service| service.action != PlannedAction::Keep) {
         output.line(&format!("Service {}: {}", service.service, service.action));
     }

@@ -45,19 +45,8 @@ pub(crate) async fn set_challenge(
         format!("the challenge belongs at {name}, which is in no zone of `fizz dns provider ls`")
     })?;
     let client = open(view, vault, zone, provider)?;
-    let attempt = async || -> Result<(), DnsError> {
-        let sets = client.list().await?;
-        let old = sets.iter().find(|set| set.name == name.as_str() && set.kind == RecordKind::Txt);
-        let mut values = old.map(|set| set.values.clone()).unwrap_or_default();
-        values.retain(|it| it != value);
-        values.extend(is_present.then(|| value.to_owned()));
-        match change_to(old, name.as_str(), RecordKind::Txt, values) {
-            Some(change) => client.apply(&[change]).await,
-            None => Ok(()),
-        }
-    };
     for _ in 1..ATTEMPTS_MAX {
-        match attempt().await {
+        match try_set_challenge(&client, &name, value, is_present).await {
             Err(error)
                 if matches!(error.kind, DnsErrorKind::Conflict | DnsErrorKind::Unavailable) =>
             {
@@ -66,5 +55,23 @@ pub(crate) async fn set_challenge(
             result => return result.map_err(|error| error.to_string()),
         }
     }
-    attempt().await.map_err(|error| error.to_string())
+    try_set_challenge(&client, &name, value, is_present).await.map_err(|error| error.to_string())
+}
+
+/// Makes one attempt to add a value to a TXT record, or to remove it.
+async fn try_set_challenge(
+    client: &Zone,
+    name: &HostName,
+    value: &str,
+    is_present: bool,
+) -> Result<(), DnsError> {
+    let sets = client.list().await?;
+    let old = sets.iter().find(|set| set.name == name.as_str() && set.kind == RecordKind::Txt);
+    let mut values = old.map(|set| set.values.clone()).unwrap_or_default();
+    values.retain(|it| it != value);
+    values.extend(is_present.then(|| value.to_owned()));
+    match change_to(old, name.as_str(), RecordKind::Txt, values) {
+        Some(change) => client.apply(&[change]).await,
+        None => Ok(()),
+    }
 }

@@ -203,7 +203,19 @@ impl DnsRecords {
 /// Applies the changes of some hosts. If the provider refuses them, tries each host by itself, so that one does not keep the
 /// others on a dead node. Returns the first such refusal; an error concerns the whole zone.
 async fn apply(client: &Zone, hosts: &[Vec<Change>]) -> Result<Option<DnsError>, DnsError> {
-    let attempt = async |changes: &[Change]| match client.apply(changes).await {
+    let mut refusal = try_apply(client, &hosts.concat()).await?;
+    if refusal.is_some() && hosts.len() > 1 {
+        refusal = None;
+        for changes in hosts {
+            refusal = refusal.or(try_apply(client, changes).await?);
+        }
+    }
+    Ok(refusal)
+}
+
+/// Sends changes in one request, and returns the provider's refusal, if any. Fails if other changes would fail, too.
+async fn try_apply(client: &Zone, changes: &[Change]) -> Result<Option<DnsError>, DnsError> {
+    match client.apply(changes).await {
         Err(error)
             if matches!(
                 error.kind,
@@ -213,13 +225,5 @@ async fn apply(client: &Zone, hosts: &[Vec<Change>]) -> Result<Option<DnsError>,
             Err(error)
         }
         result => Ok(result.err()),
-    };
-    let mut refusal = attempt(&hosts.concat()).await?;
-    if refusal.is_some() && hosts.len() > 1 {
-        refusal = None;
-        for changes in hosts {
-            refusal = refusal.or(attempt(changes).await?);
-        }
     }
-    Ok(refusal)
 }

@@ -59,11 +59,7 @@ impl<'a> Listing<'a> {
 
     /// The hosts that have this cluster's mark.
     pub(super) fn owned_hosts(&self) -> BTreeSet<HostName> {
-        let host_of = |name: &str| {
-            let wildcard = name.strip_prefix(WILDCARD_MARK_PREFIX).map(|it| format!("*.{it}"));
-            name.strip_prefix(MARK_PREFIX).or(wildcard.as_deref())?.parse().ok()
-        };
-        let hosts = self.sets.keys().filter_map(|(name, _)| host_of(name));
+        let hosts = self.sets.keys().filter_map(|(name, _)| marked_host(name));
         hosts.filter(|host| self.is_owned(host)).collect()
     }
 
@@ -120,6 +116,12 @@ impl<'a> Listing<'a> {
     fn change(&self, name: &str, kind: RecordKind, values: BTreeSet<String>) -> Option<Change> {
         change_to(self.get(name, kind), name, kind, values)
     }
+}
+
+/// The host that a record of this name marks, if it is a mark.
+fn marked_host(name: &str) -> Option<HostName> {
+    let wildcard = name.strip_prefix(WILDCARD_MARK_PREFIX).map(|it| format!("*.{it}"));
+    name.strip_prefix(MARK_PREFIX).or(wildcard.as_deref())?.parse().ok()
 }
 
 /// The change that gives a set these values, if it needs one. A longer TTL than Fizz's is shortened, too.

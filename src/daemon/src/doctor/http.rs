@@ -18,14 +18,6 @@ pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime)
     // If another proxy has all ports, it has the certificates, too.
     let certificates = if listening.is_empty() { Vec::new() } else { api::certificates(view, now) };
     let in_use = certificates.into_iter().filter(|certificate| !certificate.services.is_empty());
-    let problem = |certificate: Certificate| {
-        Some(CertificateProblem {
-            host: certificate.name,
-            is_valid: certificate.not_after_ms.is_some_and(|end| now.0 < end),
-            detail: certificate.detail,
-            advice: certificate.advice?,
-        })
-    };
     HttpFacts {
         is_enabled: status.enabled,
         routes: deployed_routes(&view.projects)
@@ -36,6 +28,15 @@ pub(super) async fn facts(http: &HttpController, view: &NodeView, now: WallTime)
         unreachable_services: status.unreachable_services.clone(),
         error: status.error.clone(),
         unbound: unbound.iter().map(|listener| listener.summary()).collect(),
-        certificates: in_use.filter_map(problem).collect(),
+        certificates: in_use.filter_map(|it| certificate_problem(it, now)).collect(),
     }
+}
+
+fn certificate_problem(certificate: Certificate, now: WallTime) -> Option<CertificateProblem> {
+    Some(CertificateProblem {
+        host: certificate.name,
+        is_valid: certificate.not_after_ms.is_some_and(|end| now.0 < end),
+        detail: certificate.detail,
+        advice: certificate.advice?,
+    })
 }

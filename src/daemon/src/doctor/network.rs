@@ -82,11 +82,6 @@ pub(super) async fn mtu_facts(config: &Config) -> MtuFacts {
 pub(super) async fn range_facts(config: &Config) -> RangeFacts {
     let host_routes = async { host::routes(&Namespace::current()?, is_own_link).await };
     let routes = query_as_root(host_routes).await;
-    let to_route = |route: HostRoute| Route {
-        destination: route.destination,
-        link: route.link,
-        is_address: route.is_address,
-    };
     RangeFacts {
         overlay: config.network.overlay,
         node_prefix: config.network.node_prefix,
@@ -95,12 +90,15 @@ pub(super) async fn range_facts(config: &Config) -> RangeFacts {
     }
 }
 
+fn to_route(route: HostRoute) -> Route {
+    Route { destination: route.destination, link: route.link, is_address: route.is_address }
+}
+
 /// Docker's address pools, if its configuration sets them. Its default pools do not overlap with the mesh's default.
 fn address_pools(docker_config: &str) -> Vec<Ipv4Net> {
     let config: Value = serde_json::from_str(docker_config).unwrap_or_default();
     let pools = config["default-address-pools"].as_array();
-    let base = |pool: &Value| pool["base"].as_str()?.parse().ok();
-    pools.into_iter().flatten().filter_map(base).collect()
+    pools.into_iter().flatten().filter_map(|pool| pool["base"].as_str()?.parse().ok()).collect()
 }
 
 /// Whether the kernel forwards packets, and the firewalls' chains that prevent it.

@@ -179,8 +179,9 @@ impl DaemonChecks {
         address: Option<SocketAddr>,
     ) -> FactResult<(String, PeerReport)> {
         let result = timeout(REPORT_TIMEOUT, self.request_peer_check(id, address)).await;
-        let timeout_error = || Err(format!("no response within {} s", REPORT_TIMEOUT.as_secs()));
-        let (peer_check, sent, received) = result.unwrap_or_else(|_| timeout_error())?;
+        let (peer_check, sent, received) = result.unwrap_or_else(|_| {
+            Err(format!("no response within {} s", REPORT_TIMEOUT.as_secs()))
+        })?;
         // The clock's offset and the round-trip time as in NTP (RFC 5905, section 8).
         let request_offset = to_i64(peer_check.asked_ms) - sent;
         let response_offset = to_i64(peer_check.answers_ms) - received;

@@ -93,8 +93,10 @@ async fn drive<D: Duty>(duty: &D, mut views: watch::Receiver<Arc<NodeView>>, act
             let removed = listed.extract_if(.., |item, _| !kept.contains(item));
             removed.for_each(|(_, state)| state.unlisted.cancel());
             for item in items {
-                let new = || Listed { unlisted: CancellationToken::new(), next_run: Some(now) };
-                let state = listed.entry(item.clone()).or_insert_with(new);
+                let state = listed.entry(item.clone()).or_insert_with(|| Listed {
+                    unlisted: CancellationToken::new(),
+                    next_run: Some(now),
+                });
                 if state.next_run.is_some_and(|time| time <= now) && D::may_start(&item, &running) {
                     let unlisted = state.unlisted.clone();
                     state.next_run = None;

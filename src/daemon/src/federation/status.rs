@@ -15,13 +15,18 @@ pub(super) fn links(
     let links = view.state.neighbours().iter().map(|(name, record)| {
         let activity = report.activity.get(&record.link).cloned().unwrap_or_default();
         let link = report.gateway.links.get(&record.link);
-        let unresolved =
-            || invited_addresses(record).iter().find_map(|it| resolved.get(it)?.clone().err());
+        let error = if link.is_some() {
+            None
+        } else {
+            activity.error.or_else(|| {
+                invited_addresses(record).iter().find_map(|it| resolved.get(it)?.clone().err())
+            })
+        };
         wire::GatewayLink {
             neighbour: name.to_string(),
             connected: link.is_some(),
             round_trip_ms: link.and_then(|link| link.round_trip_ms),
-            error: if link.is_some() { None } else { activity.error.or_else(unresolved) },
+            error,
             offers: link.map(offers).unwrap_or_default(),
             imported: connections(activity.imported),
             exported: connections(activity.exported),

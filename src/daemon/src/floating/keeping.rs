@@ -231,13 +231,12 @@ impl Link {
     }
 
     fn surroundings(&self, duty: &FloatingAddresses, floating: &Floating<'_>) -> Surroundings {
-        let is_applied = |mesh: &MeshController| {
-            mesh.applied_state().is_some_and(|it| is_deferring(&it, floating.me, self.address))
-        };
         Surroundings {
             hardware: self.hardware.clone(),
             has_address: self.has_address,
-            is_deferring: duty.mesh.as_ref().is_none_or(is_applied),
+            is_deferring: duty.mesh.as_ref().is_none_or(|mesh| {
+                mesh.applied_state().is_some_and(|it| is_deferring(&it, floating.me, self.address))
+            }),
             heard: self.socket.as_ref().map(FrameSocket::take_frames).unwrap_or_default(),
             job: duty.job_results.take(self.address),
         }

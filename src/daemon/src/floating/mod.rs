@@ -73,15 +73,15 @@ impl Duty for FloatingAddresses {
 
     fn list(&self, view: &NodeView) -> Option<Vec<Work>> {
         let kept = kept_addresses(view);
-        let is_stale = |key: &&ClaimKey| {
+        let claims = view.state.claims().iter().map(|(key, _)| key);
+        let stale = claims.filter(|key| {
             if key.node == view.me {
                 !kept.iter().any(|(address, _)| *address == key.address)
             } else {
                 view.state.joined_node(key.node).is_none()
                     && Turn::of("claims", view.me, &view.alive_peers(), 0) == Turn(0)
             }
-        };
-        let stale = view.state.claims().iter().map(|(key, _)| key).filter(is_stale);
+        });
         let keep = kept.iter().map(|(address, created)| Work::Keep(*address, *created));
         Some(keep.chain(stale.map(|key| Work::Forget(*key))).collect())
     }

@@ -187,18 +187,9 @@ impl Recorder {
         let mut stream = self
             .runtime
             .logs(id, LogsRequest { follow: false, tail: Some(tail), since: None, until: None });
-        let mut lines = VecDeque::new();
-        let mut bytes = 0;
+        let mut last = LastLines::default();
         let mut unfinished = [Vec::new(), Vec::new()];
         let mut at_ns = 0;
-        let mut push = |at_ns, is_stderr, text: &mut Vec<u8>| {
-            let text = String::from_utf8_lossy(&std::mem::take(text)).into_owned();
-            bytes += text.len();
-            lines.push_back(SavedLine { at_ns, is_stderr, text });
-            while bytes > LOG_BYTES_MAX {
-                bytes -= lines.pop_front().map_or(bytes, |line| line.text.len());
-            }
-        };
         while let Some(line) = stream.next().await {
             // Some logging drivers can't be read.
             let Ok(line) =
@@ -211,15 +202,33 @@ impl Recorder {
             text.extend_from_slice(&line.line);
             at_ns = line.at_ns;
             if !line.partial || text.len() >= LINE_BYTES_MAX {
-                push(at_ns, is_stderr, text);
+                last.push(at_ns, is_stderr, std::mem::take(text));
             }
         }
-        for (is_stderr, text) in
-            [false, true].into_iter().zip(&mut unfinished).filter(|(_, text)| !text.is_empty())
-        {
-            push(at_ns, is_stderr, text);
+        for (is_stderr, text) in [false, true].into_iter().zip(unfinished) {
+            if !text.is_empty() {
+                last.push(at_ns, is_stderr, text);
+            }
         }
-        lines.into()
+        last.lines.into()
+    }
+}
+
+/// The last lines of a log, up to [`LOG_BYTES_MAX`].
+#[derive(Default)]
+struct LastLines {
+    lines: VecDeque<SavedLine>,
+    bytes: usize,
+}
+
+impl LastLines {
+    fn push(&mut self, at_ns: u64, is_stderr: bool, text: Vec<u8>) {
+        let text = String::from_utf8_lossy(&text).into_owned();
+        self.bytes += text.len();
+        self.lines.push_back(SavedLine { at_ns, is_stderr, text });
+        while self.bytes > LOG_BYTES_MAX {
+            self.bytes -= self.lines.pop_front().map_or(self.bytes, |line| line.text.len());
+        }
     }
 }
 

@@ -83,8 +83,10 @@ impl Sampler {
             let requests = timeout(QUERY_TIMEOUT, count_requests(&self.http)).await.ok().flatten();
             let now = self.clock.now();
             let config = Arc::clone(&self.config);
-            let measure = move || (readings.measure(&config, requests, now.monotonic), readings);
-            let Ok((sample, measured)) = tasks::blocking(measure).await else { return };
+            let measurement = tasks::blocking(move || {
+                (readings.measure(&config, requests, now.monotonic), readings)
+            });
+            let Ok((sample, measured)) = measurement.await else { return };
             readings = measured;
             // All nodes measure at the same times, so that each step of a chart has the same number of samples.
             let interval = SAMPLE_INTERVAL.0;
@@ -141,7 +143,11 @@ impl Readings {
         let mut networks = BTreeSet::new();
         for container in self.containers.values_mut() {
             let Some(source) = &container.source else { continue };
-            let counters = source.read(source.network.is_some_and(|inode| networks.insert(inode)));
+            let counts_network = match source.network {
+                Some(inode) => networks.insert(inode),
+                None => false,
+            };
+            let counters = source.read(counts_network);
             // A container that takes over the counting of a shared network has no earlier count of it.
             let mut previous = container.previous.replace(counters).unwrap_or(counters);
             if (previous.rx_bytes, previous.tx_bytes) == (0, 0) {

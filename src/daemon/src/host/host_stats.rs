@@ -49,19 +49,23 @@ impl HostStats {
         let permit = Arc::clone(&self.disks);
         let measurement = async {
             let permit = permit.acquire_owned().await.ok()?;
-            let measure = move || {
+            tasks::blocking(move || {
                 let _permit = permit;
                 doctor::own_file_systems(&config, &None).measured
-            };
-            tasks::blocking(measure).await.ok()
+            })
+            .await
+            .ok()
         };
         let disks = timeout(DISKS_TIMEOUT, measurement).await.ok().flatten().unwrap_or_default();
-        let disk_space = |disk: doctor::FileSystem| DiskSpace {
-            path: disk.path,
-            free_bytes: disk.bytes.0,
-            size_bytes: disk.bytes.1,
-        };
-        disks.into_iter().flatten().map(disk_space).collect()
+        disks
+            .into_iter()
+            .flatten()
+            .map(|disk| DiskSpace {
+                path: disk.path,
+                free_bytes: disk.bytes.0,
+                size_bytes: disk.bytes.1,
+            })
+            .collect()
     }
 
     async fn peers(&self) -> Vec<MeshPeer> {

@@ -34,18 +34,18 @@ fn is_local(ip: IpAddr) -> bool {
 /// The source address of this machine's packets to the internet. Without a route there, the first address that other
 /// machines may reach. Sends nothing.
 fn outbound_address() -> Option<IpAddr> {
-    let source_address = |unspecified: IpAddr, to: IpAddr| {
-        let socket = std::net::UdpSocket::bind(SocketAddr::new(unspecified, 0)).ok()?;
-        socket.connect(SocketAddr::new(to, 9)).ok()?;
-        // The kernel selects a floating address only while the link has no other.
-        let source = socket.local_addr().ok()?.ip();
-        host::all_addresses().find(|own| *own == source)
-    };
     // Addresses reserved for documentation (RFC 5737, RFC 3849), which no host has.
     let ipv4 = source_address(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
-    let ipv6 = || {
-        let to = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
-        source_address(Ipv6Addr::UNSPECIFIED.into(), to.into())
-    };
-    ipv4.or_else(ipv6).or_else(|| host::external_addresses().next())
+    let to = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
+    ipv4.or_else(|| source_address(Ipv6Addr::UNSPECIFIED.into(), to.into()))
+        .or_else(|| host::external_addresses().next())
+}
+
+/// The address of this host from which the kernel would send packets to `to`.
+fn source_address(unspecified: IpAddr, to: IpAddr) -> Option<IpAddr> {
+    let socket = std::net::UdpSocket::bind(SocketAddr::new(unspecified, 0)).ok()?;
+    socket.connect(SocketAddr::new(to, 9)).ok()?;
+    // The kernel selects a floating address only while the link has no other.
+    let source = socket.local_addr().ok()?.ip();
+    host::all_addresses().find(|own| *own == source)
 }

@@ -91,8 +91,8 @@ impl Listeners {
         let Some(socket) = sockets.find(|socket| conflicts_with(socket, wanted)) else {
             return Ok(Holder::Nobody);
         };
-        if let Some((process, is_fizz)) = find_process(socket.inode) {
-            return Ok(if is_fizz { Holder::Fizz } else { Holder::Other(process) });
+        if let Some(holder) = find_process(socket.inode) {
+            return Ok(holder);
         }
         // The kernel's WireGuard device listens without a process.
         if protocol == "UDP" && if_nametoindex(MESH).is_ok() {
@@ -168,9 +168,9 @@ fn is_of_other_family(socket: IpAddr, address: IpAddr) -> bool {
     }
 }
 
-/// The process that has a socket, and whether it is Fizz. If several processes have the socket, Fizz is returned:
-/// systemd has copies of some of its sockets.
-fn find_process(inode: u64) -> Option<(String, bool)> {
+/// The process that has a socket. If several processes have the socket, Fizz is returned: systemd has copies of some of
+/// its sockets.
+fn find_process(inode: u64) -> Option<Holder> {
     let link = format!("socket:[{inode}]");
     let mut other_process = None;
     for entry in fs::read_dir("/proc").ok()?.flatten() {
@@ -184,12 +184,11 @@ fn find_process(inode: u64) -> Option<(String, bool)> {
             fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == link.as_str())
         });
         if has_socket {
-            let comm = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
-            let process = (format!("{} (process {pid})", comm.trim()), is_fizz(&entry.path()));
-            if process.1 {
-                return Some(process);
+            if is_fizz(&entry.path()) {
+                return Some(Holder::Fizz);
             }
-            other_process.get_or_insert(process);
+            let comm = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
+            other_process.get_or_insert(Holder::Other(format!("{} (process {pid})", comm.trim())));
         }
     }
     other_process

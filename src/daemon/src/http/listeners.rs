@@ -56,13 +56,14 @@ impl Listeners {
     /// The configured addresses, with the known obstacles.
     pub(super) async fn plan(&mut self, view: &NodeView) -> Vec<Listener> {
         self.forget_ended_holders().await;
-        let listener = |listen: &Listen| {
+        let mut listeners = Vec::new();
+        for listen in &self.configured {
             let published = port_publisher(&view.projects, listen.address).map(Obstacle::Published);
             let holder = self.holders.get(&listen.address);
             let taken = holder.map(|holder| Obstacle::Taken(holder.program.clone()));
-            Listener { listen: *listen, obstacle: published.or(taken) }
-        };
-        self.configured.iter().map(listener).collect()
+            listeners.push(Listener { listen: *listen, obstacle: published.or(taken) });
+        }
+        listeners
     }
 
     /// Records that an address could not be bound.
@@ -128,13 +129,14 @@ pub(super) fn note_failure(listeners: &mut [Listener], error: &str) {
 
 /// The configured addresses at which another program listens.
 pub(super) fn taken(settings: &HttpSettings) -> Vec<wire::HttpListener> {
-    let taken = |listen: Listen| match port_holders::holder("TCP", listen.address) {
-        Ok(Holder::Other(program)) => {
-            Some((&Listener { listen, obstacle: Some(Obstacle::Taken(program)) }).into())
+    let mut taken = Vec::new();
+    for listen in Listeners::new(settings).configured {
+        if let Ok(Holder::Other(program)) = port_holders::holder("TCP", listen.address) {
+            let listener = Listener { listen, obstacle: Some(Obstacle::Taken(program)) };
+            taken.push(wire::HttpListener::from(&listener));
         }
-        Ok(Holder::Fizz | Holder::Nobody) | Err(_) => None,
-    };
-    Listeners::new(settings).configured.into_iter().filter_map(taken).collect()
+    }
+    taken
 }
 
 impl From<&Listener> for wire::HttpListener {

@@ -179,21 +179,28 @@ fn has_exited(
     spec: &ServiceSpec,
     view: &NodeView,
 ) -> bool {
-    let stays_ended = |replica: &ContainerRecord| {
-        let is_restarted = match spec.deploy.restart.condition {
-            RestartCondition::Always => true,
-            RestartCondition::OnFailure => !replica.has_completed(),
-            RestartCondition::Unset | RestartCondition::Never => false,
-        };
-        !is_restarted && !view.is_dead(replica.node) && replica.is_at_rest(record)
-    };
     let has_converged = view.ready.contains(key) || view.stuck.contains_key(key);
-    has_converged && {
-        let replicas =
-            view.state.containers().filter(|it| it.service == *key && it.one_off.is_none());
-        let mut replicas = replicas.peekable();
-        replicas.peek().is_some() && replicas.all(|replica| stays_ended(replica))
+    if !has_converged {
+        return false;
     }
+    let replicas = view.state.containers().filter(|it| it.service == *key && it.one_off.is_none());
+    let mut replicas = replicas.peekable();
+    replicas.peek().is_some() && replicas.all(|replica| stays_ended(replica, record, spec, view))
+}
+
+/// Whether a replica has ended, and nothing will start it again.
+fn stays_ended(
+    replica: &ContainerRecord,
+    record: &ServiceRecord,
+    spec: &ServiceSpec,
+    view: &NodeView,
+) -> bool {
+    let is_restarted = match spec.deploy.restart.condition {
+        RestartCondition::Always => true,
+        RestartCondition::OnFailure => !replica.has_completed(),
+        RestartCondition::Unset | RestartCondition::Never => false,
+    };
+    !is_restarted && !view.is_dead(replica.node) && replica.is_at_rest(record)
 }
 
 /// The replicas of the service for forward authentication, if it is deployed, and what happens without them.

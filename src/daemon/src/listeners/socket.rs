@@ -61,16 +61,18 @@ pub fn listen(api: &ApiSettings) -> Result<ApiSocket, SocketError> {
     let temporary = atomic_file::temporary_path(path);
     atomic_file::remove(&temporary).map_err(|error| io_error(&error))?;
     let listener = UnixListener::bind(&temporary).map_err(|error| io_error(&error))?;
-    let configure = || -> io::Result<u64> {
-        let group = group(&api.group);
-        let mode = if group.is_some() { api.mode } else { api.mode & 0o700 };
-        chown(&temporary, None, group.map(Gid::as_raw))?;
-        std::fs::set_permissions(&temporary, Permissions::from_mode(mode))?;
-        std::fs::rename(&temporary, path)?;
-        Ok(std::fs::metadata(path)?.ino())
-    };
-    let inode = configure().map_err(|error| io_error(&error))?;
+    let inode = move_into_place(api, &temporary).map_err(|error| io_error(&error))?;
     Ok(ApiSocket { listener: Arc::new(listener), path: path.clone(), inode: Some(inode) })
+}
+
+/// Gives the socket at `temporary` its group and mode, and moves it to its path. Returns its inode.
+fn move_into_place(api: &ApiSettings, temporary: &Path) -> io::Result<u64> {
+    let group = group(&api.group);
+    let mode = if group.is_some() { api.mode } else { api.mode & 0o700 };
+    chown(temporary, None, group.map(Gid::as_raw))?;
+    std::fs::set_permissions(temporary, Permissions::from_mode(mode))?;
+    std::fs::rename(temporary, &api.socket)?;
+    Ok(std::fs::metadata(&api.socket)?.ino())
 }
 
 fn check_free(path: &Path) -> Result<(), SocketError> {

@@ -169,9 +169,10 @@ pub(super) async fn join(
     let secrets_key_file = welcome.vault();
     let credentials = Credentials { id, name: name.clone(), keys };
     let data_dir = admin.config().data_dir.clone();
-    let create =
-        move || Store::create_joined(&data_dir, &credentials, &secrets_key_file, writer, &updates);
-    let created = crate::tasks::blocking(create).await;
+    let created = crate::tasks::blocking(move || {
+        Store::create_joined(&data_dir, &credentials, &secrets_key_file, writer, &updates)
+    })
+    .await;
     created.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     // The introducer may have closed the stream already.
     let _ = sync::send(&mut stream, &()).await;

@@ -273,12 +273,12 @@ impl Peers {
         self.agree(volume, sender, None).await?;
         let view = self.admin.view();
         let data = view.state.volume(volume).map(|record| record.group.clone()).unwrap_or_default();
-        let key_of = |name: &String| {
+        let mut services = Vec::new();
+        for name in names {
             let mut keys = view.state.services().iter().map(|(key, _)| key);
             let service = keys.find(|key| key.to_string() == *name).cloned();
-            service.ok_or_else(|| format!("it does not know service {name}"))
-        };
-        let services: Vec<_> = names.iter().map(key_of).collect::<Result<_, _>>()?;
+            services.push(service.ok_or_else(|| format!("it does not know service {name}"))?);
+        }
         self.check_own_services(&services, &data).await
     }
 

@@ -102,9 +102,8 @@ impl Attachments {
         namespace_path: &Path,
     ) -> Result<(), String> {
         let mut configured = self.configured.subscribe();
-        let is_configured =
-            |configured: &BTreeMap<Ipv4Addr, bool>| configured.contains_key(&address);
-        let configured = timeout(ATTACH_TIMEOUT, configured.wait_for(is_configured)).await;
+        let configured = configured.wait_for(|configured| configured.contains_key(&address));
+        let configured = timeout(ATTACH_TIMEOUT, configured).await;
         let has_ipv6 =
             configured.ok().and_then(|configured| configured.ok()?.get(&address).copied());
         let Some(has_ipv6) = has_ipv6 else {

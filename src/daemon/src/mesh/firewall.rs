@@ -145,14 +145,17 @@ fn import_rules(
     let mut clients = topology.import_clients();
     let imports =
         view.state.gateways().get(&view.me).into_iter().flat_map(|record| &record.imports);
-    let rules = imports.filter_map(|(key, endpoint)| {
+    let mut rules = Vec::new();
+    for (key, endpoint) in imports {
         let open = match ports {
             Some(ports) => ports.get(key).cloned(),
             None => endpoint.source.as_ref().map(|_| None),
         };
         let address = endpoint.address;
         let ports = open.unwrap_or(Some(BTreeSet::new()));
-        Some(ImportRule { address, clients: clients.remove(&address)?, ports })
-    });
-    rules.collect()
+        if let Some(clients) = clients.remove(&address) {
+            rules.push(ImportRule { address, clients, ports });
+        }
+    }
+    rules
 }

@@ -76,14 +76,9 @@ impl IngressPrograms {
             return Self { is_turned_off: true, ..Self::default() };
         }
         match tasks::blocking(load_programs).await {
-            Ok(Ok((programs, host_netns_cookie, without_socket_programs))) => {
+            Ok(Ok(loaded)) => {
                 info!("published ports use eBPF");
-                Self {
-                    programs: Some(programs),
-                    host_netns_cookie,
-                    without_socket_programs,
-                    ..Self::default()
-                }
+                loaded
             }
             Ok(Err(error)) => {
                 remove_programs();
@@ -352,9 +347,8 @@ fn ingress_health(health: BackendHealth) -> IngressHealth {
     }
 }
 
-/// Loads the programs. Also returns the cookie (the kernel's id) of the host's network namespace, and whether the
-/// programs for sockets could not be attached.
-fn load_programs() -> Result<(Ingress, u64, bool), IngressError> {
+/// Loads the programs, and attaches those for sockets if possible.
+fn load_programs() -> Result<IngressPrograms, IngressError> {
     let mut programs = Ingress::open(FLOWS_MAX)?;
     let host_netns_cookie = host::netns_cookie()
         .map_err(IngressError::HostConnections)?
@@ -371,7 +365,12 @@ fn load_programs() -> Result<(Ingress, u64, bool), IngressError> {
         warn!(%error, "a local replica that stops listening is only detected when it refuses a connection");
     }
     crate::host::allocator::release_free_memory();
-    Ok((programs, host_netns_cookie, failure.is_some()))
+    Ok(IngressPrograms {
+        programs: Some(programs),
+        host_netns_cookie,
+        without_socket_programs: failure.is_some(),
+        ..IngressPrograms::default()
+    })
 }
 
 /// The last mount of the control groups of version 2 (cgroups(7)).
@@ -400,12 +399,15 @@ fn attach_point(link: &HostLink) -> Option<AttachPoint> {
 /// How long the replicas of each node may take to answer the first packet of a connection.
 fn answer_timeouts(view: &NodeView) -> BTreeMap<NodeId, Duration> {
     let members = view.cluster.iter().flat_map(|cluster| &cluster.members);
-    let answer_timeout = |(id, member): (&NodeId, &MemberStatus)| {
-        let round_trip_ms = member.round_trip.map_or(0, |millis| millis.0);
-        let steps = (4 * round_trip_ms).div_ceil(ANSWER_TIMEOUT_STEP_MS);
-        (*id, ANSWER_TIMEOUT + Duration::from_millis(steps * ANSWER_TIMEOUT_STEP_MS))
-    };
-    let mut timeouts: BTreeMap<NodeId, Duration> = members.map(answer_timeout).collect();
+    let mut timeouts: BTreeMap<NodeId, Duration> =
+        members.map(|(id, member)| (*id, answer_timeout(member))).collect();
     timeouts.insert(view.me, ANSWER_TIMEOUT);
     timeouts
+}
+
+/// How long to wait for the answer of a backend on a member.
+fn answer_timeout(member: &MemberStatus) -> Duration {
+    let round_trip_ms = member.round_trip.map_or(0, |millis| millis.0);
+    let steps = (4 * round_trip_ms).div_ceil(ANSWER_TIMEOUT_STEP_MS);
+    ANSWER_TIMEOUT + Duration::from_millis(steps * ANSWER_TIMEOUT_STEP_MS)
 }

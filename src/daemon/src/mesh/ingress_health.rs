@@ -98,10 +98,10 @@ impl MeshController {
 
 /// The backends that accept a connection now.
 async fn responsive_backends(ejected: &[(FailedBackend, Duration)]) -> Vec<FailedBackend> {
-    let probe = async |(backend, answer_timeout): &(FailedBackend, Duration)| {
+    let probes = ejected.iter().map(|(backend, answer_timeout)| async move {
         let connect = TcpStream::connect(backend.address);
         let result = timeout(*answer_timeout + ANSWER_TIMEOUT, connect).await;
         matches!(result, Ok(Ok(_))).then_some(*backend)
-    };
-    join_all(ejected.iter().map(probe)).await.into_iter().flatten().collect()
+    });
+    join_all(probes).await.into_iter().flatten().collect()
 }

@@ -147,7 +147,8 @@ async fn serves_over_ipv6(
     let namespace = Namespace::open(&namespace)?;
     // A kernel may lack the module for this request.
     let tcp = sockets::tcp_listeners(&namespace).await.ok();
-    let check = move || sockets::serves_over_ipv6_with(&namespace, tcp, &udp_ports);
     // An error means that the task has panicked, which is logged.
-    tasks::blocking(check).await.unwrap_or(Ok(None))
+    tasks::blocking(move || sockets::serves_over_ipv6_with(&namespace, tcp, &udp_ports))
+        .await
+        .unwrap_or(Ok(None))
 }

@@ -41,14 +41,18 @@ impl DaemonPorts {
         if self.members.contains(&(port.protocol, port.port)) {
             return Some("traffic between nodes".to_owned());
         }
-        let overlaps = |own: &SocketAddr| match port.host_ip.filter(|ip| !ip.is_unspecified()) {
-            Some(ip) => own.ip().is_unspecified() || own.ip() == ip,
-            None => !own.ip().is_loopback(),
-        };
         let (setting, _) = self.listeners.iter().find(|(_, own)| {
-            (Protocol::Tcp, own.port()) == (port.protocol, port.port) && overlaps(own)
+            (Protocol::Tcp, own.port()) == (port.protocol, port.port) && overlaps(port, own)
         })?;
         Some(format!("`{setting}`"))
+    }
+}
+
+/// Whether a published port's address overlaps one at which the daemon listens.
+fn overlaps(port: &PublishedPort, own: &SocketAddr) -> bool {
+    match port.host_ip.filter(|ip| !ip.is_unspecified()) {
+        Some(ip) => own.ip().is_unspecified() || own.ip() == ip,
+        None => !own.ip().is_loopback(),
     }
 }
 
@@ -171,16 +175,22 @@ async fn find_holders(
     if others.is_empty() {
         return held_by_fizz.collect();
     }
-    let find_programs = move || {
-        let listeners = port_holders::Listeners::read();
-        let find_program = |port: PublishedPort| {
-            let program =
-                listeners.port_holder(port.protocol, port.host_ip, port.port, ignores_loopback)?;
-            Some((port, program))
-        };
-        others.into_iter().filter_map(find_program).collect::<Vec<_>>()
-    };
-    held_by_fizz.chain(tasks::blocking(find_programs).await.unwrap_or_default()).collect()
+    let held_by_others = tasks::blocking(move || find_programs(others, ignores_loopback)).await;
+    held_by_fizz.chain(held_by_others.unwrap_or_default()).collect()
+}
+
+/// The ports that other programs have, each with its program. Blocks.
+fn find_programs(
+    ports: Vec<PublishedPort>,
+    ignores_loopback: bool,
+) -> Vec<(PublishedPort, String)> {
+    let listeners = port_holders::Listeners::read();
+    let held = ports.into_iter().filter_map(|port| {
+        let program =
+            listeners.port_holder(port.protocol, port.host_ip, port.port, ignores_loopback)?;
+        Some((port, program))
+    });
+    held.collect()
 }
 
 #[cfg(test)]

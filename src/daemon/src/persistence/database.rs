@@ -80,13 +80,7 @@ impl DatabaseFile {
         }
         let source = self.source();
         let Source::File(database) = &*source else { return Err(Error::DatabaseClosed) };
-        let commit = || -> Result<(), Error> {
-            let transaction = database.begin_write()?;
-            write(&transaction)?;
-            transaction.commit()?;
-            Ok(())
-        };
-        commit().inspect_err(|_| self.has_failed.store(true, Ordering::SeqCst))
+        commit(database, write).inspect_err(|_| self.has_failed.store(true, Ordering::SeqCst))
     }
 
     fn reopen(&self) -> Result<(), Error> {
@@ -116,6 +110,17 @@ impl DatabaseFile {
     fn source(&self) -> RwLockReadGuard<'_, Source> {
         self.source.read().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Carries out the writes in one transaction.
+fn commit(
+    database: &Database,
+    write: impl FnOnce(&WriteTransaction) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let transaction = database.begin_write()?;
+    write(&transaction)?;
+    transaction.commit()?;
+    Ok(())
 }
 
 /// The settings for creating and opening databases.

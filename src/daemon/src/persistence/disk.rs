@@ -54,15 +54,16 @@ impl DiskError {
 
 /// Creates a directory and its parents if they are missing, and sets the directory's mode.
 pub(crate) fn make_directory(path: &Path, mode: u32) -> Result<(), DiskError> {
-    let make = || {
-        DirBuilder::new().recursive(true).mode(mode).create(path)?;
-        // On a read-only file system, setting the mode fails even if it does not change.
-        if std::fs::metadata(path)?.permissions().mode() & 0o777 == mode {
-            return Ok(());
-        }
-        std::fs::set_permissions(path, Permissions::from_mode(mode))
-    };
-    make().map_err(DiskError::io("create the directory", path))
+    create_with_mode(path, mode).map_err(DiskError::io("create the directory", path))
+}
+
+fn create_with_mode(path: &Path, mode: u32) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(mode).create(path)?;
+    // On a read-only file system, setting the mode fails even if it does not change.
+    if std::fs::metadata(path)?.permissions().mode() & 0o777 == mode {
+        return Ok(());
+    }
+    std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
 /// Reads a file. `None` if it does not exist.
@@ -91,12 +92,13 @@ pub(crate) fn replace_and_erase(path: &Path, new_content: Option<&[u8]>) -> Resu
         None => remove(path).map_err(DiskError::io("remove", path))?,
     }
     let Some(mut file) = old_file else { return Ok(()) };
-    let mut overwrite = || {
-        let bytes = usize::try_from(file.metadata()?.len()).unwrap_or_default();
-        file.write_all(&vec![0; bytes])?;
-        file.sync_all()
-    };
-    overwrite().map_err(DiskError::io("overwrite", path))
+    overwrite_with_zeros(&mut file).map_err(DiskError::io("overwrite", path))
+}
+
+fn overwrite_with_zeros(file: &mut File) -> io::Result<()> {
+    let bytes = usize::try_from(file.metadata()?.len()).unwrap_or_default();
+    file.write_all(&vec![0; bytes])?;
+    file.sync_all()
 }
 
 /// Fails if there is no space for this many bytes in the file's directory. Writes them to a temporary file, as quotas
@@ -153,17 +155,18 @@ impl DirectoryLock {
                 return Err(DiskError::Io { operation: "lock", path, why });
             }
         }
-        let mut write_pid = || {
-            file.set_len(0)?;
-            file.rewind()?;
-            writeln!(file, "{}", std::process::id())
-        };
         // The process id is only for the error message of a second daemon, so a full disk is no reason to fail.
-        if let Err(error) = write_pid() {
+        if let Err(error) = write_pid(&mut file) {
             warn!(%error, path = %path.display(), "can't write the process id to the lock file");
         }
         Ok(Self { _file: file })
     }
+}
+
+fn write_pid(file: &mut File) -> io::Result<()> {
+    file.set_len(0)?;
+    file.rewind()?;
+    writeln!(file, "{}", std::process::id())
 }
 
 /// Locks a file. Retries for a while, as a daemon that was just killed holds its lock until its last thread has ended.

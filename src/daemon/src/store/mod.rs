@@ -24,7 +24,7 @@ use fizz_cluster::{
 use fizz_io::{atomic_file, lock};
 use fizz_model::{ClusterId, WallTime};
 use rand_core::{OsRng, RngCore};
-use redb::{Database, ReadableDatabase, ReadableTable, StorageError, WriteTransaction};
+use redb::{ReadableDatabase, ReadableTable, StorageError};
 use tracing::warn;
 use zeroize::Zeroizing;
 
@@ -109,10 +109,10 @@ impl Store {
         updates: &[StateUpdate],
     ) -> Result<(), StoreError> {
         let path = data_dir.join(JOINED_DATABASE_FILE);
-        let row_error = |why| StoreError::Row { path: path.clone(), why };
         let mut rows = vec![];
         for update in updates {
-            rows.extend(state::encode_rows(update).map_err(row_error)?);
+            let encoded = state::encode_rows(update);
+            rows.extend(encoded.map_err(|why| StoreError::Row { path: path.clone(), why })?);
         }
         disk::write_durably(&data_dir.join(JOINED_VAULT_FILE), vault.as_bytes(), 0o600).map_err(
             |error| StoreError::Io {
@@ -222,13 +222,14 @@ impl Store {
         rows: impl IntoIterator<Item = &'a Row>,
     ) -> Result<(), StoreError> {
         let mut unsaved = lock(&self.unsaved_incarnation);
-        let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
-            if let Some(incarnation) = *unsaved {
-                put_incarnation(&mut transaction.open_table(LOCAL)?, incarnation)?;
-            }
-            Ok(put_rows(&mut transaction.open_table(STATE)?, rows)?)
-        };
-        self.database.write(write).map_err(self.database_error("write"))?;
+        self.database
+            .write(|transaction| {
+                if let Some(incarnation) = *unsaved {
+                    put_incarnation(&mut transaction.open_table(LOCAL)?, incarnation)?;
+                }
+                Ok(put_rows(&mut transaction.open_table(STATE)?, rows)?)
+            })
+            .map_err(self.database_error("write"))?;
         *unsaved = None;
         Ok(())
     }
@@ -253,38 +254,42 @@ impl Store {
 
     /// Records when an image was pulled, for pull policies such as `daily`.
     pub fn record_pull(&self, image: &str, at: WallTime) -> Result<(), StoreError> {
-        let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
-            transaction.open_table(PULLS)?.insert(image, at.0)?;
-            Ok(())
-        };
-        self.database.write(write).map_err(self.database_error("write"))
+        self.database
+            .write(|transaction| {
+                transaction.open_table(PULLS)?.insert(image, at.0)?;
+                Ok(())
+            })
+            .map_err(self.database_error("write"))
     }
 
     /// When an image was last pulled on this node.
     pub fn last_pull(&self, image: &str) -> Result<Option<WallTime>, StoreError> {
-        let read = |database: &Database| -> Result<Option<WallTime>, redb::Error> {
-            let table = database.begin_read()?.open_table(PULLS)?;
-            Ok(table.get(image)?.map(|entry| WallTime(entry.value())))
-        };
-        self.database.read(read).map_err(self.database_error("read"))
+        self.database
+            .read(|database| {
+                let table = database.begin_read()?.open_table(PULLS)?;
+                Ok(table.get(image)?.map(|entry| WallTime(entry.value())))
+            })
+            .map_err(self.database_error("read"))
     }
 
     /// The names by which images were pulled on this node.
     pub fn pulled_images(&self) -> Result<Vec<String>, StoreError> {
-        let read = |database: &Database| -> Result<Vec<String>, redb::Error> {
-            let table = database.begin_read()?.open_table(PULLS)?;
-            table.iter()?.map(|entry| Ok(entry?.0.value().to_owned())).collect()
-        };
-        self.database.read(read).map_err(self.database_error("read"))
+        self.database
+            .read(|database| {
+                let table = database.begin_read()?.open_table(PULLS)?;
+                table.iter()?.map(|entry| Ok(entry?.0.value().to_owned())).collect()
+            })
+            .map_err(self.database_error("read"))
     }
 
     /// Forgets that an image was pulled.
     pub fn forget_pull(&self, image: &str) -> Result<(), StoreError> {
-        let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
-            transaction.open_table(PULLS)?.remove(image)?;
-            Ok(())
-        };
-        self.database.write(write).map_err(self.database_error("write"))
+        self.database
+            .write(|transaction| {
+                transaction.open_table(PULLS)?.remove(image)?;
+                Ok(())
+            })
+            .map_err(self.database_error("write"))
     }
 
     /// An error of an operation on the database's file.
@@ -311,10 +316,10 @@ impl Store {
         let writer =
             writer.map_err(|_| self.damaged_error("the replica id has the wrong length"))?;
         let mut state = ClusterState::new(WriterId(writer));
-        let open = |database: &Database| -> Result<_, redb::Error> {
-            Ok(database.begin_read()?.open_table(STATE)?)
-        };
-        let table = self.database.read(open).map_err(self.database_error("read"))?;
+        let table = self
+            .database
+            .read(|database| Ok(database.begin_read()?.open_table(STATE)?))
+            .map_err(self.database_error("read"))?;
         for row in table.iter().map_err(|error| self.damaged_error(error))? {
             let (key, value) = row.map_err(|error| self.damaged_error(error))?;
             state::decode_row(&mut state, key.value(), value.value())
@@ -330,21 +335,21 @@ impl Store {
     }
 
     fn optional_local_value(&self, key: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        let read = |database: &Database| -> Result<_, redb::Error> {
-            let table = database.begin_read()?.open_table(LOCAL)?;
-            Ok(table.get(key)?.map(|entry| entry.value().to_vec()))
-        };
-        self.database.read(read).map_err(self.database_error("read"))
+        self.database
+            .read(|database| {
+                let table = database.begin_read()?.open_table(LOCAL)?;
+                Ok(table.get(key)?.map(|entry| entry.value().to_vec()))
+            })
+            .map_err(self.database_error("read"))
     }
 
     fn write_local(
         &self,
         put: impl FnOnce(&mut LocalTable<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StoreError> {
-        let write = |transaction: &WriteTransaction| -> Result<(), redb::Error> {
-            Ok(put(&mut transaction.open_table(LOCAL)?)?)
-        };
-        self.database.write(write).map_err(self.database_error("write"))
+        self.database
+            .write(|transaction| Ok(put(&mut transaction.open_table(LOCAL)?)?))
+            .map_err(self.database_error("write"))
     }
 
     fn database_error(&self, operation: &'static str) -> impl FnOnce(redb::Error) -> StoreError {

@@ -93,29 +93,33 @@ pub(super) fn create_database(
     let temporary = atomic_file::temporary_path(path);
     let file = atomic_file::create(&temporary, 0o600).map_err(|error| io(error.to_string()))?;
     drop(file);
-    let fill = || -> Result<(), redb::Error> {
-        let database = builder().create(&temporary)?;
-        let transaction = database.begin_write()?;
-        {
-            let mut local = transaction.open_table(LOCAL)?;
-            fill(&mut local, &mut transaction.open_table(STATE)?)?;
-            transaction.open_table(PULLS)?;
-        }
-        transaction.commit()?;
-        Ok(())
-    };
-    fill().map_err(|error| io(error.to_string()))?;
+    create_tables(&temporary, fill).map_err(|error| io(error.to_string()))?;
     replace_file(&temporary, path)
+}
+
+/// Creates the tables of a new database, and lets `fill` write their first rows.
+fn create_tables(
+    path: &Path,
+    fill: impl FnOnce(&mut LocalTable<'_>, &mut StateTable<'_>) -> Result<(), StorageError>,
+) -> Result<(), redb::Error> {
+    let database = builder().create(path)?;
+    let transaction = database.begin_write()?;
+    {
+        let mut local = transaction.open_table(LOCAL)?;
+        fill(&mut local, &mut transaction.open_table(STATE)?)?;
+        transaction.open_table(PULLS)?;
+    }
+    transaction.commit()?;
+    Ok(())
 }
 
 /// Replaces a file by another, durably.
 pub(super) fn replace_file(new: &Path, path: &Path) -> Result<(), StoreError> {
-    let io = |why: std::io::Error| StoreError::Io {
+    atomic_file::rename_durably(new, path).map_err(|why| StoreError::Io {
         operation: "make",
         path: path.to_owned(),
         why: why.to_string(),
-    };
-    atomic_file::rename_durably(new, path).map_err(io)
+    })
 }
 
 /// The error for a database that could not be opened: a damaged file, or another error of the operating system.

@@ -141,9 +141,9 @@ pub fn connect(
 /// Removes the connection of two labs.
 pub fn disconnect(paths: &LabPaths, other: &LabPaths) -> Result<(), Error> {
     let [first, second] = &End::sorted(paths, other)?;
-    let not_connected =
-        || Error::Failed(format!("labs `{}` and `{}` are not connected", paths.name, other.name));
-    let process = first.process(second)?.ok_or_else(not_connected)?;
+    let process = first.process(second)?.ok_or_else(|| {
+        Error::Failed(format!("labs `{}` and `{}` are not connected", paths.name, other.name))
+    })?;
     process
         .signal(nix::sys::signal::Signal::SIGKILL)
         .map_err(Error::io("can't end the connection"))?;

@@ -51,9 +51,7 @@ impl Reference {
             if is_official { format!("library/{repository}") } else { repository.to_owned() };
         let is_name_character =
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-/".contains(c);
-        let components = || repository.split('/');
-        if components()
-            .any(|component| component.is_empty() || component == "." || component == "..")
+        if repository.split('/').any(|component| matches!(component, "" | "." | ".."))
             || !repository.chars().all(is_name_character)
         {
             return Err(invalid("the name may contain only lowercase letters, digits and `_.-/`"));
@@ -107,8 +105,9 @@ impl Reference {
 
 /// Whether a text may be a host with an optional port.
 fn is_host(text: &str) -> bool {
-    let is_host_character = |c: char| c.is_ascii_alphanumeric() || "-_:[]".contains(c);
-    text.split('.').all(|label| !label.is_empty() && label.chars().all(is_host_character))
+    text.split('.').all(|label| {
+        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_:[]".contains(c))
+    })
 }
 
 /// Whether a host is on the loopback interface.

@@ -105,13 +105,11 @@ fn pattern_of(tag: &str, track: UpdateTrack) -> Option<String> {
     if numbers.len() <= fixed {
         return Some(tag.to_owned());
     }
-    let part = |(index, number): (usize, &u64)| {
-        if index < fixed { number.to_string() } else { "*".to_owned() }
-    };
-    Some(format!(
-        "{prefix}{}{suffix}",
-        numbers.iter().enumerate().map(part).collect::<Vec<_>>().join(".")
-    ))
+    let mut parts = Vec::new();
+    for (index, number) in numbers.iter().enumerate() {
+        parts.push(if index < fixed { number.to_string() } else { "*".to_owned() });
+    }
+    Some(format!("{prefix}{}{suffix}", parts.join(".")))
 }
 
 impl fmt::Display for ImageSeries {

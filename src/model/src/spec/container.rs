@@ -119,10 +119,10 @@ impl ContainerSpec {
     /// declares are not known here.
     #[must_use]
     pub fn shares_resources(&self) -> bool {
-        let is_shared = |mount: &Mount| match mount.kind {
+        let has_shared_mount = self.mounts.iter().any(|mount| match mount.kind {
             MountKind::Volume { .. } | MountKind::Bind(_) => !mount.read_only,
             MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
-        };
+        });
         let has_fixed_address = match &self.network {
             NetworkMode::Networks(networks) => networks.values().any(|network| {
                 network.ipv4.or(network.ipv6).is_some()
@@ -134,7 +134,7 @@ impl ContainerSpec {
         };
         let has_devices =
             !self.resources.devices.is_empty() || !self.resources.device_requests.is_empty();
-        self.mounts.iter().any(is_shared)
+        has_shared_mount
             || !self.volumes_from.is_empty()
             || has_devices
             || has_fixed_address

@@ -199,13 +199,14 @@ fn parse_sftp(location: &str) -> Option<BackupRepositoryKind> {
         }
         None => location.split_once(':').map(|(destination, path)| (destination, None, path))?,
     };
-    // Both parts become arguments of `ssh`, and must not be options.
-    let is_name = |name: &str| {
-        name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
-    };
-    (destination.splitn(2, '@').all(is_name) && !path.is_empty())
+    (destination.splitn(2, '@').all(is_ssh_name) && !path.is_empty())
         .then(|| BackupRepositoryKind::Sftp { destination: destination.to_owned(), port })
+}
+
+/// Whether a text is the name of a user or a host. Both become arguments of `ssh`, and must not be options.
+fn is_ssh_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 #[cfg(test)]

@@ -108,9 +108,9 @@ impl QueryHandler {
         resolvers: Resolvers,
         rotation: usize,
     ) -> MessageAction<'_> {
-        let cached =
-            || Some(self.forwarder.cached(&request, &resolvers)?.rotate_addresses(rotation));
-        let local_response = request.any_query_response().or_else(cached);
+        let local_response = request.any_query_response().or_else(|| {
+            Some(self.forwarder.cached(&request, &resolvers)?.rotate_addresses(rotation))
+        });
         if let Some(local_response) = local_response {
             return MessageAction::Reply(request.encode(&local_response));
         }

@@ -345,9 +345,8 @@ impl Upstream {
     }
 
     fn is_unresponsive(&self) -> bool {
-        let is_recent =
-            |instant: Instant| instant.elapsed() < Duration::from_secs(UNRESPONSIVE_SECONDS);
-        lock(&self.unresponsive_since).is_some_and(is_recent)
+        lock(&self.unresponsive_since)
+            .is_some_and(|instant| instant.elapsed() < Duration::from_secs(UNRESPONSIVE_SECONDS))
     }
 }
 

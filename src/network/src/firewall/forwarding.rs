@@ -123,8 +123,9 @@ fn is_used_by_runtime(family: &str) -> bool {
 
 /// Replaces the table. Without families it is removed.
 async fn set_table(families: &[&str]) -> Result<(), FirewallError> {
-    let accept = |link| format!("    iifname \"{link}\" accept\n    oifname \"{link}\" accept\n");
-    let container_links = CONTAINER_LINKS.map(accept).concat();
+    let container_links = CONTAINER_LINKS
+        .map(|link| format!("    iifname \"{link}\" accept\n    oifname \"{link}\" accept\n"))
+        .concat();
     // With br_netfilter, this hook also sees the frames that stay inside a bridge, such as those of virtual machines.
     let table = format!(
         r#"table inet fizz_forwarding {{

@@ -95,9 +95,7 @@ fn missing_rules(printed: &str, container_links: &str, mesh: &str) -> Vec<String
     let mut missing = vec![];
     // Docker leaves the content of this chain to others and evaluates it first, unless the jump to it was removed.
     let user_chain = has("-A FORWARD -j DOCKER-USER").then_some("DOCKER-USER");
-    let is_drop =
-        |rule: &str| rule.starts_with("-A FORWARD -j REJECT") || rule == "-A FORWARD -j DROP";
-    let forward_drops = has("-P FORWARD DROP") || printed.lines().any(is_drop);
+    let forward_drops = has("-P FORWARD DROP") || printed.lines().any(drops_forwarded);
     if let Some(chain) = user_chain.or_else(|| forward_drops.then_some("FORWARD")) {
         missing.extend(forward_rules(chain, container_links, mesh));
     }
@@ -108,10 +106,18 @@ fn missing_rules(printed: &str, container_links: &str, mesh: &str) -> Vec<String
     missing
 }
 
+/// Whether a rule rejects or drops all forwarded packets.
+fn drops_forwarded(rule: &str) -> bool {
+    rule.starts_with("-A FORWARD -j REJECT") || rule == "-A FORWARD -j DROP"
+}
+
 fn forward_rules(chain: &str, container_links: &str, mesh: &str) -> Vec<String> {
-    let both_ways =
-        |link| ["-i", "-o"].map(|direction| format!("{chain} {direction} {link} -j ACCEPT"));
-    [container_links, mesh].into_iter().flat_map(both_ways).collect()
+    [container_links, mesh]
+        .into_iter()
+        .flat_map(|link| {
+            ["-i", "-o"].map(|direction| format!("{chain} {direction} {link} -j ACCEPT"))
+        })
+        .collect()
 }
 
 /// The rules for DNS queries and imports.

@@ -174,16 +174,8 @@ impl Rules {
         let v6 = self.plan.cluster_ipv6_prefix();
         let ports = list(self.member_ports.iter());
         let bridges = elements(self.bridges.iter().map(|bridge| format!("\"{bridge}\"")));
-        let members = |is_v4| {
-            elements(
-                self.member_addresses
-                    .iter()
-                    .filter(|address| address.is_ipv4() == is_v4)
-                    .map(ToString::to_string),
-            )
-        };
-        let members4 = members(true);
-        let members6 = members(false);
+        let members4 = self.member_elements(true);
+        let members6 = self.member_elements(false);
         let refuse_imports = imports::refusal(&self.imports);
         let accept_imports = imports::acceptance();
         let (accept_bridged, _) = bridged::rules(&self.isolation.bridged_connections, self.gateway);
@@ -237,6 +229,16 @@ impl Rules {
     oifname "{mesh}" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu
   }}
 "#
+        )
+    }
+
+    /// The elements of the set of members' addresses of one family.
+    fn member_elements(&self, is_v4: bool) -> String {
+        elements(
+            self.member_addresses
+                .iter()
+                .filter(|address| address.is_ipv4() == is_v4)
+                .map(ToString::to_string),
         )
     }
 
@@ -464,25 +466,24 @@ impl Rules {
     fn port_chain(&self, port: &PublishedPort, pool: &Pool) -> String {
         let mut text = String::new();
         let protocol = port.protocol.name();
-        let source_ranges = |ipv6: bool| {
-            let ranges =
-                pool.source_ranges.iter().filter(move |network| network.addr().is_ipv6() == ipv6);
-            list(ranges)
-        };
         let active = pool.active_backends(self.me);
         for (family, version, ipv6) in [("ip", "ipv4", false), ("ip6", "ipv6", true)] {
-            let source_match = match (pool.source_ranges.is_empty(), source_ranges(ipv6)) {
+            let ranges =
+                pool.source_ranges.iter().filter(|network| network.addr().is_ipv6() == ipv6);
+            let source_match = match (pool.source_ranges.is_empty(), list(ranges)) {
                 (true, _) => String::new(),
                 // All source ranges are of the other family.
                 (false, none) if none == list(std::iter::empty::<IpNet>()) => continue,
                 (false, ranges) => format!("{family} saddr {ranges} "),
             };
-            let address = |address: Ipv4Addr| {
-                if ipv6 { self.plan.v6(address).into() } else { IpAddr::V4(address) }
-            };
             let backends = active.iter().filter(|backend| backend.ipv6 || !ipv6).enumerate();
             let targets = backends.map(|(position, backend)| {
-                format!("{position} : {} . {}", address(backend.address), backend.port)
+                let address = if ipv6 {
+                    self.plan.v6(backend.address).into()
+                } else {
+                    IpAddr::V4(backend.address)
+                };
+                format!("{position} : {address} . {}", backend.port)
             });
             let targets: Vec<String> = targets.collect();
             let action = match targets.len() {

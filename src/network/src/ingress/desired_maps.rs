@@ -279,12 +279,15 @@ impl DesiredMaps {
         let new = self.port_bitmap();
         let words: BTreeSet<u32> = old.keys().chain(new.keys()).copied().collect();
         let word_of = |bitmap: &BTreeMap<u32, u64>, word| bitmap.get(&word).copied().unwrap_or(0);
-        let change = |word| {
-            let old = word_of(&old, word);
-            let new = word_of(&new, word);
-            (word, (new & !old, old & !new))
-        };
-        words.into_iter().map(change).filter(|(_, bits)| *bits != (0, 0)).collect()
+        words
+            .into_iter()
+            .map(|word| {
+                let old = word_of(&old, word);
+                let new = word_of(&new, word);
+                (word, (new & !old, old & !new))
+            })
+            .filter(|(_, bits)| *bits != (0, 0))
+            .collect()
     }
 
     /// The number of backends in each pool that get new connections.

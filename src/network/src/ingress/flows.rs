@@ -51,9 +51,6 @@ impl Flows {
     pub(super) fn remove_ended(&mut self) -> Result<(), IngressError> {
         let now = now();
         let is_idle = |flow: &Flow| idle_time(flow, now) > ENDED_FLOW_TTL;
-        let has_ended = |key: &FlowKey, flow: &Flow| {
-            CLOSED_STATES.contains(&flow.state) || key.protocol == Protocol::Udp.number()
-        };
         let mut ended = vec![];
         for (key, flow) in self.0.iter().filter_map(Result::ok) {
             if !is_idle(&flow) || !has_ended(&key, &flow) {
@@ -77,16 +74,15 @@ impl Flows {
     /// The number of open connections of each backend.
     pub(super) fn open_connections(&self) -> BTreeMap<u32, u64> {
         let now = now();
-        let is_active = |key: &FlowKey, flow: &Flow| {
-            key.protocol != Protocol::Udp.number() || idle_time(flow, now) < UDP_ACTIVE_WINDOW
-        };
-        let is_open = |(key, flow): &(FlowKey, Flow)| {
-            key.direction == ORIGINAL && OPEN_STATES.contains(&flow.state) && is_active(key, flow)
-        };
         let mut open_connections: BTreeMap<u32, u64> = BTreeMap::new();
         // A flow that disappears while the map is read is skipped.
-        for (_, flow) in self.0.iter().filter_map(Result::ok).filter(is_open) {
-            *open_connections.entry(flow.backend).or_default() += 1;
+        for (key, flow) in self.0.iter().filter_map(Result::ok) {
+            let is_open = key.direction == ORIGINAL && OPEN_STATES.contains(&flow.state);
+            let is_active =
+                key.protocol != Protocol::Udp.number() || idle_time(&flow, now) < UDP_ACTIVE_WINDOW;
+            if is_open && is_active {
+                *open_connections.entry(flow.backend).or_default() += 1;
+            }
         }
         open_connections
     }
@@ -105,6 +101,10 @@ impl Flows {
         }
         Ok(())
     }
+}
+
+fn has_ended(key: &FlowKey, flow: &Flow) -> bool {
+    CLOSED_STATES.contains(&flow.state) || key.protocol == Protocol::Udp.number()
 }
 
 /// The flow key of a connection's reply direction.

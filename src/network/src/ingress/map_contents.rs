@@ -141,11 +141,11 @@ fn changed_ports(
             continue;
         }
         let first_of_number = PublishedPort { host_ip: None, ..port.clone() };
-        let has_same_number =
-            |other: &&PublishedPort| (other.protocol, other.port) == (port.protocol, port.port);
         for pools in [old, new] {
-            let same_number =
-                pools.range(&first_of_number..).map(|pair| pair.0).take_while(has_same_number);
+            let same_number = pools
+                .range(&first_of_number..)
+                .map(|pair| pair.0)
+                .take_while(|other| (other.protocol, other.port) == (port.protocol, port.port));
             pending.extend(same_number.cloned());
             let backends = pools.get_key_value(&port).into_iter().flat_map(backend_keys);
             pending.extend(

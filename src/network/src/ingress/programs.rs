@@ -119,8 +119,11 @@ impl Programs {
     pub(super) fn load(flows_max: u32) -> Result<Self, IngressError> {
         let pin_dir = Path::new(BPF_FS).join(PIN_DIR).join(LAYOUT_VERSION);
         let link_pins = pin_dir.join("links");
-        let pin_error = |error| IngressError::Pins { path: pin_dir.clone(), error };
-        DirBuilder::new().recursive(true).mode(0o700).create(&link_pins).map_err(pin_error)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&link_pins)
+            .map_err(|error| IngressError::Pins { path: pin_dir.clone(), error })?;
         let mut loader = EbpfLoader::new();
         let mut loaded = loader
             .default_map_pin_directory(&pin_dir)
@@ -375,11 +378,10 @@ fn get_program<'a, T>(
 where
     &'a mut T: TryFrom<&'a mut Program, Error = ProgramError>,
 {
-    let not_in_build = || IngressError::Attach {
+    let loaded_program = loaded.program_mut(program).ok_or_else(|| IngressError::Attach {
         program,
         attach_point: "this build".to_owned(),
         error: "the program is missing".to_owned(),
-    };
-    let loaded_program = loaded.program_mut(program).ok_or_else(not_in_build)?;
+    })?;
     loaded_program.try_into().map_err(|error| IngressError::Program { program, error })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use object::{
     Endianness, Object, ObjectSection, ObjectSymbol, RelocationTarget, SymbolKind,
-    read::elf::ElfFile64,
+    read::elf::{ElfFile64, ElfSymbol64},
 };
 
 use super::programs::OBJECT;
@@ -32,42 +32,44 @@ struct Function {
 fn read_functions() -> BTreeMap<Address, Function> {
     let file = ElfFile64::<Endianness>::parse(OBJECT).unwrap();
     let symbols = file.symbols().filter(|symbol| symbol.kind() == SymbolKind::Text);
-    let read = |symbol: object::read::elf::ElfSymbol64<'_, '_>| {
-        let section = file.section_by_index(symbol.section_index().unwrap()).unwrap();
-        let code = section.data_range(symbol.address(), symbol.size()).unwrap().unwrap();
-        let mut depth = 1;
-        let mut calls = vec![];
-        let mut copies = [false; 16];
-        for (address, bytes) in (symbol.address()..).step_by(8).zip(code.chunks(8)) {
-            let opcode = bytes[0];
-            let to = bytes[1] & 15;
-            let from = bytes[1] >> 4;
-            let offset = i64::from(i16::from_le_bytes([bytes[2], bytes[3]]));
-            let value = i64::from(i32::from_le_bytes(bytes[4..].try_into().unwrap()));
-            let is_copy = &mut copies[usize::from(to)];
-            match opcode {
-                MOVE_REGISTER => *is_copy = from == FRAME_POINTER,
-                ADD_IMMEDIATE if std::mem::take(is_copy) => depth = depth.max(-value),
-                CALL if from == 1 => {
-                    let relocation = section.relocations().find(|(at, _)| *at == address);
-                    let (index, base) = match relocation.map(|(_, entry)| entry.target()) {
-                        Some(RelocationTarget::Symbol(index)) => {
-                            let target = file.symbol_by_index(index).unwrap();
-                            (target.section_index().unwrap(), target.address())
-                        }
-                        _ => (section.index(), address),
-                    };
-                    calls.push((index.0, base.strict_add_signed((value + 1) * 8)));
-                }
-                _ if [to, from].contains(&FRAME_POINTER) => depth = depth.max(-offset),
-                _ => {}
+    symbols.map(|symbol| read_function(&file, &symbol)).collect()
+}
+
+/// Finds the size of a function's frame, and the functions that it calls.
+fn read_function(file: &ElfFile64<'_>, symbol: &ElfSymbol64<'_, '_>) -> (Address, Function) {
+    let section = file.section_by_index(symbol.section_index().unwrap()).unwrap();
+    let code = section.data_range(symbol.address(), symbol.size()).unwrap().unwrap();
+    let mut depth = 1;
+    let mut calls = vec![];
+    let mut copies = [false; 16];
+    for (address, bytes) in (symbol.address()..).step_by(8).zip(code.chunks(8)) {
+        let opcode = bytes[0];
+        let to = bytes[1] & 15;
+        let from = bytes[1] >> 4;
+        let offset = i64::from(i16::from_le_bytes([bytes[2], bytes[3]]));
+        let value = i64::from(i32::from_le_bytes(bytes[4..].try_into().unwrap()));
+        let is_copy = &mut copies[usize::from(to)];
+        match opcode {
+            MOVE_REGISTER => *is_copy = from == FRAME_POINTER,
+            ADD_IMMEDIATE if std::mem::take(is_copy) => depth = depth.max(-value),
+            CALL if from == 1 => {
+                let relocation = section.relocations().find(|(at, _)| *at == address);
+                let (index, base) = match relocation.map(|(_, entry)| entry.target()) {
+                    Some(RelocationTarget::Symbol(index)) => {
+                        let target = file.symbol_by_index(index).unwrap();
+                        (target.section_index().unwrap(), target.address())
+                    }
+                    _ => (section.index(), address),
+                };
+                calls.push((index.0, base.strict_add_signed((value + 1) * 8)));
             }
+            _ if [to, from].contains(&FRAME_POINTER) => depth = depth.max(-offset),
+            _ => {}
         }
-        let name = symbol.name().unwrap().to_owned();
-        let frame_bytes = depth.unsigned_abs().next_multiple_of(32);
-        ((section.index().0, symbol.address()), Function { name, frame_bytes, calls })
-    };
-    symbols.map(read).collect()
+    }
+    let name = symbol.name().unwrap().to_owned();
+    let frame_bytes = depth.unsigned_abs().next_multiple_of(32);
+    ((section.index().0, symbol.address()), Function { name, frame_bytes, calls })
 }
 
 /// All chains of calls that begin with a function.

@@ -130,21 +130,27 @@ pub(super) fn switch_endpoint(
     endpoint: SocketAddr,
     keepalive_seconds: u16,
 ) -> Change {
-    let peer_change = |endpoint, keepalive_seconds| {
-        let update = PeerUpdate {
-            update_only: true,
-            endpoint,
-            keepalive: Some(keepalive_seconds),
-            ..<_>::default()
-        };
-        (key, PeerChange::Set(update))
-    };
     let mut peers =
-        vec![peer_change(Some(endpoint), 0), peer_change(None, keepalive_seconds.max(1))];
+        vec![peer_change(key, Some(endpoint), 0), peer_change(key, None, keepalive_seconds.max(1))];
     if keepalive_seconds == 0 {
-        peers.push(peer_change(None, 0));
+        peers.push(peer_change(key, None, 0));
     }
     Change { peers, ..Change::default() }
+}
+
+/// Changes the keepalive interval of an existing peer, and its endpoint if one is given.
+fn peer_change(
+    key: PublicKey,
+    endpoint: Option<SocketAddr>,
+    keepalive_seconds: u16,
+) -> (PublicKey, PeerChange) {
+    let update = PeerUpdate {
+        update_only: true,
+        endpoint,
+        keepalive: Some(keepalive_seconds),
+        ..<_>::default()
+    };
+    (key, PeerChange::Set(update))
 }
 
 /// Splits the changes of peers into messages within the size limits.
@@ -176,15 +182,16 @@ fn split_peer((key, change): (PublicKey, PeerChange)) -> Vec<(PublicKey, PeerCha
     match change {
         PeerChange::Set(update) if update.allowed_ips.len() > ALLOWED_IPS_MAX => {
             let allowed_ips: Vec<IpNet> = update.allowed_ips.iter().copied().collect();
-            let chunk = |(index, allowed_ips): (usize, &[IpNet])| {
+            let mut changes = Vec::new();
+            for (index, allowed_ips) in allowed_ips.chunks(ALLOWED_IPS_MAX).enumerate() {
                 let allowed_ips = allowed_ips.iter().copied().collect();
                 let update = match index {
                     0 => PeerUpdate { allowed_ips, ..update.clone() },
                     _ => PeerUpdate { update_only: true, allowed_ips, ..PeerUpdate::default() },
                 };
-                (key, PeerChange::Set(update))
-            };
-            allowed_ips.chunks(ALLOWED_IPS_MAX).enumerate().map(chunk).collect()
+                changes.push((key, PeerChange::Set(update)));
+            }
+            changes
         }
         PeerChange::Set(_) | PeerChange::Remove => vec![(key, change)],
     }

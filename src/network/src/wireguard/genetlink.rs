@@ -55,12 +55,14 @@ where
     F: GenlFamily + Emitable + ParseableParametrized<[u8], GenlHeader> + Clone + Debug + Unpin,
     GenlMessage<F>: Send,
 {
-    let message = |payload| {
-        let mut message = GenlMessage::from_payload(payload);
-        message.set_resolved_family_id(family_id);
-        message
-    };
-    let messages = messages.into_iter().map(message).collect();
+    let messages = messages
+        .into_iter()
+        .map(|payload| {
+            let mut message = GenlMessage::from_payload(payload);
+            message.set_resolved_family_id(family_id);
+            message
+        })
+        .collect();
     let responses = netlink::exchange(host, NETLINK_GENERIC, kind, messages).await?;
     Ok(responses.into_iter().map(|response| response.payload).collect())
 }

@@ -71,11 +71,11 @@ impl Userspace {
             let feature = "such devices in a build without the `userspace-wireguard` feature";
             return Err(NetworkError::Unsupported { operation, feature });
         }
-        let open = || OpenOptions::new().read(true).write(true).open("/dev/net/tun").map(drop);
-        host.run(open).map_err(|error| {
-            let error = io::Error::new(error.kind(), format!("/dev/net/tun: {error}"));
-            NetworkError::Refused { operation, error }
-        })
+        host.run(|| OpenOptions::new().read(true).write(true).open("/dev/net/tun").map(drop))
+            .map_err(|error| {
+                let error = io::Error::new(error.kind(), format!("/dev/net/tun: {error}"));
+                NetworkError::Refused { operation, error }
+            })
     }
 
     /// Starts the process of a device if none runs. Returns whether one was started.

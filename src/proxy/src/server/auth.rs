@@ -29,9 +29,10 @@ pub(super) struct Ranges(Vec<IpNet>);
 impl Ranges {
     /// Parses ranges and single addresses. An invalid one contains no address.
     pub(super) fn parse(texts: &[String]) -> Self {
-        let parse =
-            |text: &String| text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        Self(texts.iter().flat_map(parse).collect())
+        let ranges = texts
+            .iter()
+            .flat_map(|text| text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)));
+        Self(ranges.collect())
     }
 
     pub(super) fn contains(&self, address: IpAddr) -> bool {

@@ -23,12 +23,14 @@ use crate::limits::COMPRESSED_BYTES_MIN;
 
 /// Whether the response to a request may be compressed (RFC 9110, section 12.5.3).
 pub(super) fn is_accepted(head: &Parts) -> bool {
-    let is_gzip = |element: &[u8]| {
-        let element = String::from_utf8_lossy(element).to_ascii_lowercase();
-        let (coding, weight) = element.split_once(';').unwrap_or((&element, "q=1"));
-        coding.trim() == "gzip" && weight.contains(|symbol| matches!(symbol, '1'..='9'))
-    };
-    head.method != Method::HEAD && elements(&head.headers, &ACCEPT_ENCODING).any(is_gzip)
+    head.method != Method::HEAD && elements(&head.headers, &ACCEPT_ENCODING).any(accepts_gzip)
+}
+
+/// Whether an element of `Accept-Encoding` names gzip with a weight above zero.
+fn accepts_gzip(element: &[u8]) -> bool {
+    let element = String::from_utf8_lossy(element).to_ascii_lowercase();
+    let (coding, weight) = element.split_once(';').unwrap_or((&element, "q=1"));
+    coding.trim() == "gzip" && weight.contains(|symbol| matches!(symbol, '1'..='9'))
 }
 
 /// Decides whether a response is compressed, and changes its headers accordingly.
@@ -50,16 +52,17 @@ pub(super) fn begin(
     let strong_tag = text(ETAG).filter(|tag| tag.starts_with('"'));
     let weak_tag = strong_tag.and_then(|tag| HeaderValue::try_from(format!("W/{tag}")).ok());
     headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-    is_accepted.then(|| {
-        headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-        headers.remove(CONTENT_LENGTH);
-        headers.remove(ACCEPT_RANGES);
-        if let Some(tag) = weak_tag {
-            headers.insert(ETAG, tag);
-        }
-        let encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
-        Box::new(Gzip { encoder, trailers: None })
-    })
+    if !is_accepted {
+        return None;
+    }
+    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.remove(CONTENT_LENGTH);
+    headers.remove(ACCEPT_RANGES);
+    if let Some(tag) = weak_tag {
+        headers.insert(ETAG, tag);
+    }
+    let encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
+    Some(Box::new(Gzip { encoder, trailers: None }))
 }
 
 /// Server-sent events are left alone: their connections are long-lived, and an encoder needs 300 kB.
@@ -100,9 +103,7 @@ impl Gzip {
                 self.encoder.take().map(GzEncoder::finish)
             }
         };
-        let frame = |output: std::io::Result<Vec<u8>>| {
-            Ok(Frame::data(output.expect("writing to memory does not fail").into()))
-        };
-        Poll::Ready(output.map(frame))
+        let bytes = output.map(|output| output.expect("writing to memory does not fail"));
+        Poll::Ready(bytes.map(|bytes| Ok(Frame::data(bytes.into()))))
     }
 }

@@ -205,10 +205,13 @@ fn check_framing(head: &Parts) -> Result<(), Error> {
 fn answer_challenge(server: &Server, router: &Router, host: &str, path: &str) -> Option<String> {
     let token = path.strip_prefix(ACME_CHALLENGE_PREFIX)?;
     // The token is echoed, so it must not be markup.
-    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if token.is_empty() || !token.bytes().all(is_base64url) || !router.needs_certificate(host) {
         return None;
     }
     let certificates = server.certificates.load();
     Some(format!("{token}.{}", certificates.config.account_thumbprint.as_ref()?))
+}
+
+fn is_base64url(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
 }

@@ -152,10 +152,9 @@ impl Origin {
         // the client has written there. So it gets one element, which agrees with the other headers.
         let (open, close): (&[u8], &[u8]) =
             if self.client.is_ipv6() { (b"\"[", b"]\"") } else { (b"", b"") };
-        let is_authority = |text: &&[u8]| Authority::try_from(*text).is_ok();
         let authority =
             self.is_relayed.then(|| elements(headers, &X_FORWARDED_HOST).next()).flatten();
-        let authority = authority.filter(is_authority);
+        let authority = authority.filter(|text| Authority::try_from(*text).is_ok());
         let authority = authority.unwrap_or(host.authority.as_bytes());
         let scheme = self.scheme.as_str().as_bytes();
         let forwarded =
@@ -164,12 +163,11 @@ impl Origin {
         set(headers, &FORWARDED, forwarded);
         headers.insert(&X_REAL_IP, client);
         // The port that the client has used, which a port forwarding may have changed since.
-        let port = || match (host.port, self.scheme) {
+        headers.entry(&X_FORWARDED_PORT).or_insert_with(|| match (host.port, self.scheme) {
             (Some(port), _) => port.into(),
             (None, Scheme::Http) => HeaderValue::from_static("80"),
             (None, Scheme::Https) => HeaderValue::from_static("443"),
-        };
-        headers.entry(&X_FORWARDED_PORT).or_insert_with(port);
+        });
         headers.entry(&X_FORWARDED_HOST).or_insert_with(|| host.authority.clone());
         headers.entry(&X_FORWARDED_PROTO).or_insert(HeaderValue::from_static(self.scheme.as_str()));
     }
@@ -189,12 +187,17 @@ pub(super) struct Edits(Vec<(HeaderName, Option<HeaderValue>)>);
 impl Edits {
     /// Leaves out invalid headers, and those that would change where a message ends.
     pub(super) fn parse(edits: &HeaderEdits) -> Self {
-        let parse = |(name, value): (&String, &Option<String>)| {
-            let name = HeaderName::try_from(name).ok()?;
-            let value = value.as_ref().map(HeaderValue::try_from).transpose().ok()?;
-            (name != CONTENT_LENGTH && !is_hop_by_hop(name.as_str())).then_some((name, value))
-        };
-        Self(edits.iter().filter_map(parse).collect())
+        let mut parsed = Vec::new();
+        for (name, value) in edits {
+            if let Ok(name) = HeaderName::try_from(name)
+                && let Ok(value) = value.as_ref().map(HeaderValue::try_from).transpose()
+                && name != CONTENT_LENGTH
+                && !is_hop_by_hop(name.as_str())
+            {
+                parsed.push((name, value));
+            }
+        }
+        Self(parsed)
     }
 
     pub(super) fn apply(&self, headers: &mut HeaderMap) {

@@ -49,7 +49,6 @@ impl Host {
             None => (text, None),
         };
         let name = name.strip_suffix('.').unwrap_or(name);
-        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         let is_valid = match name.strip_prefix('[') {
             Some(address) => address.strip_suffix(']')?.parse::<Ipv6Addr>().is_ok(),
             None => {
@@ -59,6 +58,10 @@ impl Host {
         let name = name.to_ascii_lowercase();
         is_valid.then_some(Self { authority, name, port })
     }
+}
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
 }
 
 /// Values by host names and wildcards.

@@ -17,7 +17,6 @@ pub(super) fn normalize(path: &str) -> Result<Cow<'_, str>, Error> {
     if path.as_bytes().windows(2).all(is_normal) {
         return Ok(Cow::Borrowed(path));
     }
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     let decoded = decode(path, is_unreserved)?;
     let mut segments = vec![];
     for segment in decoded.split('/') {
@@ -29,6 +28,10 @@ pub(super) fn normalize(path: &str) -> Result<Cow<'_, str>, Error> {
     }
     let is_directory = matches!(decoded.rsplit('/').next(), Some("" | "." | ".."));
     Ok(Cow::Owned(join(segments, is_directory)))
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
 /// How the most lenient backend reads a normalized path, if that can differ: `%2F` and `\` are slashes to it, and it

@@ -35,8 +35,11 @@ pub(super) struct Redirects(Vec<(Regex, Redirect)>);
 
 impl Redirects {
     pub(super) fn compile(redirects: Vec<Redirect>) -> Result<Self, regex_lite::Error> {
-        let compile = |redirect: Redirect| Ok((Redirect::compile(&redirect.pattern)?, redirect));
-        redirects.into_iter().map(compile).collect::<Result<_, _>>().map(Self)
+        redirects
+            .into_iter()
+            .map(|redirect| Ok((Redirect::compile(&redirect.pattern)?, redirect)))
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -42,8 +42,11 @@ impl Router {
             health_path: config.health_path,
             ..Self::default()
         };
-        let link = |route| Arc::new(router.link(route, previous, workers));
-        let mut routes: Vec<_> = config.routes.into_iter().map(link).collect();
+        let mut routes: Vec<_> = config
+            .routes
+            .into_iter()
+            .map(|route| Arc::new(router.link(route, previous, workers)))
+            .collect();
         // Of two routes for one path, the one that forwards HTTP comes before the one that redirects it.
         routes.sort_by_key(|route| Reverse((route.path.precedence(), route.tls.forwards_http())));
         for route in routes {
@@ -67,15 +70,16 @@ impl Router {
             (&route.auth_backends, BackendProtocol::Http, false),
         ];
         let balancers = balancers.map(|(backends, protocol, proxy_protocol)| {
-            let weighted = |backend: &config::Backend| {
+            let mut weighted = Vec::with_capacity(backends.len());
+            for backend in backends {
                 let endpoint = Endpoint { address: backend.address, protocol, proxy_protocol };
                 let upstream =
                     inherit(&mut self.upstreams, &previous.upstreams, endpoint, |endpoint| {
                         Upstream::new(*endpoint, workers)
                     });
-                WeightedBackend { upstream, weight: backend.weight }
-            };
-            Balancer::new(backends.iter().map(weighted).collect(), counters.requests())
+                weighted.push(WeightedBackend { upstream, weight: backend.weight });
+            }
+            Balancer::new(weighted, counters.requests())
         });
         Route::new(route, balancers, counters, history)
     }
@@ -129,8 +133,10 @@ fn inherit<K: Ord, V>(
     key: K,
     new: impl FnOnce(&K) -> V,
 ) -> Arc<V> {
-    let inherited = |key: &K| previous.get(key).cloned().unwrap_or_else(|| Arc::new(new(key)));
-    Arc::clone(current.entry(key).or_insert_with_key(inherited))
+    let value = current
+        .entry(key)
+        .or_insert_with_key(|key| previous.get(key).cloned().unwrap_or_else(|| Arc::new(new(key))));
+    Arc::clone(value)
 }
 
 #[cfg(test)]

@@ -112,24 +112,28 @@ impl AccessLog {
     pub(super) fn read(&self, from: u64, count: usize) -> LogPage {
         #[expect(clippy::disallowed_methods, reason = "the proxy has no other wall clock")]
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let entry = |(record, [host, path]): &(Record, [String; 2])| LogEntry {
-            time_ms: micros(now.saturating_sub((record.started + record.duration).elapsed()))
-                / 1_000,
-            client: record.client,
-            scheme: record.scheme,
-            version: format!("{:?}", record.version),
-            method: record.method.to_string(),
-            host: host.clone(),
-            path: path.clone(),
-            status: record.status,
-            duration_us: micros(record.duration),
-            service: record.route.as_ref().map(|route| route.service.clone()),
-            backend: record.backend,
-            error: record.error.clone(),
-        };
         let unread = usize::try_from(self.next.saturating_sub(from)).unwrap_or(usize::MAX);
         let first = self.ring.len().saturating_sub(count.min(unread));
-        LogPage { entries: self.ring.range(first..).map(entry).collect(), next: self.next }
+        let entries = self.ring.range(first..).map(|(record, texts)| log_entry(record, texts, now));
+        LogPage { entries: entries.collect(), next: self.next }
+    }
+}
+
+/// Converts a record for a reader. `now` is the time since the Unix epoch.
+fn log_entry(record: &Record, [host, path]: &[String; 2], now: Duration) -> LogEntry {
+    LogEntry {
+        time_ms: micros(now.saturating_sub((record.started + record.duration).elapsed())) / 1_000,
+        client: record.client,
+        scheme: record.scheme,
+        version: format!("{:?}", record.version),
+        method: record.method.to_string(),
+        host: host.clone(),
+        path: path.clone(),
+        status: record.status,
+        duration_us: micros(record.duration),
+        service: record.route.as_ref().map(|route| route.service.clone()),
+        backend: record.backend,
+        error: record.error.clone(),
     }
 }
 

@@ -127,12 +127,13 @@ impl<'a> Import<'a> {
         let descriptors = parse::<Index>(file, "index.json")?.manifests.unwrap_or_default();
         check_count(descriptors.len())?;
         let mut images = Vec::new();
-        // containerd lists signatures and attestations beside the images that they are about.
-        let is_image = |descriptor: &&Descriptor| {
-            !descriptor.is_attestation()
-                && descriptor.annotation("io.containerd.manifest.subject").is_none()
-        };
-        for descriptor in descriptors.iter().filter(is_image) {
+        for descriptor in &descriptors {
+            // containerd lists signatures and attestations beside the images that they are about.
+            if descriptor.is_attestation()
+                || descriptor.annotation("io.containerd.manifest.subject").is_some()
+            {
+                continue;
+            }
             let stored = self.oci_manifest(descriptor, 0)?.ok_or_else(|| {
                 invalid(format!("the image {} or one of its blobs is missing", descriptor.digest))
             })?;
@@ -317,10 +318,10 @@ impl<'a> Import<'a> {
         // The fastest level, as a user waits. The header has no time, so that all nodes write the same bytes.
         let mut input = GzEncoder::new(file.open()?, flate2::Compression::fast());
         let mut writer = blobs.create()?;
-        let failed = |error| RegistryError::io("compress a layer", error);
         loop {
             self.check_cancelled()?;
-            let chunk = read_up_to(&mut input, CHUNK_BYTES).map_err(failed)?;
+            let chunk = read_up_to(&mut input, CHUNK_BYTES)
+                .map_err(|error| RegistryError::io("compress a layer", error))?;
             if chunk.is_empty() {
                 break;
             }
@@ -394,8 +395,8 @@ fn check_count(images: usize) -> Result<(), RegistryError> {
 }
 
 fn read(file: &Staged, name: &str) -> Result<Vec<u8>, RegistryError> {
-    let too_large = || invalid(format!("{name:?} is larger than {} MiB", MANIFEST_BYTES_MAX >> 20));
-    file.read_document()?.ok_or_else(too_large)
+    file.read_document()?
+        .ok_or_else(|| invalid(format!("{name:?} is larger than {} MiB", MANIFEST_BYTES_MAX >> 20)))
 }
 
 fn parse<T: DeserializeOwned>(file: &Staged, name: &str) -> Result<T, RegistryError> {

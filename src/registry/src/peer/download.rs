@@ -112,8 +112,11 @@ impl Downloads {
             let named = manifest.blobs().chain(&manifest.manifests);
             pins.extend(named.map(|descriptor| all_pins.pin(&descriptor.digest)));
             blobs.extend(manifest.blobs().map(|blob| (blob.digest.clone(), blob.size)));
-            let digests = manifest.manifests.into_iter().map(|child| child.digest);
-            queue.extend(digests.filter(|child| children.insert(child.clone())));
+            for child in manifest.manifests {
+                if children.insert(child.digest.clone()) {
+                    queue.push(child.digest);
+                }
+            }
             if children.len() > MANIFESTS_MAX {
                 return Err(too_many_manifests());
             }

@@ -179,8 +179,9 @@ async fn ask(
         let reply = Reply::read(&mut stream).await.map_err(|why| format!("no reply: {why}"))?;
         Ok((reply, stream))
     };
-    let timed_out = |_| format!("no reply within {} s", REPLY_TIMEOUT.as_secs());
-    timeout(REPLY_TIMEOUT, exchange).await.map_err(timed_out)?
+    timeout(REPLY_TIMEOUT, exchange)
+        .await
+        .map_err(|_| format!("no reply within {} s", REPLY_TIMEOUT.as_secs()))?
 }
 
 async fn connect(peers: &dyn Peers, node: NodeId) -> Result<PeerStream, String> {

@@ -138,11 +138,10 @@ pub(super) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> io::Result<()
 }
 
 pub(super) async fn unless_stalled<T>(io: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let stalled = |_| {
+    timeout(STALL_TIMEOUT, io).await.map_err(|_| {
         let message = format!("the transfer stalled for {} s", STALL_TIMEOUT.as_secs());
         io::Error::new(io::ErrorKind::TimedOut, message)
-    };
-    timeout(STALL_TIMEOUT, io).await.map_err(stalled)?
+    })?
 }
 
 #[cfg(test)]

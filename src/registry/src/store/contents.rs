@@ -77,11 +77,14 @@ impl Contents {
 
     /// The platforms that the present configurations name, such as `linux/arm64/v8`, sorted.
     pub(super) fn platforms(&self, blobs: &Blobs) -> Vec<String> {
-        let platform = |config| {
-            let bytes = blobs.read_document(config).ok()??;
-            manifest::platform(&bytes).map(|platform| platform.to_string())
-        };
-        let platforms: BTreeSet<String> = self.configs.iter().filter_map(platform).collect();
+        let platforms: BTreeSet<String> = self
+            .configs
+            .iter()
+            .filter_map(|config| {
+                let bytes = blobs.read_document(config).ok()??;
+                manifest::platform(&bytes).map(|platform| platform.to_string())
+            })
+            .collect();
         platforms.into_iter().collect()
     }
 }

@@ -198,8 +198,10 @@ impl Store {
     /// Adds an image to the catalog before its blobs have arrived. Blocks.
     pub(super) fn add_incomplete(&self, digest: &Digest) -> Result<(), RegistryError> {
         self.change(|catalog| {
-            let entry = || Entry { used: now().0, ..Entry::default() };
-            catalog.images.entry(digest.clone()).or_insert_with(entry);
+            catalog
+                .images
+                .entry(digest.clone())
+                .or_insert_with(|| Entry { used: now().0, ..Entry::default() });
             Ok(())
         })
     }

@@ -38,15 +38,22 @@ struct Lease {
     is_settled: bool,
 }
 
+impl Lease {
+    fn is_current(&self) -> bool {
+        self.start.elapsed() < LEASE
+    }
+}
+
 impl State {
     fn holds(&self, digest: &Digest) -> bool {
-        let is_current = |lease: &Lease| lease.start.elapsed() < LEASE;
-        let is_pushing = || {
-            self.open_uploads > 0
-                || self.leases.values().any(|lease| !lease.is_settled && is_current(lease))
-        };
         self.counts.contains_key(digest)
-            || (self.leases.get(digest).is_some_and(is_current) && is_pushing())
+            || (self.leases.get(digest).is_some_and(Lease::is_current) && self.is_pushing())
+    }
+
+    /// Whether any push is unfinished.
+    fn is_pushing(&self) -> bool {
+        self.open_uploads > 0
+            || self.leases.values().any(|lease| !lease.is_settled && lease.is_current())
     }
 }
 
@@ -63,7 +70,9 @@ impl Pins {
         leases.insert(digest.clone(), Lease { start: Instant::now(), is_settled: false });
         if leases.len() > LEASES_MAX {
             let oldest = leases.iter().min_by_key(|(_, lease)| lease.start);
-            oldest.map(|(digest, _)| digest.clone()).and_then(|digest| leases.remove(&digest));
+            if let Some(digest) = oldest.map(|(digest, _)| digest.clone()) {
+                leases.remove(&digest);
+            }
         }
     }
 

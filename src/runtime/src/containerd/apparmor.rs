@@ -21,8 +21,7 @@ pub(super) async fn applies_to(security: &Security) -> bool {
         return false;
     }
     let result = ensure_loaded().await;
-    let warn = |error: &io::Error| warn!(%error, "the container gets no AppArmor profile");
-    result.inspect_err(warn).is_ok()
+    result.inspect_err(|error| warn!(%error, "the container gets no AppArmor profile")).is_ok()
 }
 
 fn is_enabled() -> bool {

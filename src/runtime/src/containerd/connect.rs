@@ -215,14 +215,15 @@ impl Connection {
     /// The capabilities that containerd can give to containers: its own bounding set, as a bit mask (capabilities(7)).
     /// If that cannot be read, all capabilities are assumed.
     pub(super) fn bounding_set(&self) -> u64 {
-        let read_mask = || {
-            let stream = std::os::unix::net::UnixStream::connect(&self.socket).ok()?;
-            let peer = getsockopt(&stream, PeerCredentials).ok()?;
-            let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).ok()?;
-            let set = status.lines().find_map(|line| line.strip_prefix("CapBnd:"))?;
-            u64::from_str_radix(set.trim(), 16).ok()
-        };
-        read_mask().unwrap_or(u64::MAX)
+        self.read_bounding_set().unwrap_or(u64::MAX)
+    }
+
+    fn read_bounding_set(&self) -> Option<u64> {
+        let stream = std::os::unix::net::UnixStream::connect(&self.socket).ok()?;
+        let peer = getsockopt(&stream, PeerCredentials).ok()?;
+        let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).ok()?;
+        let set = status.lines().find_map(|line| line.strip_prefix("CapBnd:"))?;
+        u64::from_str_radix(set.trim(), 16).ok()
     }
 
     pub(super) fn address(&self) -> String {

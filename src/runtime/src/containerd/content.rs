@@ -94,8 +94,10 @@ pub(super) async fn write(
     let total = size;
     let steps = stream::unfold(Some(writer), async |writer| {
         let mut writer = writer?;
-        let (step, has_next) = writer.next().await?;
-        Some((step, has_next.then_some(writer)))
+        match writer.next().await? {
+            Step::Write(step) => Some((step, Some(writer))),
+            Step::Commit(step) => Some((step, None)),
+        }
     });
     let steps = steps.map(move |step| WriteContentRequest {
         total,
@@ -133,17 +135,26 @@ struct BlobWriter {
     source_error: Arc<Mutex<Option<String>>>,
 }
 
+/// A request of a [`BlobWriter`].
+enum Step {
+    /// Another step follows.
+    Write(WriteContentRequest),
+    /// The last step.
+    Commit(WriteContentRequest),
+}
+
 impl BlobWriter {
-    /// The next step, and whether another one follows. `None` aborts the writing.
-    async fn next(&mut self) -> Option<(WriteContentRequest, bool)> {
+    /// The next step. `None` aborts the writing.
+    async fn next(&mut self) -> Option<Step> {
         let why = match self.chunks.next().await {
             Some(Ok(bytes)) => {
                 let step = step(WriteAction::Write, &self.name, self.offset, bytes.to_vec());
                 self.offset += i64::try_from(step.data.len()).unwrap_or(i64::MAX);
-                return Some((step, true));
+                return Some(Step::Write(step));
             }
             None if self.offset == self.size => {
-                return Some((step(WriteAction::Commit, &self.name, self.size, Vec::new()), false));
+                let step = step(WriteAction::Commit, &self.name, self.size, Vec::new());
+                return Some(Step::Commit(step));
             }
             None => format!("it ended after {} of {} bytes", self.offset, self.size),
             Some(Err(error)) => error.to_string(),

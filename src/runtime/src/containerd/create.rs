@@ -86,10 +86,6 @@ pub(super) async fn create(
 /// Removes the files of attempts whose daemon was killed. If that fails, the next call tries again.
 async fn remove_interrupted_attempts(connection: &Connection) {
     let Ok(entries) = std::fs::read_dir(connection.container_directory("")) else { return };
-    let is_old = |entry: &DirEntry| {
-        let changed = entry.metadata().and_then(|metadata| metadata.modified()).ok();
-        changed.and_then(|time| time.elapsed().ok()).is_some_and(|age| age > ATTEMPT_AGE_MAX)
-    };
     let mut directories: Vec<_> =
         entries.flatten().filter(is_old).map(|entry| entry.path()).collect();
     if directories.is_empty() {
@@ -108,6 +104,12 @@ async fn remove_interrupted_attempts(connection: &Connection) {
             tracing::debug!(%error, "can't remove the files left by an interrupted container creation");
         }
     }
+}
+
+/// Whether a container's directory was last changed longer ago than an attempt may take.
+fn is_old(entry: &DirEntry) -> bool {
+    let changed = entry.metadata().and_then(|metadata| metadata.modified()).ok();
+    changed.and_then(|time| time.elapsed().ok()).is_some_and(|age| age > ATTEMPT_AGE_MAX)
 }
 
 impl CreateAttempt<'_> {
@@ -345,16 +347,9 @@ async fn joined_namespaces(
     connection: &Connection,
     request: &CreateContainer,
 ) -> Result<JoinedNamespaces, RuntimeError> {
-    let service_container = |name: &fizz_model::ServiceName| {
-        let service_container_id = request.service_containers.get(name).map(|id| id.0.to_string());
-        service_container_id.ok_or_else(|| RuntimeError::NotFound {
-            kind: "container of service",
-            name: name.to_string(),
-        })
-    };
     let network = match (&request.network_namespace, &request.spec.network) {
         (Some(_), _) => None,
-        (None, NetworkMode::Service(name)) => Some(service_container(name)?),
+        (None, NetworkMode::Service(name)) => Some(service_container(request, name)?),
         (None, NetworkMode::Container(name)) => Some(container_id(connection, name).await?),
         (
             None,
@@ -369,7 +364,7 @@ async fn joined_namespaces(
     let modes = [&request.spec.security.ipc, &request.spec.security.pid];
     for (mode, owner) in modes.into_iter().zip(&mut owners) {
         *owner = match mode {
-            Some(NamespaceMode::Service(name)) => Some(service_container(name)?),
+            Some(NamespaceMode::Service(name)) => Some(service_container(request, name)?),
             Some(NamespaceMode::Container(name)) => Some(container_id(connection, name).await?),
             Some(NamespaceMode::Host | NamespaceMode::Other(_)) | None => None,
         };
@@ -378,11 +373,24 @@ async fn joined_namespaces(
     Ok(JoinedNamespaces { network, ipc, pid })
 }
 
+/// The id of the container of another service whose namespace a new container joins.
+fn service_container(
+    request: &CreateContainer,
+    name: &fizz_model::ServiceName,
+) -> Result<String, RuntimeError> {
+    let service_container_id = request.service_containers.get(name).map(|id| id.0.to_string());
+    service_container_id.ok_or_else(|| RuntimeError::NotFound {
+        kind: "container of service",
+        name: name.to_string(),
+    })
+}
+
 /// The id of a container, by its name or id.
 async fn container_id(connection: &Connection, name: &str) -> Result<String, RuntimeError> {
     let found = metadata::find_by_name(connection, name).await?;
-    let missing = || RuntimeError::NotFound { kind: "container", name: name.to_owned() };
-    found.map(|container| container.id).ok_or_else(missing)
+    found
+        .map(|container| container.id)
+        .ok_or_else(|| RuntimeError::NotFound { kind: "container", name: name.to_owned() })
 }
 
 /// The mounts of `hosts`, `hostname` and `resolv.conf`. A container that joins another's network uses that one's files.
@@ -530,9 +538,9 @@ async fn volumes_from(
         } else {
             let service_container_id =
                 request.service_containers.iter().find(|(service, _)| service.as_str() == name);
-            let missing =
-                || RuntimeError::NotFound { kind: "container of service", name: name.to_owned() };
-            service_container_id.map(|(_, id)| id.0.to_string()).ok_or_else(missing)?
+            service_container_id.map(|(_, id)| id.0.to_string()).ok_or_else(|| {
+                RuntimeError::NotFound { kind: "container of service", name: name.to_owned() }
+            })?
         };
         let (_, metadata) = metadata::must_find(connection, &id, "take volumes from").await?;
         for mut mount in metadata.mounts.into_iter().filter(|mount| mount.mount["type"] == "bind") {

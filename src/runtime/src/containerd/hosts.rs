@@ -52,19 +52,11 @@ fn hosts(spec: &ContainerSpec, node: Option<&String>) -> String {
 /// The content of `resolv.conf`: the node's file, in which the service's settings replace those of the node. DNS
 /// servers on the node's loopback are removed unless the container uses the node's network.
 fn resolv(spec: &ContainerSpec, node: &str, uses_host_network: bool) -> String {
-    let is_loopback = |text: &str| text.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    let is_replaced = |line: &str| match line.split_whitespace().next() {
-        Some("nameserver") => {
-            let unreachable =
-                line.split_whitespace().nth(1).is_some_and(is_loopback) && !uses_host_network;
-            unreachable || !spec.dns.is_empty()
-        }
-        Some("search" | "domain") => !spec.dns_search.is_empty(),
-        Some("options") => !spec.dns_options.is_empty(),
-        Some(_) | None => false,
-    };
-    let mut lines: Vec<String> =
-        node.lines().filter(|line| !is_replaced(line)).map(str::to_owned).collect();
+    let mut lines: Vec<String> = node
+        .lines()
+        .filter(|line| !is_replaced(spec, uses_host_network, line))
+        .map(str::to_owned)
+        .collect();
     lines.extend(spec.dns.iter().map(|text| format!("nameserver {text}")));
     // In Compose, `.` means no search domain.
     let search: Vec<_> = spec.dns_search.iter().filter(|domain| *domain != ".").cloned().collect();
@@ -75,6 +67,24 @@ fn resolv(spec: &ContainerSpec, node: &str, uses_host_network: bool) -> String {
         lines.push(format!("options {}", spec.dns_options.join(" ")));
     }
     lines.join("\n") + "\n"
+}
+
+/// Whether a line of the node's `resolv.conf` is left out of the container's.
+fn is_replaced(spec: &ContainerSpec, uses_host_network: bool, line: &str) -> bool {
+    match line.split_whitespace().next() {
+        Some("nameserver") => {
+            let unreachable =
+                line.split_whitespace().nth(1).is_some_and(is_loopback) && !uses_host_network;
+            unreachable || !spec.dns.is_empty()
+        }
+        Some("search" | "domain") => !spec.dns_search.is_empty(),
+        Some("options") => !spec.dns_options.is_empty(),
+        Some(_) | None => false,
+    }
+}
+
+fn is_loopback(text: &str) -> bool {
+    text.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 #[cfg(test)]

@@ -100,8 +100,9 @@ pub(super) async fn tag(
     text: &str,
     name: &str,
 ) -> Result<(), RuntimeError> {
-    let not_found = || RuntimeError::NotFound { kind: "image", name: text.to_owned() };
-    let found = resolve(connection, text, None).await?.ok_or_else(not_found)?;
+    let found = resolve(connection, text, None)
+        .await?
+        .ok_or_else(|| RuntimeError::NotFound { kind: "image", name: text.to_owned() })?;
     let named = set_name(connection, &Reference::parse(name)?.full(), found.target).await;
     named.map_err(|error| connection.error(error, &error_context("tag", "image", text)))
 }
@@ -280,9 +281,11 @@ async fn names(
     connection: &Connection,
     id: &str,
 ) -> Result<Vec<(String, Descriptor)>, RuntimeError> {
-    let to_runtime_error = |error| connection.error(error, &error_context("list", "images of", id));
     let mut names = Vec::new();
-    for image in list(connection, Vec::new()).await.map_err(to_runtime_error)? {
+    let images = list(connection, Vec::new())
+        .await
+        .map_err(|error| connection.error(error, &error_context("list", "images of", id)))?;
+    for image in images {
         // Images that cannot be read are skipped: blobs may be missing.
         let Ok(found) = read_image(connection, &image, None).await else { continue };
         if found.id == id {

@@ -253,10 +253,10 @@ pub(super) async fn task(
 /// The process id of a container's main process on the node, if it runs.
 pub(super) async fn pid(connection: &Connection, id: &str) -> Result<Option<u32>, RuntimeError> {
     let task = task(connection, id).await?;
-    let is_running = |process: &Process| {
+    let running = task.filter(|process| {
         matches!(process.status(), Status::Running | Status::Paused | Status::Pausing)
-    };
-    Ok(task.filter(is_running).map(|process| process.pid))
+    });
+    Ok(running.map(|process| process.pid))
 }
 
 /// The exit status of a process.

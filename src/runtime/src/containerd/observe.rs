@@ -36,14 +36,17 @@ pub(super) async fn list(
 pub(super) async fn summaries(
     connection: &Connection,
 ) -> Result<Vec<ContainerSummary>, RuntimeError> {
-    let summary = |(container, metadata): (Container, ContainerMetadata)| ContainerSummary {
-        name: name(&container),
-        node: container.labels.get(labels::NODE).and_then(|id| id.parse().ok()),
-        // containerd does not publish ports.
-        ports: Vec::new(),
-        labels: metadata.labels.into_iter().chain(container.labels).collect(),
-    };
-    Ok(metadata::list_all(connection).await?.into_iter().map(summary).collect())
+    let mut summaries = Vec::new();
+    for (container, metadata) in metadata::list_all(connection).await? {
+        summaries.push(ContainerSummary {
+            name: name(&container),
+            node: container.labels.get(labels::NODE).and_then(|id| id.parse().ok()),
+            // containerd does not publish ports.
+            ports: Vec::new(),
+            labels: metadata.labels.into_iter().chain(container.labels).collect(),
+        });
+    }
+    Ok(summaries)
 }
 
 pub(super) async fn observe(

@@ -305,10 +305,9 @@ fn add_reference(labels: &mut BTreeMap<String, String>, name: &str, digest: &str
 }
 
 fn report(reporter: &SharedReporter, layer: Option<&str>, status: &str, bytes: Option<(u64, u64)>) {
-    // Docker shortens a layer's digest in the same way.
-    let short = |text: &str| text.trim_start_matches("sha256:").chars().take(12).collect();
     let progress = Progress {
-        layer: layer.map(short),
+        // Docker shortens a layer's digest in the same way.
+        layer: layer.map(|text| text.trim_start_matches("sha256:").chars().take(12).collect()),
         status: status.to_owned(),
         current_bytes: bytes.map(|bytes| bytes.0),
         total_bytes: bytes.map(|bytes| bytes.1),

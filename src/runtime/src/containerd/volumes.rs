@@ -72,8 +72,9 @@ pub(super) fn ensure(
     let name = &spec.name;
     let existing = read_metadata(connection, name);
     if spec.external {
-        let missing = || RuntimeError::NotFound { kind: "external volume", name: name.clone() };
-        return existing.map(drop).ok_or_else(missing);
+        return existing
+            .map(drop)
+            .ok_or_else(|| RuntimeError::NotFound { kind: "external volume", name: name.clone() });
     }
     if let Some(driver) = spec.driver.as_deref().filter(|text| *text != "local") {
         let instead = "use `local`, or run this on a node with Docker";
@@ -112,14 +113,16 @@ pub(super) fn create(
         return Err(context.failed("a volume name may contain only letters, digits and `_.-`"));
     }
     let metadata = VolumeMetadata { labels, options, created_ms: metadata::current_time().0 };
-    let write = || -> io::Result<()> {
-        fs::create_dir_all(connection.volumes_directory().join(name))?;
-        modes::create_directory(&data_directory(connection, name))?;
-        // The file is renamed into place, so that it is never incomplete. A volume exists once it has this file.
-        let path = metadata_path(connection, name);
-        atomic_file::replace(&path, 0o666, |file| file.write_all(&serde_json::to_vec(&metadata)?))
-    };
-    write().map_err(|error| context.failed(error))
+    write_volume(connection, name, &metadata).map_err(|error| context.failed(error))
+}
+
+/// Creates the directories and the metadata file of a volume.
+fn write_volume(connection: &Connection, name: &str, metadata: &VolumeMetadata) -> io::Result<()> {
+    fs::create_dir_all(connection.volumes_directory().join(name))?;
+    modes::create_directory(&data_directory(connection, name))?;
+    // The file is renamed into place, so that it is never incomplete. A volume exists once it has this file.
+    let path = metadata_path(connection, name);
+    atomic_file::replace(&path, 0o666, |file| file.write_all(&serde_json::to_vec(metadata)?))
 }
 
 pub(super) async fn remove(connection: &Connection, name: &str) -> Result<(), RuntimeError> {
@@ -155,10 +158,11 @@ pub(super) fn list(
         let driver = "local".to_owned();
         Some(VolumeInfo { name, driver, mountpoint, labels, options, created })
     });
-    let has_label = |volume: &VolumeInfo| {
-        label.as_ref().is_none_or(|(name, value)| volume.labels.get(name) == Some(value))
-    };
-    let mut volumes: Vec<_> = volumes.filter(has_label).collect();
+    let mut volumes: Vec<_> = volumes
+        .filter(|volume| {
+            label.as_ref().is_none_or(|(name, value)| volume.labels.get(name) == Some(value))
+        })
+        .collect();
     volumes.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(volumes)
 }
@@ -216,18 +220,20 @@ pub(super) fn mount_subpath(
         context.failed(error)
     })?;
     let found = PathBuf::from(format!("/proc/self/fd/{}", found.as_raw_fd()));
-    let mount_target = || -> io::Result<()> {
-        let _ = umount2(target, MntFlags::MNT_DETACH);
-        if found.is_dir() {
-            fs::create_dir_all(target)?;
-        } else {
-            fs::write(target, "")?;
-        }
-        let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
-        mount_at(Some(&found), target, None::<&str>, flags, None::<&str>)?;
-        Ok(())
-    };
-    mount_target().map_err(|error| context.failed(error))
+    bind(&found, target).map_err(|error| context.failed(error))
+}
+
+/// Mounts a file or directory at `target`, in place of an earlier mount.
+fn bind(found: &Path, target: &Path) -> io::Result<()> {
+    let _ = umount2(target, MntFlags::MNT_DETACH);
+    if found.is_dir() {
+        fs::create_dir_all(target)?;
+    } else {
+        fs::write(target, "")?;
+    }
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+    mount_at(Some(found), target, None::<&str>, flags, None::<&str>)?;
+    Ok(())
 }
 
 /// Copies the image's files at `target` into an empty volume, with their owners, modes and links.

@@ -47,13 +47,15 @@ async fn read_list(engine: &Engine, filter: Option<(&str, &str)>) -> Result<Vec<
 
 fn parse_podman_list(body: &[u8]) -> serde_json::Result<Vec<ContainerSummary>> {
     let containers: Vec<Value> = serde_json::from_slice(body)?;
-    let convert = |mut container: Value| {
-        if let Some(state) = container.get_mut("State") {
-            *state = state.as_str().filter(|state| *state != "unknown").map(docker_state).into();
-        }
-        serde_json::from_value(container)
-    };
-    containers.into_iter().map(convert).collect()
+    containers.into_iter().map(podman_summary).collect()
+}
+
+/// Converts an entry of Podman's list, whose states have other names than Docker's.
+fn podman_summary(mut container: Value) -> serde_json::Result<ContainerSummary> {
+    if let Some(state) = container.get_mut("State") {
+        *state = state.as_str().filter(|state| *state != "unknown").map(docker_state).into();
+    }
+    serde_json::from_value(container)
 }
 
 #[cfg(test)]

@@ -349,13 +349,14 @@ fn is_unused(spec: &NetworkSpec, pool: &IpamPool) -> bool {
 /// are being removed are left out.
 async fn containers_in(engine: &Engine, name: &str) -> Result<Vec<String>, CallError> {
     let listed = list_containers(engine, Some(("network", name))).await?;
-    let is_being_removed = |container: &ContainerSummary| {
-        use ContainerSummaryStateEnum::{DEAD, REMOVING};
-        matches!(container.state, Some(REMOVING | DEAD))
-    };
     let remaining = listed.into_iter().filter(|container| !is_being_removed(container));
     let names = remaining.filter_map(|container| container.names?.into_iter().next());
     Ok(names.map(|name| name.trim_start_matches('/').to_owned()).collect())
+}
+
+fn is_being_removed(container: &ContainerSummary) -> bool {
+    use ContainerSummaryStateEnum::{DEAD, REMOVING};
+    matches!(container.state, Some(REMOVING | DEAD))
 }
 
 /// Removes a network without containers. The engine counts containers for a while after it has removed them; under

@@ -35,8 +35,12 @@ pub(super) fn device(name: &str) -> DeviceMapping {
 /// Makes the copies match the specs. Podman reads them whenever it starts a container, and refuses one whose device
 /// is missing.
 pub(super) fn write_copies(specs: &CdiSpecs) {
-    let file = |(index, spec)| (format!("{OWN_FILE_PREFIX}{index}.json"), copy(spec).to_string());
-    let files = specs.specs.iter().enumerate().map(file).collect();
+    let files = specs
+        .specs
+        .iter()
+        .enumerate()
+        .map(|(index, spec)| (format!("{OWN_FILE_PREFIX}{index}.json"), copy(spec).to_string()))
+        .collect();
     let _lock = lock(&WRITE_LOCK);
     if let Err(error) = write_files(Path::new(DYNAMIC_DIR), &files) {
         warn!(%error, directory = DYNAMIC_DIR, "can't write the CDI specs for Podman");
@@ -44,8 +48,11 @@ pub(super) fn write_copies(specs: &CdiSpecs) {
 }
 
 fn copy(spec: &CdiSpec) -> Value {
-    let device = |(name, edits): (&String, &Value)| json!({"name": format!("{name}:{}", SUFFIXES.join(":")), "containerEdits": edits});
-    let devices: Vec<Value> = spec.devices.iter().map(device).collect();
+    let mut devices = Vec::new();
+    for (name, edits) in &spec.devices {
+        let name = format!("{name}:{}", SUFFIXES.join(":"));
+        devices.push(json!({"name": name, "containerEdits": edits}));
+    }
     json!({"cdiVersion": spec.version, "kind": spec.kind, "containerEdits": spec.edits, "devices": devices})
 }
 

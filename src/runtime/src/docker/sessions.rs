@@ -157,9 +157,10 @@ fn session(
     let (input, input_receiver) = mpsc::channel(QUEUED_INPUTS_MAX);
     let forwarding = stream::once(forward_input(engine.clone(), writer, input_receiver, process))
         .filter_map(|()| ready(None));
-    let to_runtime_error = move |error| engine.error(error, error_context.clone());
-    let output =
-        output(reader, tty).map_err(to_runtime_error).map(Some).chain(stream::iter([None]));
+    let output = output(reader, tty)
+        .map_err(move |error| engine.error(error, error_context.clone()))
+        .map(Some)
+        .chain(stream::iter([None]));
     // The `None` at the end of the output ends the combined stream.
     let output = stream::select(output, forwarding).scan((), |(), item| ready(item));
     Session { output: output.boxed(), input }

@@ -180,7 +180,8 @@ proptest! {
     fn a_joining_node_moves_nothing_and_makes_nothing_unplaceable(seed: u64) {
         let mut harness = Harness::random(seed);
         harness.settle();
-        let (before, unplaced) = (harness.assignments(), harness.settle());
+        let before = harness.assignments();
+        let unplaced = harness.settle();
         let mut new_node = node(9);
         new_node.labels = [("zone".to_owned(), "a".to_owned())].into();
         harness.nodes.insert(NodeId(9), new_node);

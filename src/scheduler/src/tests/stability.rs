@@ -108,15 +108,13 @@ fn replicas_that_violate_changed_rules_move() {
 }
 
 fn existing(slot: u32, node: u128, keep_priority: u8, created: u64, id: u128) -> ExistingContainer {
-    let node = NodeId(node);
-    let id = ContainerId(id);
     ExistingContainer {
         slot: Slot(slot),
-        node,
+        node: NodeId(node),
         keep_priority,
         is_current: true,
         created: WallTime(created),
-        id,
+        id: ContainerId(id),
     }
 }
 

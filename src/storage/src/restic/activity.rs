@@ -118,13 +118,15 @@ fn socket_inode(descriptor: &Path) -> Option<String> {
 
 /// The sum of `tx_queue` of some sockets in `/proc/net/tcp`.
 fn queued_bytes(table: &str, inodes: &BTreeSet<String>) -> u64 {
-    let queued = |line: &str| {
-        let mut fields = line.split_whitespace();
-        let (sending, _) = fields.nth(4)?.split_once(':')?;
-        let is_own = inodes.contains(fields.nth(4)?);
-        if is_own { u64::from_str_radix(sending, 16).ok() } else { None }
-    };
-    table.lines().filter_map(queued).sum()
+    table.lines().filter_map(|line| queued_in_socket(line, inodes)).sum()
+}
+
+/// The bytes in the send queue of the socket in one line of the table, if it is one of `inodes`.
+fn queued_in_socket(line: &str, inodes: &BTreeSet<String>) -> Option<u64> {
+    let mut fields = line.split_whitespace();
+    let (sending, _) = fields.nth(4)?.split_once(':')?;
+    let is_own = inodes.contains(fields.nth(4)?);
+    if is_own { u64::from_str_radix(sending, 16).ok() } else { None }
 }
 
 /// The sectors that were written to the block device of a path (the kernel's `Documentation/block/stat.rst`).

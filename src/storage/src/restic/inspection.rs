@@ -101,16 +101,16 @@ impl Restic {
         // The first line describes the snapshot.
         let lines = output.stdout.split(|byte| *byte == b'\n');
         let nodes: Vec<Node> = lines.filter_map(|line| parse(line).ok()).collect();
-        let is_content = |node: &Node| {
+        if nodes.is_empty() {
+            return Err(ResticError::Failed(format!("the snapshot lacks {path}")));
+        }
+        let has_content = nodes.iter().any(|node| {
             if Path::new(&node.path) == Path::new(path) {
                 node.kind != "dir" && bytes != 0
             } else {
                 node.kind != "fifo" && is_content_name(node.name.as_ref())
             }
-        };
-        if nodes.is_empty() {
-            return Err(ResticError::Failed(format!("the snapshot lacks {path}")));
-        }
-        Ok(!nodes.iter().any(is_content))
+        });
+        Ok(!has_content)
     }
 }

@@ -56,16 +56,18 @@ pub(super) fn classify(
 
 /// restic's standard error, with the messages of JSON documents in their place. Newer versions write those with `--json`.
 pub(super) fn as_text(stderr: &str) -> String {
-    let text_of = |line: &str| {
-        let document: serde_json::Value = serde_json::from_str(line).ok()?;
-        let message = document["message"].as_str().or(document["error"]["message"].as_str())?;
-        Some(match document["item"].as_str().filter(|item| !message.contains(item)) {
-            Some(item) => format!("{item}: {message}"),
-            None => message.to_owned(),
-        })
-    };
     let lines = stderr.lines().map(|line| text_of(line).unwrap_or_else(|| line.to_owned()));
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// The text of a message in JSON. `None` for any other line.
+fn text_of(line: &str) -> Option<String> {
+    let document: serde_json::Value = serde_json::from_str(line).ok()?;
+    let message = document["message"].as_str().or(document["error"]["message"].as_str())?;
+    Some(match document["item"].as_str().filter(|item| !message.contains(item)) {
+        Some(item) => format!("{item}: {message}"),
+        None => message.to_owned(),
+    })
 }
 
 /// The last lines of restic's standard error, without stack traces. These have two lines for each function, of which

@@ -156,10 +156,13 @@ impl Restic {
     /// The backups of any of these volumes, including marked ones, the oldest first.
     #[doc(hidden)]
     pub async fn snapshots_of(&self, volumes: &[String]) -> Result<Vec<Snapshot>, ResticError> {
-        let filters_of =
-            |volume| [VOLUME_TAG, MARKED_TAG, REJECTED_TAG].map(|name| tag_option(name, volume));
-        let filters: Vec<String> =
-            volumes.iter().map(String::as_str).flat_map(filters_of).collect();
+        let filters: Vec<String> = volumes
+            .iter()
+            .map(String::as_str)
+            .flat_map(|volume| {
+                [VOLUME_TAG, MARKED_TAG, REJECTED_TAG].map(|name| tag_option(name, volume))
+            })
+            .collect();
         let filters = [&filters[..], &reports::filters()].concat();
         Ok(reports::apply(self.list(&filters).await?))
     }

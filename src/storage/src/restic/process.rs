@@ -158,16 +158,17 @@ impl Launcher {
 
     /// The version of restic. Fails if it is not supported.
     pub(super) async fn version(&self) -> Result<Version, ResticError> {
-        let ask = || async {
-            let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT, None).await?;
-            let text = String::from_utf8_lossy(&output.stdout);
-            match Version::parse(&text) {
-                Some(version) if version >= Version::OLDEST => Ok(version),
-                Some(version) => Err(ResticError::TooOld(version)),
-                None => Err(ResticError::Failed(format!("unknown version {:?}", text.trim()))),
-            }
-        };
-        self.version.get_or_try_init(ask).await.copied()
+        self.version.get_or_try_init(|| self.query_version()).await.copied()
+    }
+
+    async fn query_version(&self) -> Result<Version, ResticError> {
+        let output = self.execute(&["version"], Stdio::piped(), VERSION_TIMEOUT, None).await?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        match Version::parse(&text) {
+            Some(version) if version >= Version::OLDEST => Ok(version),
+            Some(version) => Err(ResticError::TooOld(version)),
+            None => Err(ResticError::Failed(format!("unknown version {:?}", text.trim()))),
+        }
     }
 
     /// Runs restic. It is killed after `time_limit`, when the future is dropped, and when the daemon dies.

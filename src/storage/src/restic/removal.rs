@@ -50,8 +50,9 @@ impl Restic {
             all.into_iter().partition(|it| reports::subjects(it).next().is_some());
         let subjects: Vec<&str> = reports.iter().flat_map(reports::subjects).collect();
         let existing = self.remaining(&subjects).await?;
-        let is_obsolete = |it: &&Snapshot| reports::subjects(it).all(|id| !existing.contains(&id));
-        own.extend(reports.iter().filter(is_obsolete).cloned());
+        let obsolete =
+            reports.iter().filter(|it| reports::subjects(it).all(|id| !existing.contains(&id)));
+        own.extend(obsolete.cloned());
         own.retain(|snapshot| snapshot.hostname == host);
         // A marker must outlive the snapshot that it rejects.
         let rejected: Vec<&str> = own.iter().filter_map(|own| own.label(REJECTS_TAG)).collect();
@@ -134,7 +135,8 @@ impl Restic {
             return Ok(Vec::new());
         }
         let all = self.list(&[]).await?;
-        let exists = |id: &&str| all.iter().any(|snapshot| snapshot.id.starts_with(id));
-        Ok(ids.iter().copied().filter(exists).collect())
+        let mut remaining = ids.to_vec();
+        remaining.retain(|id| all.iter().any(|snapshot| snapshot.id.starts_with(id)));
+        Ok(remaining)
     }
 }

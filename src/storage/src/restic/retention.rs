@@ -48,14 +48,16 @@ pub(super) fn expired<'a>(
             kept.extend(kept_by(rule, *count, &scheduled));
         }
     }
-    let is_expired = |snapshot: &&Snapshot| {
-        let age_min_ms = if is_scheduled(snapshot) { AGE_MIN_MS } else { MANUAL_AGE_MIN_MS };
-        age_ms(snapshot) >= age_min_ms
-            && snapshot.description.name.is_none()
-            && snapshot.description.bytes.is_some()
-            && !kept.contains(snapshot.id.as_str())
-    };
-    snapshots.iter().filter(is_expired).collect()
+    snapshots
+        .iter()
+        .filter(|snapshot| {
+            let age_min_ms = if is_scheduled(snapshot) { AGE_MIN_MS } else { MANUAL_AGE_MIN_MS };
+            age_ms(snapshot) >= age_min_ms
+                && snapshot.description.name.is_none()
+                && snapshot.description.bytes.is_some()
+                && !kept.contains(snapshot.id.as_str())
+        })
+        .collect()
 }
 
 fn is_scheduled(snapshot: &Snapshot) -> bool {

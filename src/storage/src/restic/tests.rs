@@ -193,18 +193,20 @@ async fn reading_a_snapshot_finds_a_damaged_byte() {
     fs::write(testbed.0.join("data/table"), contents).unwrap();
     let id = testbed.pass(&restic, "v", None).await.snapshot_id;
     restic.read(&id).await.unwrap();
-    let damage = |path: &Path, metadata: &fs::Metadata| {
-        if metadata.is_file() && metadata.len() > 100_000 {
-            let mut bytes = fs::read(path)?;
-            bytes[1000] ^= 1;
-            fs::remove_file(path)?;
-            fs::write(path, bytes)?;
-        }
-        Ok(())
-    };
-    restored_files::walk(&testbed.0.join("repository"), damage).unwrap();
+    restored_files::walk(&testbed.0.join("repository"), damage_if_large).unwrap();
     let error = restic.read(&id).await.unwrap_err();
     assert!(error.to_string().contains("verification failed"), "{error}");
+}
+
+/// Changes one bit of a large file in a repository.
+fn damage_if_large(path: &Path, metadata: &fs::Metadata) -> std::io::Result<()> {
+    if metadata.is_file() && metadata.len() > 100_000 {
+        let mut bytes = fs::read(path)?;
+        bytes[1000] ^= 1;
+        fs::remove_file(path)?;
+        fs::write(path, bytes)?;
+    }
+    Ok(())
 }
 
 impl Testbed {

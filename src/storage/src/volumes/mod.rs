@@ -249,8 +249,8 @@ impl LockedVolume<'_> {
         is_complete: bool,
     ) -> Result<(), String> {
         let copies = self.copies().await?;
-        let flush = move || Ok(rustix::fs::syncfs(File::open(copies.0)?)?);
-        self.blocking("store the copy of", flush).await?;
+        self.blocking("store the copy of", move || Ok(rustix::fs::syncfs(File::open(copies.0)?)?))
+            .await?;
         let pass = Pass { began_ms: began.0, labels: facts.labels, is_verified: false };
         if is_complete { self.complete(pass).await } else { Ok(()) }
     }
@@ -311,11 +311,12 @@ impl LockedVolume<'_> {
         for name in [new_name.to_owned()].into_iter().chain(numbered) {
             let source = path.clone();
             let kept = self.store.ensure(&name, labels.clone()).await?;
-            let rename = move || match copies::rename_durably(&source, &kept) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-                result => result.map(|()| true),
-            };
-            if self.blocking("set aside", rename).await? {
+            let renamed =
+                self.blocking("set aside", move || match copies::rename_durably(&source, &kept) {
+                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+                    result => result.map(|()| true),
+                });
+            if renamed.await? {
                 return Ok(());
             }
         }

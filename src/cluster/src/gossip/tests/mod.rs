@@ -221,7 +221,8 @@ proptest! {
         writes in proptest::collection::vec(0..super::packet::WRITE_BYTES_MAX, 0..40),
     ) {
         let claim = MemberClaim::Suspected { accuser: NodeId(u128::MAX), confirmations: 255 };
-        let (member, incarnation) = (NodeId(u128::MAX), Incarnation(u32::MAX));
+        let member = NodeId(u128::MAX);
+        let incarnation = Incarnation(u32::MAX);
         let update = MembershipUpdate { member, incarnation, claim };
         let dot = Dot { writer: WriterId(u64::MAX), sequence: u64::MAX };
         let writes: Vec<Vec<u8>> = writes.into_iter().map(|bytes| vec![0; bytes]).collect();

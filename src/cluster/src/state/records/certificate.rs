@@ -207,38 +207,35 @@ struct FailureEncoding {
 
 impl From<&CertificateRecord> for CertificateEncoding {
     fn from(record: &CertificateRecord) -> Self {
-        let info = |info: &CertificateInfo| InfoEncoding {
+        let issued = record.issued.as_ref().map(|info| InfoEncoding {
             names: List(info.names.iter().map(ToString::to_string).collect()),
             issuer: info.issuer.clone(),
             not_before: info.not_before.0,
             not_after: info.not_after.0,
             renew_at: info.renew_at.0,
-        };
-        let failure = |failure: &OrderFailure| FailureEncoding {
+        });
+        let failure = record.failure.as_ref().map(|failure| FailureEncoding {
             problem: PROBLEMS.iter().position(|known| *known == failure.problem).unwrap_or(0),
             detail: failure.detail.clone(),
             count: failure.count,
             retry_at: failure.retry_at.0,
-        };
-        let attempt = |attempt: OrderAttempt| (attempt.node.0, attempt.started.0, attempt.tls_alpn);
-        Self {
-            issued: record.issued.as_ref().map(info),
-            attempt: record.attempt.map(attempt),
-            failure: record.failure.as_ref().map(failure),
-        }
+        });
+        let attempt =
+            record.attempt.map(|attempt| (attempt.node.0, attempt.started.0, attempt.tls_alpn));
+        Self { issued, attempt, failure }
     }
 }
 
 impl CertificateEncoding {
     pub(in crate::state) fn into_record(self) -> Result<CertificateRecord, CodecError> {
-        let attempt = |(node, started, tls_alpn)| OrderAttempt {
+        let attempt = self.attempt.map(|(node, started, tls_alpn)| OrderAttempt {
             node: NodeId(node),
             started: WallTime(started),
             tls_alpn,
-        };
+        });
         Ok(CertificateRecord {
             issued: self.issued.map(InfoEncoding::into_info).transpose()?,
-            attempt: self.attempt.map(attempt),
+            attempt,
             failure: self.failure.map(FailureEncoding::into_failure).transpose()?,
         })
     }
@@ -259,8 +256,9 @@ impl InfoEncoding {
 impl FailureEncoding {
     fn into_failure(self) -> Result<OrderFailure, CodecError> {
         let Self { problem, detail, count, retry_at } = self;
-        let unknown = || CodecError::Damaged(format!("order problem {problem}"));
-        let problem = *PROBLEMS.get(problem).ok_or_else(unknown)?;
+        let problem = *PROBLEMS
+            .get(problem)
+            .ok_or_else(|| CodecError::Damaged(format!("order problem {problem}")))?;
         Ok(OrderFailure { problem, detail, count, retry_at: WallTime(retry_at) })
     }
 }

@@ -291,8 +291,8 @@ impl ContainerRecord {
     /// Whether it was created from this template.
     #[must_use]
     pub fn matches_template(&self, template: &Template) -> bool {
-        let image = |id| self.is_for_image(id);
-        self.template_hash == template.hash && template.image.as_ref().is_none_or(image)
+        self.template_hash == template.hash
+            && template.image.as_ref().is_none_or(|id| self.is_for_image(id))
     }
 
     /// Whether it was created for this image, or runs it if the template named none. A container may run another image
@@ -384,7 +384,7 @@ impl From<&ContainerRecord> for ContainerEncoding {
             ContainerState::Stopped => 4,
             ContainerState::Failed => 5,
         };
-        let port = |port: &ObservedPort| {
+        let ports = container.ports.iter().map(|port| {
             (
                 port.protocol.clone(),
                 port.target,
@@ -392,7 +392,7 @@ impl From<&ContainerRecord> for ContainerEncoding {
                 port.published,
                 port.host_mode,
             )
-        };
+        });
         Self {
             node: container.node.0,
             project: container.service.project.to_string(),
@@ -424,7 +424,7 @@ impl From<&ContainerRecord> for ContainerEncoding {
             liveness_failed: container.liveness_failed,
             stopped_on_request: container.stopped_on_request,
             has_health_check: container.has_health_check,
-            ports: List(container.ports.iter().map(port).collect()),
+            ports: List(ports.collect()),
             addresses: List::from(&container.addresses),
         }
     }
@@ -444,13 +444,10 @@ impl ContainerEncoding {
             5 => ContainerState::Failed,
             other => return Err(CodecError::Damaged(format!("container state {other}"))),
         };
-        let port = |(protocol, target, host_ip, published, host_mode)| ObservedPort {
-            protocol,
-            target,
-            host_ip,
-            published,
-            host_mode,
-        };
+        let ports =
+            self.ports.0.into_iter().map(|(protocol, target, host_ip, published, host_mode)| {
+                ObservedPort { protocol, target, host_ip, published, host_mode }
+            });
         Ok(ContainerRecord {
             id,
             node: NodeId(self.node),
@@ -481,7 +478,7 @@ impl ContainerEncoding {
             stopped_on_request: self.stopped_on_request,
             has_health_check: self.has_health_check,
             passes_primary_check: self.state & PRIMARY_BIT != 0,
-            ports: self.ports.0.into_iter().map(port).collect(),
+            ports: ports.collect(),
             addresses: self.addresses.0.into_iter().collect(),
         })
     }

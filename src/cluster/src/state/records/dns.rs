@@ -187,7 +187,6 @@ pub(in crate::state) struct DnsStatusEncoding {
 
 impl From<&DnsStatusRecord> for DnsStatusEncoding {
     fn from(status: &DnsStatusRecord) -> Self {
-        let failure = |it: &DnsFailure| (it.revision, it.count, it.retry_at.0, it.reason.clone());
         Self {
             writer: status.writer.0,
             revision: status.revision,
@@ -197,7 +196,10 @@ impl From<&DnsStatusRecord> for DnsStatusEncoding {
             conflicts: List(
                 status.conflicts.iter().map(|(host, it)| (host.to_string(), *it)).collect(),
             ),
-            failure: status.failure.as_ref().map(failure),
+            failure: status
+                .failure
+                .as_ref()
+                .map(|it| (it.revision, it.count, it.retry_at.0, it.reason.clone())),
         }
     }
 }

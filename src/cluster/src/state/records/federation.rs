@@ -184,16 +184,16 @@ struct ImportEncoding {
 
 impl From<&GatewayRecord> for GatewayEncoding {
     fn from(gateway: &GatewayRecord) -> Self {
-        let import = |(key, endpoint): (&ServiceKey, &ImportEndpoint)| ImportEncoding {
+        let imports = gateway.imports.iter().map(|(key, endpoint)| ImportEncoding {
             project: key.project.to_string(),
             name: key.service.to_string(),
             address: endpoint.address,
             source: (endpoint.source.as_ref())
                 .map(|it| (it.source.to_string(), it.health == ServiceHealth::Updating)),
-        };
+        });
         Self {
             connected: List(gateway.connected.iter().map(ToString::to_string).collect()),
-            imports: List(gateway.imports.iter().map(import).collect()),
+            imports: List(imports.collect()),
         }
     }
 }

@@ -124,11 +124,13 @@ pub(in crate::state) struct FloatingEncoding {
 
 impl From<&FloatingRecord> for FloatingEncoding {
     fn from(record: &FloatingRecord) -> Self {
-        let job = |key: &ServiceKey| (key.project.to_string(), key.service.to_string());
         Self {
             created: record.created.0,
             nodes: List(record.nodes.iter().map(ToString::to_string).collect()),
-            on_move: record.on_move.as_ref().map(job),
+            on_move: record
+                .on_move
+                .as_ref()
+                .map(|key| (key.project.to_string(), key.service.to_string())),
             is_routed: record.is_routed,
             requested_move: record.requested_move.map(|(node, term)| (node.0, term)),
         }

@@ -295,11 +295,12 @@ fn encode_mesh(mesh: &MeshRecord) -> MeshEncoding {
 }
 
 fn decode_mesh(mesh: MeshEncoding) -> Result<MeshRecord, CodecError> {
-    let claim = |(address, prefix, since): (Ipv4Addr, u8, u64)| {
-        let block = Ipv4Net::new(address, prefix);
-        let block = block.map_err(|_| CodecError::Damaged(format!("prefix length {prefix}")))?;
-        Ok((block, WallTime(since)))
-    };
+    let mut claims = BTreeMap::new();
+    for (address, prefix, since) in mesh.claims.0 {
+        let block = Ipv4Net::new(address, prefix)
+            .map_err(|_| CodecError::Damaged(format!("prefix length {prefix}")))?;
+        claims.insert(block, WallTime(since));
+    }
     Ok(MeshRecord {
         key: PublicKey(mesh.key),
         endpoints: mesh.endpoints.0,
@@ -317,7 +318,7 @@ fn decode_mesh(mesh: MeshEncoding) -> Result<MeshRecord, CodecError> {
             .collect(),
         degraded: mesh.degraded,
         ingress_degraded: mesh.ingress_degraded,
-        claims: mesh.claims.0.into_iter().map(claim).collect::<Result<_, CodecError>>()?,
+        claims,
     })
 }
 

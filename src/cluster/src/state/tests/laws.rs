@@ -36,12 +36,14 @@ proptest! {
         indexes in write_indexes(),
     ) {
         let history = History::from_events(3, &events);
-        let (mut in_order, mut shuffled) = (Member::new(8), Member::new(9));
+        let mut in_order = Member::new(8);
+        let mut shuffled = Member::new(9);
         for write in &history.writes {
             in_order.apply(write, 5);
         }
-        let indexes = indexes.iter().filter(|_| !history.writes.is_empty());
-        for write in indexes.map(|index| index.get(&history.writes)).chain(history.writes.iter().rev()) {
+        let indexes = if history.writes.is_empty() { vec![] } else { indexes };
+        let selected = indexes.iter().map(|index| index.get(&history.writes));
+        for write in selected.chain(history.writes.iter().rev()) {
             shuffled.apply(write, 5);
         }
         prop_assert_eq!(without_identity(&in_order.state), without_identity(&shuffled.state));
@@ -54,10 +56,11 @@ proptest! {
         indexes in write_indexes(),
     ) {
         let history = History::from_events(3, &events);
-        let indexes = indexes.iter().filter(|_| !history.writes.is_empty());
-        let selected = indexes.map(|index| index.get(&history.writes));
+        let indexes = if history.writes.is_empty() { vec![] } else { indexes };
+        let selected = indexes.iter().map(|index| index.get(&history.writes));
         let writes: Vec<Write> = selected.chain(history.writes.iter().rev()).cloned().collect();
-        let (mut one_by_one, mut batch) = (Member::new(8), Member::new(8));
+        let mut one_by_one = Member::new(8);
+        let mut batch = Member::new(8);
         for write in &writes {
             one_by_one.apply(write, 5);
         }
@@ -157,7 +160,8 @@ proptest! {
     fn the_differing_buckets_give_the_same_result_as_the_whole_vector(events in events(3, 40)) {
         let history = History::from_events(3, &events);
         let [a, b, _] = &history.members[..] else { unreachable!() };
-        let (a_digests, b_digests) = (a.state.bucket_digests(), b.state.bucket_digests());
+        let a_digests = a.state.bucket_digests();
+        let b_digests = b.state.bucket_digests();
         let differing = (0..BUCKETS).filter(|bucket| a_digests[*bucket] != b_digests[*bucket]);
         let differing = BucketSet::from_iter(differing);
         let entries = b.state.version_vector().restricted_to(differing);

@@ -239,7 +239,7 @@ impl Simulation {
                 Message::DeltaRequest(seen) => self.send_delta(to, from, &seen),
                 Message::Delta(writes, vector) => {
                     let all_applied = self.apply(to, &writes);
-                    if let (true, Some(vector)) = (all_applied, vector) {
+                    if all_applied && let Some(vector) = vector {
                         let vector = decode_vector(&vector).unwrap();
                         let update = self.processes[to].state.join(&vector);
                         self.processes[to].pending.push(update);

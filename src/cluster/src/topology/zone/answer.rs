@@ -214,13 +214,11 @@ impl ClientView<'_> {
     /// The services of any project that have this name and share a network with the client.
     fn neighbours_named(&self, name: &str) -> impl Iterator<Item = ReplicaSet> {
         let services = self.zone.plain_names.get(name).into_iter().flatten().copied();
-        let is_neighbour = |service: &usize| {
-            self.zone.services[*service]
-                .networks
-                .iter()
-                .any(|network| self.shares_network(*network))
-        };
-        services.filter(is_neighbour).map(ReplicaSet::Service)
+        let neighbours = services.filter(|service| {
+            let networks = &self.zone.services[*service].networks;
+            networks.iter().any(|network| self.shares_network(*network))
+        });
+        neighbours.map(ReplicaSet::Service)
     }
 
     fn is_cluster_range(&self, range: IpNet) -> bool {

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use fizz_model::{ServiceKey, ServiceName};
+use fizz_model::ServiceKey;
 
 use super::{
     Addresses, DOMAIN, DnsName, Import, NetworkName, Replica, Role, Service, Zone, ZoneInputs,
@@ -162,12 +162,12 @@ impl<'a> Builder<'a> {
 
     /// Sets the links, upstream resolvers and search domains of a service, which are for its own containers only.
     fn set_client_settings(&mut self, service: &Service, index: usize) {
-        let resolve_link = |(name, to): &(String, ServiceName)| {
+        let links = service.links.iter().filter_map(|(name, to)| {
             let key = ServiceKey { project: service.key.project.clone(), service: to.clone() };
             let target = self.services.get(&key).copied()?;
             Some((name.to_ascii_lowercase().into_boxed_str(), target))
-        };
-        let links = service.links.iter().filter_map(resolve_link).collect();
+        });
+        let links = links.collect();
         let resolvers = service.resolvers.as_slice();
         let entry = &mut self.zone.services[index];
         entry.links = links;
@@ -177,17 +177,18 @@ impl<'a> Builder<'a> {
     }
 
     fn add_replicas(&mut self, inputs: &ZoneInputs) {
-        let is_available = |replica: &&Replica| replica.healthy && replica.reachable;
-        let available = inputs.replicas.iter().filter(is_available);
+        let available =
+            inputs.replicas.iter().filter(|replica| replica.healthy && replica.reachable);
         let available_services: BTreeSet<&ServiceKey> =
             available.filter_map(|replica| replica.slot.and(Some(&replica.key))).collect();
         for replica in &inputs.replicas {
             let index = self.zone.replicas.len();
-            let network_address = |(name, addresses): (&NetworkName, &Addresses)| {
-                Some((self.network_indexes.get(name).copied()?, *addresses))
-            };
-            let addresses: Vec<(NetworkIndex, Addresses)> =
-                replica.networks.iter().filter_map(network_address).collect();
+            let mut addresses: Vec<(NetworkIndex, Addresses)> = vec![];
+            for (name, in_network) in &replica.networks {
+                if let Some(network) = self.network_indexes.get(name) {
+                    addresses.push((*network, *in_network));
+                }
+            }
             for address in addresses.iter().flat_map(|entry| entry.1.iter()) {
                 self.set_owner(address, index);
             }
@@ -275,12 +276,18 @@ impl<'a> Builder<'a> {
             let networks = services.flat_map(|index| &self.zone.services[*index].networks);
             let networks: BTreeSet<NetworkIndex> = networks.copied().collect();
             for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
-                let has_role = |index: &usize| {
-                    let Replica { key, slot, reachable, member, .. } = &inputs.replicas[*index];
+                let mut replicas = vec![];
+                for (index, replica) in inputs.replicas.iter().enumerate() {
+                    let Replica { key, slot, reachable, member, .. } = replica;
                     let is_usable = *reachable || role == Role::Primary;
-                    member.role == Some(role) && is_usable && slot.is_some() && keys.contains(&key)
-                };
-                let replicas: Vec<usize> = (0..inputs.replicas.len()).filter(has_role).collect();
+                    if member.role == Some(role)
+                        && is_usable
+                        && slot.is_some()
+                        && keys.contains(&key)
+                    {
+                        replicas.push(index);
+                    }
+                }
                 for parent in keys.iter().map(|key| key.service.as_str()).chain([scope]) {
                     let name = format!("{label}.{parent}.{project}").to_ascii_lowercase();
                     if self.fqdn(&name).is_some() {

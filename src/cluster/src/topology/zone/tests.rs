@@ -115,17 +115,22 @@ fn a_records(zone: &Zone, client: &str, name: &str) -> String {
     answer_text(&ask(zone, client, name, RecordKind::A, 0))
 }
 
-fn answer_text(answer: &Answer) -> String {
-    let data = |data: &Data| match data {
+fn describe_data(data: &Data) -> String {
+    match data {
         Data::A(v4) => format!("{}.{}", v4.octets()[2], v4.octets()[3]),
         Data::Aaaa(v6) => v6.to_string(),
         Data::Srv { priority, port, target } => format!("{priority} {port} {target}"),
         Data::Ptr(name) => name.to_string(),
         Data::Soa => "soa".to_owned(),
         Data::Minimal => "minimal".to_owned(),
-    };
+    }
+}
+
+fn answer_text(answer: &Answer) -> String {
     match answer {
-        Answer::Found { records, .. } => records.iter().map(data).collect::<Vec<_>>().join(", "),
+        Answer::Found { records, .. } => {
+            records.iter().map(describe_data).collect::<Vec<_>>().join(", ")
+        }
         Answer::NoData(_) => "no data".to_owned(),
         Answer::NxDomain(_) => "no name".to_owned(),
         Answer::Forward(Resolvers::Host) => "forward".to_owned(),

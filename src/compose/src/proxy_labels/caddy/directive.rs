@@ -26,13 +26,12 @@ impl<'a> Directive<'a> {
             let mut siblings: &mut BTreeMap<&str, Self> = &mut blocks;
             let mut parts = label.name.splitn(DEPTH_MAX, '.').peekable();
             while let Some(part) = parts.next() {
-                let new = || Self {
+                let directive = siblings.entry(part).or_insert_with(|| Self {
                     name: without_numbers(part),
                     label,
                     value: "",
                     children: BTreeMap::new(),
-                };
-                let directive = siblings.entry(part).or_insert_with(new);
+                });
                 if parts.peek().is_none() {
                     directive.label = label;
                     directive.value = label.value;

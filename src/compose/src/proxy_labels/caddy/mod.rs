@@ -75,13 +75,14 @@ fn read_site<'a>(
             let reason = format!(
                 "Fizz does not support `{name}` of `{service}`, which is for the same site"
             );
-            let denial = |block: &&Directive<'a>| {
+            let mut denials = Vec::new();
+            for block in blocks {
                 let is_own = block.label.service == service;
                 let cause =
                     if is_own { unsupported.clone() } else { block.label.unsupported(&reason) };
-                (block.label, PathMatch::default(), Action::Deny(cause))
-            };
-            blocks.iter().map(denial).collect()
+                denials.push((block.label, PathMatch::default(), Action::Deny(cause)));
+            }
+            denials
         }
     };
     let rank = i64::from(host_rank(host.as_ref())) << 32;

@@ -180,14 +180,16 @@ fn paths(site: &Directive<'_>, matcher: Option<&str>) -> Option<Vec<PathMatch>> 
         }
         Some(pattern) => pattern,
     };
-    let path = |pattern: &str| {
-        let path = pattern.strip_suffix('*').map_or_else(
-            || PathMatch::Exact(pattern.to_owned()),
-            |prefix| PathMatch::Prefix(prefix.to_owned()),
-        );
-        values::check_path(path.as_str()).ok().map(|()| values::normalise_path(path))
+    patterns.split_whitespace().map(parse_path_pattern).collect()
+}
+
+fn parse_path_pattern(pattern: &str) -> Option<PathMatch> {
+    let path = match pattern.strip_suffix('*') {
+        Some(prefix) => PathMatch::Prefix(prefix.to_owned()),
+        None => PathMatch::Exact(pattern.to_owned()),
     };
-    patterns.split_whitespace().map(path).collect()
+    values::check_path(path.as_str()).ok()?;
+    Some(values::normalise_path(path))
 }
 
 /// Completes a route with the upstreams and the options of a `reverse_proxy`.

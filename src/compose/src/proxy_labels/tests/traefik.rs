@@ -25,28 +25,29 @@ fn entry_points_and_tls_decide_the_schemes() {
     }
 }
 
+fn with_entry_points(labels: &str, flag: &str) -> Outcome {
+    let command = format!(
+        "--entryPoints.plain.address=:80 --entrypoints.public.address :8443 --entrypoints.public.http.tls \
+         --entrypoints.web.address=10.0.0.1:80 {flag}"
+    );
+    let proxy = json!({"image": "traefik:v3", "profiles": ["old"], "ports": ["80:80", "443:8443"], "command": command});
+    Outcome::of(json!({"proxy": proxy, "web": service(&format!("R.a.rule=Host(`a`)\n{labels}"))}))
+}
+
 #[test]
 fn the_flags_of_the_projects_traefik_describe_its_entry_points() {
-    let project = |labels: &str, flag: &str| {
-        let command = format!(
-            "--entryPoints.plain.address=:80 --entrypoints.public.address :8443 --entrypoints.public.http.tls \
-             --entrypoints.web.address=10.0.0.1:80 {flag}"
-        );
-        let proxy = json!({"image": "traefik:v3", "profiles": ["old"], "ports": ["80:80", "443:8443"], "command": command});
-        Outcome::of(
-            json!({"proxy": proxy, "web": service(&format!("R.a.rule=Host(`a`)\n{labels}"))}),
-        )
-    };
-    project("", "").assert(&["web a 8080 optional"], &[]);
-    project("", "--entrypoints.plain.http.redirections.entrypoint.to=public")
+    with_entry_points("", "").assert(&["web a 8080 optional"], &[]);
+    with_entry_points("", "--entrypoints.plain.http.redirections.entrypoint.to=public")
         .assert(&["web a 8080 redirect"], &[]);
-    project("", "--entrypoints.public.asdefault=true").assert(&["web a 8080 redirect"], &[]);
-    project("", "--providers.docker.exposedByDefault=false")
+    with_entry_points("", "--entrypoints.public.asdefault=true")
+        .assert(&["web a 8080 redirect"], &[]);
+    with_entry_points("", "--providers.docker.exposedByDefault=false")
         .assert(&["web a deny redirect"], &["`traefik.enable=true`"]);
-    project("R.a.entrypoints=web", "").assert(&["web a deny redirect"], &["may be private"]);
-    project("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=sso@file")
+    with_entry_points("R.a.entrypoints=web", "")
+        .assert(&["web a deny redirect"], &["may be private"]);
+    with_entry_points("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=sso@file")
         .assert(&["web a deny redirect"], &["`sso@file`"]);
-    project("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=")
+    with_entry_points("R.a.entrypoints=public", "--entrypoints.public.http.middlewares=")
         .assert(&["web a 8080 redirect"], &[]);
 }
 

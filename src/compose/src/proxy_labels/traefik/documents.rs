@@ -51,8 +51,10 @@ impl<'a> Documents<'a> {
         source: Option<Source<'_>>,
         templates: Templates,
     ) -> Result<Map, String> {
-        let too_many = || format!("Fizz reads at most {FILES_MAX} files");
-        self.files_left = self.files_left.checked_sub(1).ok_or_else(too_many)?;
+        if self.files_left == 0 {
+            return Err(format!("Fizz reads at most {FILES_MAX} files"));
+        }
+        self.files_left -= 1;
         let (name, bytes) = match source.ok_or("it is not mounted")? {
             Source::Hidden(reason) => return Err(reason.to_owned()),
             _ if !has_extension(path, &["yml", "yaml"]) => {

@@ -215,21 +215,23 @@ fn replace_prefix(options: &Options<'_>, forwarding: &mut Forwarding) -> Result<
         forwarding.prefixes = paths;
         return Ok(());
     }
-    let parts = || {
-        let regex = options.get("replacepathregex.regex")?.value.trim_end_matches('$');
-        let replacement = options.get("replacepathregex.replacement")?.value;
-        let old = regex.strip_prefix('^')?.strip_suffix("(.*)")?;
-        let new = replacement.strip_suffix("$1").or_else(|| replacement.strip_suffix("${1}"))?;
-        let keeps_slash =
-            (old.ends_with('/') && new.ends_with('/')) || (!old.ends_with('/') && new.is_empty());
-        keeps_slash.then_some((old, new))
-    };
-    let (old, new) = parts().ok_or("does more than replace a prefix")?;
+    let (old, new) = replaced_prefix(options).ok_or("does more than replace a prefix")?;
     forwarding.prefixes.push(literal_path(old)?.to_owned());
     if !new.is_empty() {
         literal_path(new)?.trim_end_matches('/').clone_into(&mut forwarding.replacement);
     }
     Ok(())
+}
+
+/// The old and the new prefix of a `replacepathregex`. `None` if it does more than replace a prefix.
+fn replaced_prefix<'a>(options: &Options<'a>) -> Option<(&'a str, &'a str)> {
+    let regex = options.get("replacepathregex.regex")?.value.trim_end_matches('$');
+    let replacement = options.get("replacepathregex.replacement")?.value;
+    let old = regex.strip_prefix('^')?.strip_suffix("(.*)")?;
+    let new = replacement.strip_suffix("$1").or_else(|| replacement.strip_suffix("${1}"))?;
+    let keeps_slash =
+        (old.ends_with('/') && new.ends_with('/')) || (!old.ends_with('/') && new.is_empty());
+    keeps_slash.then_some((old, new))
 }
 
 /// The prefixes that a regular expression such as `^/.well-known/ca(l|rd)dav` stands for. It has at most one group.

@@ -55,7 +55,8 @@ impl<'a> Instance<'a> {
         problems: &mut Problems,
     ) -> Vec<Self> {
         let mut documents = Documents::new(project, problems);
-        let read = |service| {
+        let mut instances = Vec::new();
+        for service in original_proxy::services_of(services, ThirdPartyProxy::Traefik) {
             let mounts = Mounts::of(service, model, project.directory);
             let (origin, settings) = match read_static_file(service, &mounts, &mut documents) {
                 Ok(Some((path, settings))) => (Origin::File(path), settings),
@@ -63,23 +64,13 @@ impl<'a> Instance<'a> {
                 Err(what) => (Origin::UnreadFile(what), variables_and_flags(service)),
             };
             let file_provider = FileProvider::read(&settings, &mounts, &mut documents);
-            Self { service, origin, settings, file_provider }
-        };
-        original_proxy::services_of(services, ThirdPartyProxy::Traefik)
-            .into_iter()
-            .map(read)
-            .collect()
+            instances.push(Self { service, origin, settings, file_provider });
+        }
+        instances
     }
 
     /// Why the labels and the settings that have been read do not show what Traefik allows, if they do not.
     pub(in crate::proxy_labels) fn unread_reason(&self) -> Option<String> {
-        let is_unread = |name: &&String| match name.split('.').collect::<Vec<_>>()[..] {
-            ["providers", "docker" | "swarm", option] => option == "constraints",
-            ["providers", provider, ..] => {
-                !["docker", "file", "swarm", "providersthrottleduration"].contains(&provider)
-            }
-            _ => false,
-        };
         let mut names = self.settings.iter().map(|(name, _)| name);
         let reads_labels = names.clone().any(|name| {
             name.starts_with("providers.docker") || name.starts_with("providers.swarm")
@@ -90,9 +81,9 @@ impl<'a> Instance<'a> {
             what.clone()
         } else if let Some(what) = &self.file_provider.unread {
             what.clone()
-        } else if let Some(name) = names.find(is_unread) {
+        } else if let Some(name) = names.find(|name| is_unread_setting(name)) {
             format!("has the setting `{name}`")
-        } else if let (Origin::File(path), false) = (&self.origin, reads_labels) {
+        } else if !reads_labels && let Origin::File(path) = &self.origin {
             format!("does not enable the Docker provider in `{}`", path.display())
         } else if has_key("env_file") || has_key("label_file") {
             "has an `env_file` or a `label_file` that can't be read".to_owned()
@@ -155,6 +146,17 @@ fn read_static_file(
     Ok(Some((path, settings.collect())))
 }
 
+/// Whether a setting selects among the labels, or adds a provider that Fizz does not read.
+fn is_unread_setting(name: &str) -> bool {
+    match name.split('.').collect::<Vec<_>>()[..] {
+        ["providers", "docker" | "swarm", option] => option == "constraints",
+        ["providers", provider, ..] => {
+            !["docker", "file", "swarm", "providersthrottleduration"].contains(&provider)
+        }
+        _ => false,
+    }
+}
+
 /// The first path at which Traefik may find a static file. The error completes a sentence about the proxy.
 fn find_static_file(
     traefik: Service<'_>,
@@ -177,24 +179,16 @@ fn find_static_file(
         FILE_NAMES.map(|name| mounts.absolute(&format!("{directory}/{name}")))
     });
     let paths: Vec<PathBuf> = paths.collect();
-    let may_exist = |path: &&PathBuf| match mounts.source(path) {
-        // Only a directory of the project can show that the file is absent.
-        Some(Source::Project(file)) => {
-            files.exists(&file) || !mounts.is_in_project_directory(path, files)
-        }
-        Some(Source::Inline(_) | Source::Hidden(_)) => true,
-        None => false,
-    };
-    if let Some(path) = paths.iter().find(may_exist) {
+    if let Some(path) = paths.iter().find(|path| may_exist(path, mounts, files)) {
         return Ok(Some(path.clone()));
     }
     // The user probably has a file that is not on this machine, or an image that looks for it elsewhere.
     let settings = variables_and_flags(traefik);
-    let is_expected = |target: &&Path| {
+    let expected = mounts.targets().find(|target| {
         FILE_NAMES.iter().any(|name| target.ends_with(name))
             || (settings.is_empty() && paths.iter().any(|path| path.starts_with(target)))
-    };
-    match mounts.targets().find(is_expected) {
+    });
+    match expected {
         Some(target) => {
             Err(unread(target, "there is no static configuration file where Traefik looks for one"))
         }
@@ -202,6 +196,18 @@ fn find_static_file(
             Err("has the variable `TRAEFIK_CONFIGFILE`".to_owned())
         }
         None => Ok(None),
+    }
+}
+
+/// Whether Traefik's container may have a file at a path.
+fn may_exist(path: &Path, mounts: &Mounts<'_>, files: &dyn Files) -> bool {
+    match mounts.source(path) {
+        // Only a directory of the project can show that the file is absent.
+        Some(Source::Project(file)) => {
+            files.exists(&file) || !mounts.is_in_project_directory(path, files)
+        }
+        Some(Source::Inline(_) | Source::Hidden(_)) => true,
+        None => false,
     }
 }
 

@@ -110,7 +110,7 @@ fn aliases(cursor: &Cursor<'_>, route: &HttpRoute) -> Vec<HttpRoute> {
         }
         return Vec::new();
     };
-    let alias = |host| HttpRoute {
+    let aliases = items.iter().filter_map(host).map(|host| HttpRoute {
         path: route.path.clone(),
         tls: route.tls,
         dns_hook: route.dns_hook.clone(),
@@ -119,8 +119,8 @@ fn aliases(cursor: &Cursor<'_>, route: &HttpRoute) -> Vec<HttpRoute> {
             ..RouteFilters::default()
         },
         ..HttpRoute::new(Some(host), route.port)
-    };
-    items.iter().filter_map(host).map(alias).collect()
+    });
+    aliases.collect()
 }
 
 /// The services of its project that the routes of a service need: those for `forward_auth`, and the jobs in

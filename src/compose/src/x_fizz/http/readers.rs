@@ -19,6 +19,9 @@ pub(super) fn one_or_many<'a>(cursor: &'a Cursor<'_>) -> Vec<Cursor<'a>> {
 
 /// A path, unless it is invalid, which is reported at the cursor.
 pub(super) fn checked_path(cursor: &Cursor<'_>, path: &str) -> Option<String> {
-    let report = |rule| cursor.error(format!("`{path}` is not a path; {rule}"));
-    values::check_path(path).map_err(report).ok().map(|()| path.to_owned())
+    if let Err(rule) = values::check_path(path) {
+        cursor.error(format!("`{path}` is not a path; {rule}"));
+        return None;
+    }
+    Some(path.to_owned())
 }

@@ -110,19 +110,20 @@ pub(crate) fn is_framing_header(name: &str) -> bool {
 
 /// Checks a change of a header whose name is in lower case (RFC 9110, section 5). The error is the rule that it breaks.
 pub(crate) fn check_header(name: &str, value: Option<&str>) -> Result<(), &'static str> {
-    let is_value = |value: &str| {
-        value.len() <= TEXT_BYTES_MAX
-            && value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t".contains(&byte))
-    };
     if token(name).is_none() {
         Err("use letters, digits and `-` in its name")
     } else if is_framing_header(name) {
         Err("it controls message framing, so only the proxy sets it; remove it")
-    } else if !value.is_none_or(is_value) {
+    } else if !value.is_none_or(is_header_value) {
         Err("use one line of at most 4096 ASCII characters as its value")
     } else {
         Ok(())
     }
+}
+
+fn is_header_value(value: &str) -> bool {
+    value.len() <= TEXT_BYTES_MAX
+        && value.bytes().all(|byte| byte.is_ascii_graphic() || b" \t".contains(&byte))
 }
 
 /// A name of a header, a method or a cookie (RFC 9110, section 5.6.2).
@@ -146,20 +147,23 @@ pub(crate) fn request_target(text: &str) -> Option<String> {
 
 /// `*`, or `SCHEME://HOST[:PORT]` as browsers send it.
 pub(crate) fn origin(text: &str) -> Option<String> {
-    let is_authority = |rest: &str| {
-        !rest.is_empty()
-            && rest.bytes().all(|byte| byte.is_ascii_graphic() && !b"/*,".contains(&byte))
-    };
     let is_origin = text
         .split_once("://")
         .is_some_and(|(scheme, rest)| token(scheme).is_some() && is_authority(rest));
     (text == "*" || is_origin).then(|| text.to_ascii_lowercase())
 }
 
+fn is_authority(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"/*,".contains(&byte))
+}
+
 /// A range of addresses, or one address.
 pub(crate) fn address_range(text: &str) -> Option<IpNet> {
-    let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    text.parse::<IpNet>().ok().or_else(address).map(|network| network.trunc())
+    let network = match text.parse::<IpNet>() {
+        Ok(network) => network,
+        Err(_) => IpNet::from(text.parse::<IpAddr>().ok()?),
+    };
+    Some(network.trunc())
 }
 
 /// The maximum size of a request's body.

@@ -112,12 +112,15 @@ fn with_ids(request: DeviceRequest, selected: &[&Device]) -> DeviceRequest {
     if request.number_to_choose().is_none() {
         return request;
     }
-    let id = |device: &&Device| {
-        // `MIG-` begins the UUID of a partition of an NVIDIA GPU.
-        let is_uuid = |alias: &&String| alias.starts_with("GPU-") || alias.starts_with("MIG-");
-        device.aliases.iter().find(is_uuid).unwrap_or(&device.name).clone()
-    };
-    DeviceRequest { count: None, device_ids: selected.iter().map(id).collect(), ..request }
+    let device_ids = selected.iter().map(|device| uuid_or_name(device).to_owned()).collect();
+    DeviceRequest { count: None, device_ids, ..request }
+}
+
+fn uuid_or_name(device: &Device) -> &str {
+    // `MIG-` begins the UUID of a partition of an NVIDIA GPU.
+    let uuid =
+        device.aliases.iter().find(|alias| alias.starts_with("GPU-") || alias.starts_with("MIG-"));
+    uuid.unwrap_or(&device.name)
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! Connection draining: before a container stops, its endpoints are withdrawn and its open connections get time to end.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
 use fizz_cluster::state::{ContainerRecord, DesiredState};
 use fizz_model::{ContainerId, Millis};
 use fizz_network::{Namespace, sockets};
-use fizz_node::NodeView;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
@@ -58,13 +57,14 @@ impl ExecutorState {
 
     /// Resolves when the container's service should no longer run.
     async fn until_service_stops(&self, container: ContainerId) {
-        let is_stopped = |view: &Arc<NodeView>| {
+        let mut views = self.node.views.clone();
+        let stopped = views.wait_for(|view| {
             let service = view.state.container(container).map(|container| &container.service);
             let record = service.and_then(|service| view.state.services().get(service));
             record.is_none_or(|record| record.desired_state != DesiredState::Run)
-        };
+        });
         // An error means that the daemon stops.
-        let _ = self.node.views.clone().wait_for(is_stopped).await;
+        let _ = stopped.await;
     }
 
     /// Whether another container of the service takes new connections.

@@ -97,10 +97,7 @@ impl MountFiles {
         container: ContainerId,
         options: &mut [String],
     ) -> Result<(), Failure> {
-        let is_inline = |option: &String| {
-            option.strip_prefix("seccomp=").is_some_and(|profile| profile.starts_with('{'))
-        };
-        let Some(option) = options.iter_mut().find(|option| is_inline(option)) else {
+        let Some(option) = options.iter_mut().find(|option| is_inline_profile(option)) else {
             return Ok(());
         };
         let source = self.configs_dir.join(container.to_string()).join("seccomp.json");
@@ -140,7 +137,8 @@ impl MountFiles {
     }
 
     fn read_configs(&self, launch: &Launch) -> Result<Vec<FileContent>, Failure> {
-        let read_config = |(index, mount): (usize, &FileMount)| {
+        let mut files = Vec::new();
+        for (index, mount) in launch.spec.configs.iter().enumerate() {
             let spec = launch.project.configs.get(&mount.source);
             let bytes = spec.and_then(|config| config.content.clone()).ok_or_else(|| {
                 permanent_failure(format!(
@@ -148,15 +146,10 @@ impl MountFiles {
                     mount.source
                 ))
             })?;
-            Ok(file_content(
-                &self.configs_dir,
-                launch.container,
-                index,
-                mount,
-                Zeroizing::new(bytes),
-            ))
-        };
-        launch.spec.configs.iter().enumerate().map(read_config).collect()
+            let bytes = Zeroizing::new(bytes);
+            files.push(file_content(&self.configs_dir, launch.container, index, mount, bytes));
+        }
+        Ok(files)
     }
 
     fn open_secrets(
@@ -165,12 +158,18 @@ impl MountFiles {
         view: &NodeView,
         vault: &SharedVault,
     ) -> Result<Vec<FileContent>, Failure> {
-        let open_secret = |(index, mount): (usize, &FileMount)| {
+        let mut files = Vec::new();
+        for (index, mount) in launch.spec.secrets.iter().enumerate() {
             let bytes = secrets::open(launch, &mount.source, view, vault)?;
-            Ok(file_content(&self.secrets_dir, launch.container, index, mount, bytes))
-        };
-        launch.spec.secrets.iter().enumerate().map(open_secret).collect()
+            files.push(file_content(&self.secrets_dir, launch.container, index, mount, bytes));
+        }
+        Ok(files)
     }
+}
+
+/// Whether a security option contains a seccomp profile itself.
+fn is_inline_profile(option: &str) -> bool {
+    option.strip_prefix("seccomp=").is_some_and(|profile| profile.starts_with('{'))
 }
 
 fn file_content(

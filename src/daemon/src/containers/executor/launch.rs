@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::DesiredState;
 use fizz_model::{
-    ContainerName, ObservedContainer, RuntimeId,
+    ContainerName, RuntimeId,
     spec::{MountKind, NetworkMode},
 };
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
@@ -82,10 +82,10 @@ impl ExecutorState {
                 servers_reachable?;
                 self.refuse_second_writer(launch).await?;
                 self.verify_data(launch).await?;
-                let lacks_network = |container: &ObservedContainer| {
-                    container.lacks_network(&launch.project, &launch.spec)
-                };
-                if launch.address.is_none() && observed.as_ref().is_some_and(lacks_network) {
+                if launch.address.is_none()
+                    && let Some(container) = &observed
+                    && container.lacks_network(&launch.project, &launch.spec)
+                {
                     self.connect(launch, id).await?;
                 }
                 self.write_files(launch).await?;
@@ -283,15 +283,17 @@ fn should_run(view: &NodeView, launch: &Launch) -> bool {
 async fn with_port_users(launch: &Launch, failure: Failure) -> Failure {
     let ports = launch.spec.host_ports(launch.address.is_some());
     let ports: Vec<_> = ports.map(|(spec, port)| (spec.protocol, spec.host_ip, port)).collect();
-    let find_programs = move || -> Vec<String> {
+    let programs = tasks::blocking(move || {
         let listeners = port_holders::Listeners::read();
-        let describe_program = |(protocol, address, port)| {
-            let program = listeners.port_holder(protocol, address, port, false)?;
-            Some(format!("; port {port} on this node is in use by {program}"))
-        };
-        ports.into_iter().filter_map(describe_program).collect()
-    };
-    let programs = tasks::blocking(find_programs).await.unwrap_or_default().concat();
+        let mut text = String::new();
+        for (protocol, address, port) in ports {
+            if let Some(program) = listeners.port_holder(protocol, address, port, false) {
+                text += &format!("; port {port} on this node is in use by {program}");
+            }
+        }
+        text
+    });
+    let programs = programs.await.unwrap_or_default();
     Failure { reason: format!("{}{programs}", failure.reason).into(), ..failure }
 }
 

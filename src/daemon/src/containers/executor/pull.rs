@@ -165,9 +165,9 @@ impl ExecutorState {
             PullPolicy::OlderThanSeconds(seconds) => {
                 let last_pull = self.pull_times.last_pull(reference).await;
                 let now = self.clock.now().wall.0;
-                let is_recent =
-                    |time_ms: u64| now.saturating_sub(time_ms) < seconds.saturating_mul(1000);
-                Ok(!is_present || !last_pull.is_some_and(|time| is_recent(time.0)))
+                let is_recent = last_pull
+                    .is_some_and(|time| now.saturating_sub(time.0) < seconds.saturating_mul(1000));
+                Ok(!is_present || !is_recent)
             }
         }
     }

@@ -54,15 +54,17 @@ fn resolve_networks(launch: &Launch) -> Result<Vec<ResolvedNetwork>, Failure> {
     let NetworkMode::Networks(networks) = &launch.spec.network else { return Ok(vec![]) };
     let mut networks: Vec<_> = networks.iter().collect();
     networks.sort_by_key(|(_, attachment)| std::cmp::Reverse(attachment.priority));
-    let resolve = |(key, attachment): (&String, &fizz_model::spec::NetworkAttachment)| {
+    let mut resolved = Vec::new();
+    for (key, attachment) in networks {
         let mut attachment = attachment.clone();
         let service = launch.service.service.to_string();
         if !launch.one_off && !attachment.aliases.contains(&service) {
             attachment.aliases.push(service);
         }
-        Ok(ResolvedNetwork { name: find_network(launch, key)?.name.clone(), attachment })
-    };
-    networks.into_iter().map(resolve).collect()
+        let name = find_network(launch, key)?.name.clone();
+        resolved.push(ResolvedNetwork { name, attachment });
+    }
+    Ok(resolved)
 }
 
 /// A network of the launch's project.

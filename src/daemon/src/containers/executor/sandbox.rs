@@ -140,13 +140,13 @@ impl ExecutorState {
         if !options.iter().any(|option| option.starts_with("ndots:")) {
             options.push(NDOTS_OPTION.to_owned());
         }
-        let resolve_host = |(name, address): &(String, String)| {
-            let address = if address == HOST_GATEWAY { resolver.clone() } else { address.clone() };
-            (name.clone(), address)
-        };
-        let short_id = || launch.container.short().to_string();
-        let hostname = spec.hostname.clone().unwrap_or_else(short_id);
-        let mut hosts: Vec<(String, String)> = spec.extra_hosts.iter().map(resolve_host).collect();
+        let hostname =
+            spec.hostname.clone().unwrap_or_else(|| launch.container.short().to_string());
+        let mut hosts = Vec::new();
+        for (name, address) in &spec.extra_hosts {
+            let address = if address == HOST_GATEWAY { &resolver } else { address };
+            hosts.push((name.clone(), address.clone()));
+        }
         // Programs may resolve their own host name, which no DNS server knows.
         if hosts.iter().all(|(name, _)| *name != hostname) {
             hosts.push((hostname.clone(), address.to_string()));

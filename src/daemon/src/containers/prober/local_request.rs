@@ -153,8 +153,9 @@ fn shell_words(line: &str) -> Option<Vec<&str>> {
             [Some(word), _] | [_, Some(word)] => (word, "-_./:=?%,+&[]"),
             [None, None] => (word, "-_./:=?%,+"),
         };
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || symbols.contains(letter);
-        word.chars().all(is_plain).then_some(word)
+        word.chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || symbols.contains(letter))
+            .then_some(word)
     });
     words.collect()
 }
@@ -173,7 +174,10 @@ fn parse_arguments<'a>(
         if let Some(long) = argument.strip_prefix("--") {
             let (name, attached) = long.split_once('=').map_or((long, None), |(a, b)| (a, Some(b)));
             let &(_, name, value) = known.iter().find(|(_, other, _)| *other == name)?;
-            value.accepts(attached, &mut arguments).then(|| options.push(name))?;
+            if !value.accepts(attached, &mut arguments) {
+                return None;
+            }
+            options.push(name);
         } else if let Some(mut letters) = argument.strip_prefix('-') {
             while let Some(letter) = letters.chars().next() {
                 let &(_, name, value) = known.iter().find(|(other, ..)| *other == Some(letter))?;
@@ -181,7 +185,10 @@ fn parse_arguments<'a>(
                 let attached =
                     (!matches!(value, Value::None)).then(|| std::mem::take(&mut letters));
                 let attached = attached.filter(|text| !text.is_empty());
-                value.accepts(attached, &mut arguments).then(|| options.push(name))?;
+                if !value.accepts(attached, &mut arguments) {
+                    return None;
+                }
+                options.push(name);
             }
         } else {
             operands.push(argument);

@@ -14,6 +14,7 @@ use fizz_storage::{
     restic::{Credentials, Restic, Snapshot, Trigger},
 };
 use fizz_wire as wire;
+use zeroize::Zeroizing;
 
 use super::{error::BackupError, repositories::KnownRepositories};
 use crate::{
@@ -81,24 +82,32 @@ impl Context {
         view: &NodeView,
         backup: &ConfiguredBackup<'_>,
     ) -> Result<Credentials, BackupError> {
-        let open = |key: &String| {
-            let secret = backup.project.secrets.get(key);
-            let secret = secret.ok_or_else(|| format!("the project has no secret `{key}`"))?;
-            // Rotating a secret redeploys only the projects that mount a secret, so the version in the deployed Compose
-            // model may be outdated.
-            let version = if secret.external { None } else { secret.version };
-            let secret = SecretSpec { version, ..secret.clone() };
-            let services = backup.source.services(backup.project);
-            let found =
-                services.map(|service| secret_of_container(&view.state, &service, key, &secret));
-            let found = found.reduce(Result::or);
-            let (path, sealed) = found.ok_or("no service of the project mounts it")??;
-            let opened =
-                view.unwrap_secret(sealed).and_then(|sealed| self.vault.open(&path, &sealed));
-            opened.map_err(|error| format!("can't decrypt the secret `{key}`: {error}"))
-        };
-        let secrets = backup.spec.secrets.iter();
-        secrets.map(|(name, key)| Ok((*name, open(key).map_err(BackupError::Other)?))).collect()
+        let opened = backup.spec.secrets.iter().map(|(name, key)| {
+            let value = self.open_secret(view, backup, key).map_err(BackupError::Other)?;
+            Ok((*name, value))
+        });
+        opened.collect()
+    }
+
+    fn open_secret(
+        &self,
+        view: &NodeView,
+        backup: &ConfiguredBackup<'_>,
+        key: &str,
+    ) -> Result<Zeroizing<Vec<u8>>, String> {
+        let secret = backup.project.secrets.get(key);
+        let secret = secret.ok_or_else(|| format!("the project has no secret `{key}`"))?;
+        // Rotating a secret redeploys only the projects that mount a secret, so the version in the deployed Compose
+        // model may be outdated.
+        let version = if secret.external { None } else { secret.version };
+        let secret = SecretSpec { version, ..secret.clone() };
+        let services = backup.source.services(backup.project);
+        let found =
+            services.map(|service| secret_of_container(&view.state, &service, key, &secret));
+        let found = found.reduce(Result::or);
+        let (path, sealed) = found.ok_or("no service of the project mounts it")??;
+        let opened = view.unwrap_secret(sealed).and_then(|sealed| self.vault.open(&path, &sealed));
+        opened.map_err(|error| format!("can't decrypt the secret `{key}`: {error}"))
     }
 }
 

@@ -68,8 +68,8 @@ pub(super) async fn create(
     snapshots: &[Snapshot],
     order: Order,
 ) -> Result<VolumeBackedUp, BackupError> {
-    let not_text = || BackupError::Other("its path is not UTF-8".to_owned());
-    let path = data.path.to_str().ok_or_else(not_text)?;
+    let path =
+        data.path.to_str().ok_or_else(|| BackupError::Other("its path is not UTF-8".to_owned()))?;
     let restic = &target.restic;
     let volume = source.as_str();
     let host = context.node_name.as_str();

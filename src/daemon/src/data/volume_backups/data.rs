@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fizz_api::container_mounts;
+use fizz_api::{ContainerMount, container_mounts};
 use fizz_cluster::state::DataFinding;
 use fizz_model::{NodeId, ObservedContainer, RuntimeState, WallTime, spec::bind_source};
 use fizz_node::BackupSource;
@@ -59,8 +59,9 @@ impl Data {
         runtime: &dyn Runtime,
         source: &BackupSource,
     ) -> Result<Self, BackupError> {
-        let missing = || BackupError::Other("the node has no such volume or path".to_owned());
-        Self::find(runtime, source).await?.ok_or_else(missing)
+        Self::find(runtime, source)
+            .await?
+            .ok_or_else(|| BackupError::Other("the node has no such volume or path".to_owned()))
     }
 
     /// Whether it has no content, by the same rule as for the records of data.
@@ -97,7 +98,7 @@ impl Data {
                 description => description?,
             };
             let mut access = None;
-            for (source, is_writable) in container_mounts(&description) {
+            for ContainerMount { source, is_writable } in container_mounts(&description) {
                 // A volume that binds a directory is mounted at its mount point.
                 let volume = volumes.iter().find(|volume| volume.mountpoint == source);
                 let device = volume.and_then(|v| volume_path(&v.driver, &v.options, source));

@@ -259,8 +259,9 @@ impl History {
         self.saved.clone_from(&self.entries);
         let file = self.file.clone();
         let bytes = serde_json::to_vec(&self.entries);
-        let write = move || disk::write_durably(&file, &bytes.unwrap_or_default(), 0o600);
-        if let Ok(Err(error)) = tasks::blocking(write).await {
+        let write =
+            tasks::blocking(move || disk::write_durably(&file, &bytes.unwrap_or_default(), 0o600));
+        if let Ok(Err(error)) = write.await {
             warn!(%error, "can't save the backup history; a scheduled backup may be repeated or missed after a restart");
         }
     }

@@ -30,12 +30,12 @@ pub(super) async fn restored(context: &Context, restore: EndedRestore<'_>) {
         None => {
             let view = context.node.view();
             // Other nodes may have data of the same name, which still needs its restore.
-            let is_over = |notice: &NoticeRecord, about: &BackupNotice| {
+            end(context, |notice, about| {
                 matches!(about, BackupNotice::RestoreFailed { .. })
                     && notice.data == target.as_str()
                     && (notice.node == view.me || target.record(&view, notice.node).is_none())
-            };
-            end(context, is_over).await;
+            })
+            .await;
         }
     }
     if let Some(BackupError::Download { error: error @ ResticError::Damaged(_), .. }) = error
@@ -59,11 +59,11 @@ pub(super) fn is_damaged(view: &NodeView, repository_id: &str) -> bool {
 
 /// Ends the notices of damage once a backup of some data was verified, in the same repository or in a new one.
 pub(super) async fn verified(context: &Context, source: &BackupSource, repository_id: &str) {
-    let is_over = |notice: &NoticeRecord, about: &BackupNotice| {
+    end(context, |notice, about| {
         is_damage_of(about, repository_id)
             || (matches!(about, BackupNotice::Damaged { .. }) && notice.data == source.as_str())
-    };
-    end(context, is_over).await;
+    })
+    .await;
 }
 
 fn is_damage_of(about: &BackupNotice, repository_id: &str) -> bool {

@@ -34,11 +34,11 @@ pub(super) async fn expire(
         return Ok(());
     }
     let expired = restic.expired(source.as_str(), &context.node_name, &spec.keep).await?;
-    let report = |snapshot: &Snapshot| {
+    let removal = restic.remove(&expired, |snapshot| {
         events::removed(context, source, snapshot, "expired");
         backup.removed.push(render(snapshot));
-    };
-    Ok(restic.remove(&expired, report).await?)
+    });
+    Ok(removal.await?)
 }
 
 /// Removes the snapshot with this name or id. `entry` is the history of the backups to this repository.

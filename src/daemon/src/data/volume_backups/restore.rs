@@ -11,7 +11,7 @@ use std::{
 };
 
 use fizz_api::{BackupOptions, RESTORE_STAGING_SUFFIX};
-use fizz_model::{ObservedContainer, ServiceKey, earlier_copy_of, spec::VolumeSpec};
+use fizz_model::{ServiceKey, earlier_copy_of, spec::VolumeSpec};
 use fizz_node::{BackupSource, Request, VolumeRequest, leftover_data_name};
 use fizz_runtime::{is_mount_point, labels};
 use fizz_storage::restic::{Restic, Snapshot, restored_files, written_files};
@@ -86,10 +86,9 @@ async fn mounting_container_names(
 ) -> Result<Option<String>, BackupError> {
     let Some(data) = Data::find(&**runtime, target).await? else { return Ok(None) };
     let users = data.users(&**runtime, *me, None).await?;
-    let is_other = |it: &&ObservedContainer| {
+    let others = users.iter().map(|user| &user.container).filter(|it| {
         except.iter().all(|key| (&key.project, &key.service) != (&it.project, &it.service))
-    };
-    let others = users.iter().map(|user| &user.container).filter(is_other);
+    });
     let names: Vec<&str> = others.map(|container| container.name.as_str()).collect();
     Ok((!names.is_empty()).then(|| names.join(", ")))
 }
@@ -307,9 +306,10 @@ impl Restore<'_> {
         let runtime = &*self.context.runtime;
         runtime.ensure_volume(spec, labels).await?;
         let data = Data::find(runtime, &BackupSource::Volume(spec.name.clone())).await?;
-        let removed =
-            || BackupError::Other(format!("volume {} was removed during the restore", spec.name));
-        Ok(data.ok_or_else(removed)?.path)
+        let data = data.ok_or_else(|| {
+            BackupError::Other(format!("volume {} was removed during the restore", spec.name))
+        })?;
+        Ok(data.path)
     }
 
     /// Writes the snapshot to a new directory, and returns the path of the data in it, which is to replace `replaced`.

@@ -7,7 +7,10 @@ use fizz_io::lock;
 use fizz_model::{Millis, NodeId, RuntimeId, RuntimeState, ServiceKey, WallTime};
 use fizz_node::{VolumeRequest, VolumeTask};
 use futures_util::future::OptionFuture;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::OwnedMutexGuard,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -54,20 +57,8 @@ impl VolumeManager {
         services: &[ServiceKey],
         unlisted: &CancellationToken,
     ) -> Option<Result<WallTime, String>> {
-        let precopy = || async {
-            // An update waits for its snapshot, so that does not wait for copies to other nodes.
-            let is_remote = to != self.node.view().me;
-            let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
-            let duration = self.precopy(task, to, PassKind::Changes).await?;
-            if duration > PAUSE_MAX {
-                return Err(format!(
-                    "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
-                ));
-            }
-            Ok(self.volumes.acquire_pause_mutex().await)
-        };
         for _ in 0..ATTEMPTS_MAX {
-            let _guard = match unlisted.run_until_cancelled(precopy()).await? {
+            let _guard = match unlisted.run_until_cancelled(self.prepare_pause(task, to)).await? {
                 Ok(guard) => guard,
                 Err(why) => return Some(Err(why)),
             };
@@ -80,6 +71,24 @@ impl VolumeManager {
             }
         }
         Some(Err(format!("containers started during each of {ATTEMPTS_MAX} final passes")))
+    }
+
+    /// Copies the changes while the containers run, and then waits for the turn to pause them.
+    async fn prepare_pause(
+        &self,
+        task: &VolumeTask,
+        to: NodeId,
+    ) -> Result<OwnedMutexGuard<()>, String> {
+        // An update waits for its snapshot, so that does not wait for copies to other nodes.
+        let is_remote = to != self.node.view().me;
+        let _permit = OptionFuture::from(is_remote.then(|| self.copy_permits.acquire())).await;
+        let duration = self.precopy(task, to, PassKind::Changes).await?;
+        if duration > PAUSE_MAX {
+            return Err(format!(
+                "a copy pass takes {duration}, but containers can be paused for at most {PAUSE_MAX}"
+            ));
+        }
+        Ok(self.volumes.acquire_pause_mutex().await)
     }
 
     /// Waits until the next copy is due and the holder could start the services, and reports why it could not. A copy

@@ -81,10 +81,11 @@ impl ClusterAdmin {
 fn encrypt(backup: &Backup, recipients: &[x25519::Recipient]) -> Result<Vec<u8>, String> {
     let recipients = recipients.iter().map(|recipient| recipient as &dyn Recipient);
     let encryptor = Encryptor::with_recipients(recipients).map_err(|error| error.to_string())?;
-    let write = || {
-        let mut output = encryptor.wrap_output(vec![])?;
-        serde_json::to_writer_pretty(&mut output, backup)?;
-        output.finish()
-    };
-    write().map_err(|error: std::io::Error| error.to_string())
+    write_encrypted(backup, encryptor).map_err(|error| error.to_string())
+}
+
+fn write_encrypted(backup: &Backup, encryptor: Encryptor) -> std::io::Result<Vec<u8>> {
+    let mut output = encryptor.wrap_output(vec![])?;
+    serde_json::to_writer_pretty(&mut output, backup)?;
+    output.finish()
 }

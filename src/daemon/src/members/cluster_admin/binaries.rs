@@ -42,8 +42,10 @@ impl ClusterAdmin {
         binary: BlobDigest,
         signature: Option<&str>,
     ) -> Result<BinaryInfo, Refusal> {
-        let missing = || Refusal::NotFound { what: "program", name: binary.to_string() };
-        let bytes = self.binaries().length(binary).ok_or_else(missing)?;
+        let bytes = self
+            .binaries()
+            .length(binary)
+            .ok_or_else(|| Refusal::NotFound { what: "program", name: binary.to_string() })?;
         let keys = &self.config.upgrades.trusted_keys;
         let version = self.binaries().check(binary, signature, keys).await;
         Ok(BinaryInfo { bytes, version: version.map_err(Refusal::Conflict)? })

@@ -28,8 +28,7 @@ impl ClusterAdmin {
                 tracing::warn!(%why, "can't leave the cluster");
             }
         });
-        let stopping = |_| Refusal::Conflict("the daemon is stopping".to_owned());
-        result.await.map_err(stopping)?
+        result.await.map_err(|_| Refusal::Conflict("the daemon is stopping".to_owned()))?
     }
 
     /// Refuses if services need data that only this node has.
@@ -132,12 +131,6 @@ fn find_unique_data(
     projects: &BTreeMap<ProjectName, Arc<ProjectSpec>>,
 ) -> Vec<String> {
     let Some(record) = state.nodes().get(&me) else { return vec![] };
-    let is_elsewhere = |resource: &str| {
-        let mut others = state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id));
-        // Used data is never the same as that of another node.
-        others.any(|(_, node)| node.local_resources.contains(resource))
-            && !state.data(resource, me).is_some_and(|data| data.ties_to_node())
-    };
     let mut unique_data = vec![];
     for project in projects.values() {
         for service in project.services.values().filter(|service| !service.deploy.mode.is_global())
@@ -151,7 +144,7 @@ fn find_unique_data(
             });
             let unique = rules.local_volumes_and_paths().chain(own).filter(|resource| {
                 record.local_resources.contains(*resource)
-                    && !is_elsewhere(resource)
+                    && !is_elsewhere(me, state, resource)
                     && !rules.is_disposable(resource)
             });
             let project = &project.name;
@@ -171,6 +164,14 @@ fn find_unique_data(
         (!spec.deploy.mode.is_global()).then(|| format!("the {volume} of {service}"))
     }));
     unique_data
+}
+
+/// Whether another member has the same volume or path.
+fn is_elsewhere(me: NodeId, state: &ClusterState, resource: &str) -> bool {
+    let mut others = state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id));
+    // Used data is never the same as that of another node.
+    others.any(|(_, node)| node.local_resources.contains(resource))
+        && !state.data(resource, me).is_some_and(|data| data.ties_to_node())
 }
 
 /// Describes a volume or a data path: `volume `shop_data``, or `the data in `/srv/data``.

@@ -6,7 +6,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use fizz_cluster::gossip::Epoch;
-use fizz_model::{NodeId, NodeState};
+use fizz_model::{MonotonicTime, NodeId, NodeState};
 use fizz_node::{Event, Refusal};
 use fizz_wire as wire;
 use tokio::time::{sleep, timeout};
@@ -99,16 +99,19 @@ impl ClusterAdmin {
     /// Sends the event that probes a member until that has answered a new probe, and counts as alive.
     async fn probe_until_answered(&self, node: NodeId, probe: impl Fn() -> Event) {
         let started = self.clock.now().monotonic;
-        let has_answered = || {
-            let view = self.view();
-            let cluster = view.cluster.as_ref()?;
-            let is_alive = cluster.members.get(&node)?.state == NodeState::Alive;
-            Some(is_alive && started <= cluster.contacts.get(&node)?.last_acked_ping?)
-        };
-        while has_answered() != Some(true) {
+        while !self.has_answered_since(node, started) {
             // This fails only if the node has stopped.
             self.node.send(probe()).await;
             sleep(PROBE_INTERVAL).await;
         }
+    }
+
+    /// Whether a member counts as alive, and has answered a probe of this time or a later one.
+    fn has_answered_since(&self, node: NodeId, since: MonotonicTime) -> bool {
+        let view = self.view();
+        let Some(cluster) = &view.cluster else { return false };
+        let is_alive = cluster.members.get(&node).is_some_and(|it| it.state == NodeState::Alive);
+        let last_acked_ping = cluster.contacts.get(&node).and_then(|it| it.last_acked_ping);
+        is_alive && last_acked_ping.is_some_and(|time| time >= since)
     }
 }

@@ -138,8 +138,9 @@ impl ClusterAdmin {
     pub(super) fn keys(&self) -> Keyring {
         let view = self.node.views.borrow();
         let keys = view.cluster.as_ref().map(|cluster| &cluster.keys);
-        let stored = || self.credentials.as_ref().map(|credentials| credentials.keys.clone());
-        keys.cloned().or_else(stored).unwrap_or_else(|| Keyring::new(Epoch(0), Key::default()))
+        keys.cloned()
+            .or_else(|| self.credentials.as_ref().map(|credentials| credentials.keys.clone()))
+            .unwrap_or_else(|| Keyring::new(Epoch(0), Key::default()))
     }
 
     /// Whether a node was admitted and has not left.

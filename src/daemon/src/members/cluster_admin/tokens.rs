@@ -1,8 +1,6 @@
 //! Join tokens: creates, lists, checks and revokes them. A token is valid only in the epoch in which it was created.
 //! Its record is stored as a sealed secret.
 
-use std::sync::Arc;
-
 use fizz_api::{NewToken, TokenStatus};
 use fizz_cluster::{
     gossip::{ClusterHash, Epoch, Role, Token, TokenFields},
@@ -67,8 +65,8 @@ impl ClusterAdmin {
             uses,
             role: Role::Member,
         };
-        let missing = || Refusal::Conflict("this node has no keys".to_owned());
-        let token = Token::mint(&keys, fields).ok_or_else(missing)?;
+        let token = Token::mint(&keys, fields)
+            .ok_or_else(|| Refusal::Conflict("this node has no keys".to_owned()))?;
         let stored = StoredToken {
             epoch: fields.epoch.0,
             expires: fields.expires,
@@ -86,11 +84,12 @@ impl ClusterAdmin {
         let newest = self.keys().newest();
         let uses = state.token_uses();
         let now = self.clock.now().wall;
-        let token_status = |(path, sealed): (&SecretPath, &Arc<SealedSecret>)| {
-            let SecretPath::JoinToken(id) = path else { return None };
-            let stored = self.read_token(path, sealed)?;
+        let mut tokens = Vec::new();
+        for (path, sealed) in state.secrets().iter() {
+            let SecretPath::JoinToken(id) = path else { continue };
+            let Some(stored) = self.read_token(path, sealed) else { continue };
             let expires = WallTime(stored.expires.saturating_mul(1000));
-            Some(TokenStatus {
+            tokens.push(TokenStatus {
                 id: *id,
                 created: WallTime(stored.created),
                 created_by: NodeId(stored.created_by),
@@ -100,9 +99,9 @@ impl ClusterAdmin {
                 revoked: stored.revoked,
                 stale: Epoch(stored.epoch) != newest,
                 expired: expires <= now,
-            })
-        };
-        state.secrets().iter().filter_map(token_status).collect()
+            });
+        }
+        tokens
     }
 
     pub(super) async fn revoke_join_token(&self, id: TokenId) -> Result<(), Refusal> {

@@ -270,11 +270,13 @@ async fn apply(device: &Device<Transports>, change: Change) -> io::Result<()> {
 /// The peers whose keepalive is disabled and enabled again, which means that a packet is to be sent at once. The device sends
 /// it at its next tick if it has a session, but without one it may have stopped trying.
 fn peers_with_toggled_keepalive(peers: &[(PublicKey, PeerChange)]) -> Vec<x25519::PublicKey> {
-    let keepalive = |(key, change): &(PublicKey, PeerChange)| match change {
-        PeerChange::Set(PeerUpdate { keepalive, .. }) => Some((*key, (*keepalive)?)),
-        PeerChange::Remove => None,
-    };
-    let keepalives: Vec<(PublicKey, u16)> = peers.iter().filter_map(keepalive).collect();
+    let keepalives: Vec<(PublicKey, u16)> = peers
+        .iter()
+        .filter_map(|(key, change)| match change {
+            PeerChange::Set(PeerUpdate { keepalive, .. }) => Some((*key, (*keepalive)?)),
+            PeerChange::Remove => None,
+        })
+        .collect();
     let is_toggled = |changes: &&[(PublicKey, u16)]| {
         changes[0].0 == changes[1].0 && changes[0].1 == 0 && changes[1].1 != 0
     };
@@ -333,23 +335,27 @@ async fn device_status(device: &DeviceRead<'_, Transports>) -> DeviceStatus {
     }
 }
 
+fn peer_status(PeerStats { peer, stats, .. }: &PeerStats) -> PeerStatus {
+    let networks = peer.allowed_ips.iter();
+    PeerStatus {
+        key: PublicKey(peer.public_key.to_bytes()),
+        endpoint: peer.endpoint,
+        handshake: stats.last_handshake.and_then(wall_time_before),
+        received_bytes: stats.rx_bytes as u64,
+        sent_bytes: stats.tx_bytes as u64,
+        allowed_ips: networks.filter_map(|it| IpNet::new(it.network(), it.prefix()).ok()).collect(),
+        keepalive_seconds: peer.keepalive.unwrap_or_default(),
+    }
+}
+
+/// The time that is `age` ago.
 #[expect(
     clippy::disallowed_methods,
     reason = "the protocol has the time of the handshake, and the device only its age"
 )]
-fn peer_status(PeerStats { peer, stats, .. }: &PeerStats) -> PeerStatus {
-    let time = |age| SystemTime::now().checked_sub(age)?.duration_since(UNIX_EPOCH).ok();
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).ok();
-    let net = |network: &IpNetwork| IpNet::new(network.network(), network.prefix()).ok();
-    PeerStatus {
-        key: PublicKey(peer.public_key.to_bytes()),
-        endpoint: peer.endpoint,
-        handshake: stats.last_handshake.and_then(time).and_then(millis).map(WallTime),
-        received_bytes: stats.rx_bytes as u64,
-        sent_bytes: stats.tx_bytes as u64,
-        allowed_ips: peer.allowed_ips.iter().filter_map(net).collect(),
-        keepalive_seconds: peer.keepalive.unwrap_or_default(),
-    }
+fn wall_time_before(age: Duration) -> Option<WallTime> {
+    let since_epoch = SystemTime::now().checked_sub(age)?.duration_since(UNIX_EPOCH).ok()?;
+    u64::try_from(since_epoch.as_millis()).ok().map(WallTime)
 }
 
 /// Starts handshakes with the peers that have a keepalive but no session.

@@ -58,11 +58,11 @@ impl Download {
 
     /// The blob's bytes, up to its end or the first permanent error.
     pub(super) fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
-        let next = async |mut download: Self| match download.next().await {
+        stream::try_unfold(self, async |mut download: Self| match download.next().await {
             Ok(chunk) => Ok(chunk.map(|bytes| (bytes, download))),
             Err(error) => Err(io::Error::other(error.message())),
-        };
-        stream::try_unfold(self, next).boxed()
+        })
+        .boxed()
     }
 
     /// Requests the rest of the blob.

@@ -109,11 +109,10 @@ impl HttpClient {
         for _ in 0..=REDIRECTS_MAX {
             let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.send_once(&request)).await;
             // This is not retried, because the wait was long already.
-            let timed_out = |_| {
-                SendError::permanent(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs()))
-            };
             let response = result
-                .map_err(timed_out)
+                .map_err(|_| {
+                    SendError::permanent(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs()))
+                })
                 .flatten()
                 .map_err(|error| error.into_registry_error(&request.uri))?;
             if !response.status.is_redirection() {
@@ -121,13 +120,12 @@ impl HttpClient {
             }
             let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
             let location = location.and_then(|location| redirect_target(&request.uri, location));
-            let no_location = || {
+            let location = location.ok_or_else(|| {
                 RegistryError::Failed(format!(
                     "{} redirects to an invalid address",
                     authority(&request.uri)
                 ))
-            };
-            let location = location.ok_or_else(no_location)?;
+            })?;
             if request.uri.scheme_str() == Some("https") && location.scheme_str() != Some("https") {
                 return Err(RegistryError::Failed(format!(
                     "{} redirects to insecure URL {location}",

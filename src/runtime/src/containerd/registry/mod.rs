@@ -95,9 +95,9 @@ impl RegistryClient {
                     let digest =
                         response.headers.get(DIGEST_HEADER).and_then(|value| value.to_str().ok());
                     let is_digest = |text: &str| text.parse::<Digest>().is_ok();
-                    let is_valid =
-                        |text: &&str| is_digest(text) && (!is_digest(version) || *text == version);
-                    return Ok(digest.filter(is_valid).map(str::to_owned));
+                    return Ok(digest
+                        .filter(|text| is_digest(text) && (!is_digest(version) || *text == version))
+                        .map(str::to_owned));
                 }
                 Err(error) => retries.wait_after(error).await?,
             }

@@ -124,13 +124,6 @@ fn propagation(propagation: Option<Propagation>) -> &'static str {
 /// Sorts mounts so that each one comes after those at its parent directories. Of two mounts at the same path, only the
 /// later one is kept.
 pub(in super::super) fn sort_mounts(mounts: Vec<Value>) -> Vec<Value> {
-    let path_components = |value: &Value| {
-        let text = value["destination"].as_str().unwrap_or_default();
-        text.split('/')
-            .filter(|component| !component.is_empty())
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    };
     let mut sorted: Vec<Value> = Vec::new();
     for mount in mounts {
         sorted.retain(|value| path_components(value) != path_components(&mount));
@@ -139,6 +132,12 @@ pub(in super::super) fn sort_mounts(mounts: Vec<Value>) -> Vec<Value> {
     // The sort is stable, so the kernel's own file systems stay first among paths of the same length.
     sorted.sort_by_key(|value| path_components(value).len());
     sorted
+}
+
+/// The components of the path at which a mount appears in the container.
+fn path_components(value: &Value) -> Vec<String> {
+    let text = value["destination"].as_str().unwrap_or_default();
+    text.split('/').filter(|component| !component.is_empty()).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

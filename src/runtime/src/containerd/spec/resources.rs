@@ -45,9 +45,10 @@ pub(super) fn resources(limits: &ResourceLimits, privileged: bool) -> Result<Val
 
 /// The limit of memory and swap together. The default is twice the memory limit, as in Docker.
 fn swap(limits: &ResourceLimits) -> Option<i64> {
-    let default =
-        || limits.memory_bytes.and_then(|bytes| i64::try_from(bytes.checked_mul(2)?).ok());
-    limits.memory_swap_bytes.filter(|bytes| *bytes != 0).or_else(default)
+    limits
+        .memory_swap_bytes
+        .filter(|bytes| *bytes != 0)
+        .or_else(|| limits.memory_bytes.and_then(|bytes| i64::try_from(bytes.checked_mul(2)?).ok()))
 }
 
 fn cpu(limits: &ResourceLimits) -> Value {

@@ -98,10 +98,10 @@ pub(super) fn sysctls(request: &CreateContainer) -> BTreeMap<String, String> {
 
 /// The fields `linux.maskedPaths` and `linux.readonlyPaths`.
 pub(super) fn mask_paths(linux: &mut Value, spec: &ContainerSpec) {
-    let is_unconfined = |text: &String| {
+    let is_unconfined = spec.security.options.iter().any(|text| {
         text.split_once(['=', ':']).is_some_and(|option| option == ("systempaths", "unconfined"))
-    };
-    if spec.security.privileged || spec.security.options.iter().any(is_unconfined) {
+    });
+    if spec.security.privileged || is_unconfined {
         return;
     }
     linux["maskedPaths"] = json!(MASKED_PATHS);

@@ -130,11 +130,11 @@ impl BuildFiles {
         }
         let dockerfile = dockerfile
             .ok_or_else(|| io::Error::other(format!("it has no file `{dockerfile_path}`")))?;
-        let with_path = |(path, entry): (Vec<String>, Entry)| Entry {
+        let context = entries.into_iter().map(|(path, entry)| Entry {
             stat: Stat { path: path.join("/"), ..entry.stat },
             ..entry
-        };
-        Ok(Self { archive, context: entries.into_iter().map(with_path).collect(), dockerfile })
+        });
+        Ok(Self { archive, context: context.collect(), dockerfile })
     }
 
     /// Reads a part of the archive.
