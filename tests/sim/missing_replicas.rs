@@ -3,7 +3,10 @@
 //! Each node answers for the replicas that it assigns to itself, and for those that it cannot place. `fizz status` asks
 //! every node for what only that one knows.
 
-use std::{collections::{BTreeMap, BTreeSet}, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fizz::{
     model::{ContainerId, NodeId, ServiceKey, Slot, spec::ServiceSpec},

@@ -184,7 +184,6 @@ fn run_command(
     result
 }
 
-#[expect(clippy::too_many_lines, reason = "one line for each command")]
 async fn dispatch(
     invocation: &Invocation,
     definition: Definition,

@@ -32,7 +32,6 @@ use super::{
 
 impl Node {
     /// Carries out a request.
-    #[expect(clippy::too_many_lines, reason = "it has one arm for each request")]
     pub(super) fn handle_request(
         &mut self,
         mut request: Request,

@@ -201,7 +201,6 @@ impl From<&SecretPath> for RecordKeyEncoding {
 }
 
 impl RecordKeyEncoding {
-    #[expect(clippy::too_many_lines, reason = "it has one arm for each kind of key")]
     pub(super) fn into_record_key(self) -> Result<RecordKey, CodecError> {
         Ok(match self {
             Self::Node(id) => RecordKey::Node(NodeId(id)),

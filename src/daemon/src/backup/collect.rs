@@ -30,7 +30,6 @@ pub(crate) struct Origin {
 /// Collects everything that users made in a cluster, with its secrets in plain text. Fails if a secret cannot be
 /// decrypted, as a backup without it would be incomplete. A stored secret has two layers of encryption: `keys` remove
 /// the outer one, and `vault` the inner one.
-#[expect(clippy::too_many_lines, reason = "it has one arm for each kind of secret")]
 pub(crate) fn collect(
     state: &ClusterState,
     keys: WrappingKeys<'_>,

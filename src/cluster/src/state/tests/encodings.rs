@@ -459,7 +459,6 @@ fn every_kind_of_record_has_a_sample_with_fixed_bytes() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "it has one line for each sample")]
 fn a_write_has_the_same_bytes_in_every_release() {
     let golden = [
         "010001820203e8070101090401036f6e65010501000a000001e43c8202ac02010804010902046167\
