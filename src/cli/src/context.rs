@@ -342,9 +342,10 @@ pub(crate) fn note_contexts_of_departed_node(invocation: &Invocation) {
 /// The absolute path of a file that exists.
 pub(crate) fn absolute_path(path: PathBuf) -> Result<String, CliError> {
     // On Windows, a canonical path begins with `\\?\`, which `ssh` does not accept.
-    let absolute = match cfg!(windows) {
-        true => fs::metadata(&path).and_then(|_| std::path::absolute(&path)),
-        false => path.canonicalize(),
+    let absolute = if cfg!(windows) {
+        fs::metadata(&path).and_then(|_| std::path::absolute(&path))
+    } else {
+        path.canonicalize()
     };
     let absolute = absolute.map_err(CliError::io(format!("can't find {}", path.display())))?;
     Ok(absolute.display().to_string())
@@ -473,9 +474,10 @@ fn endpoint(description: &Json) -> String {
     };
     let addresses = list("ssh").into_iter().map(ssh_url).chain(list("at").into_iter().map(tls_url));
     let addresses: Vec<String> = addresses.collect();
-    match addresses.is_empty() {
-        true => socket.map(|socket| format!("unix://{socket}")).unwrap_or_default(),
-        false => addresses.join(", "),
+    if addresses.is_empty() {
+        socket.map(|socket| format!("unix://{socket}")).unwrap_or_default()
+    } else {
+        addresses.join(", ")
     }
 }
 

@@ -39,9 +39,8 @@ fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
 fn add_examples(command: Command, path: &str, examples: &str) -> Command {
     if !path.is_empty() {
         let (name, rest) = path.split_once(' ').unwrap_or((path, ""));
-        return command.mut_subcommands(|inner| match inner.get_name() == name {
-            true => add_examples(inner, rest, examples),
-            false => inner,
+        return command.mut_subcommands(|inner| {
+            if inner.get_name() == name { add_examples(inner, rest, examples) } else { inner }
         });
     }
     let header = command.get_styles().get_header();

@@ -82,9 +82,10 @@ impl DeployOptions {
         &self,
         project: &'a Project,
     ) -> Result<Vec<&'a ServiceSpec>, Error> {
-        match self.no_deps {
-            true => project.services(&self.services),
-            false => project.with_dependencies(&self.services),
+        if self.no_deps {
+            project.services(&self.services)
+        } else {
+            project.with_dependencies(&self.services)
         }
     }
 }
@@ -113,9 +114,10 @@ impl PlannedDeployment<'_> {
     /// The Compose keys that this deployment ignores. They are warnings, or errors in a strict project.
     #[must_use]
     pub fn ignored_keys(&self) -> &Problems {
-        match self.plan.overlay {
-            true => &self.project.ignored_with_overlay,
-            false => &self.project.ignored_without_overlay,
+        if self.plan.overlay {
+            &self.project.ignored_with_overlay
+        } else {
+            &self.project.ignored_without_overlay
         }
     }
 }

@@ -78,10 +78,8 @@ impl Error {
 /// A problem as lines of text: the detail, each single problem, and the hint.
 #[must_use]
 pub fn problem_text(problem: &wire::Problem) -> String {
-    let mut text = match problem.detail.is_empty() {
-        true => problem.title.clone(),
-        false => problem.detail.clone(),
-    };
+    let mut text =
+        if problem.detail.is_empty() { problem.title.clone() } else { problem.detail.clone() };
     for line in &problem.problems {
         text.push_str(&format!("\n  {line}"));
     }

@@ -358,9 +358,10 @@ impl Drain<'_> {
         let names = names.join(", ");
         let node = &self.node.name;
         let has_none = self.stoppable_services.is_empty() && self.stoppable_members.is_empty();
-        let stop_hint = match self.stop_unmovable || has_none {
-            true => String::new(),
-            false => format!("run `fizz drain --stop {node}` to stop them for maintenance, or "),
+        let stop_hint = if self.stop_unmovable || has_none {
+            String::new()
+        } else {
+            format!("run `fizz drain --stop {node}` to stop them for maintenance, or ")
         };
         format!(
             "All movable containers have left node `{node}`. These can't run anywhere else and remain: {names}.\n  \
@@ -390,12 +391,13 @@ impl Drain<'_> {
         for container in remaining {
             let explanation =
                 explanations.get(&(container.project.as_str(), container.service.as_str()));
-            let reason = match container.one_off {
-                true => Some("it was started by `fizz run` and stays until it exits".to_owned()),
-                false => explanation.and_then(|explanation| {
+            let reason = if container.one_off {
+                Some("it was started by `fizz run` and stays until it exits".to_owned())
+            } else {
+                explanation.and_then(|explanation| {
                     // `slot` is the replica number.
                     explain::unmovable_reason(explanation, &self.node.id, container.slot)
-                }),
+                })
             };
             match reason {
                 Some(reason) => {

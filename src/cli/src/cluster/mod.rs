@@ -284,12 +284,13 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
 
 fn located_text(own_name: &str, located: &Located, address: &str) -> String {
     let Located { node, was_connected } = located;
-    match was_connected {
-        true => format!("Node `{own_name}` is already connected to `{node}`."),
-        false => format!(
+    if was_connected {
+        format!("Node `{own_name}` is already connected to `{node}`.")
+    } else {
+        format!(
             "Node `{own_name}` found `{node}` at {address}.\nIf `fizz nodes` still lists nodes as dead, repeat the \
              command with their new addresses."
-        ),
+        )
     }
 }
 

@@ -235,9 +235,10 @@ fn devices(node: &Node) -> String {
 
 /// The node's state, like `alive`, or `alive (draining)`.
 fn state(node: &Node) -> String {
-    match node.availability == NodeAvailability::Open {
-        true => node.state.to_string(),
-        false => format!("{} ({})", node.state, node.availability),
+    if node.availability == NodeAvailability::Open {
+        node.state.to_string()
+    } else {
+        format!("{} ({})", node.state, node.availability)
     }
 }
 

@@ -141,9 +141,10 @@ fn select_containers(
         .iter()
         .filter(|container| !container.one_off && containers::is_running(container));
     let running_slots: BTreeSet<u32> = replicas.map(|container| container.slot).collect();
-    containers.retain(|container| match container.one_off {
-        true => include_one_off && index.is_none(),
-        false => {
+    containers.retain(|container| {
+        if container.one_off {
+            include_one_off && index.is_none()
+        } else {
             let is_current =
                 containers::is_running(container) || !running_slots.contains(&container.slot);
             is_current && index.is_none_or(|index| container.slot == index)
@@ -160,10 +161,8 @@ async fn download(
     args: &CpArgs,
 ) -> Result<(), CliError> {
     let client = &invocation.client;
-    let link_target = match args.follow_link {
-        true => follow_source(client, container, &path).await?,
-        false => None,
-    };
+    let link_target =
+        if args.follow_link { follow_source(client, container, &path).await? } else { None };
     let (path, destination) = match (link_target, destination) {
         (None, destination) => (path, destination),
         // The copy gets the name of the link, not that of its target.

@@ -96,9 +96,12 @@ fn exec_request(args: &ExecArgs, tty: bool, size: Option<(u16, u16)>) -> Exec {
 /// has none.
 #[must_use]
 pub(crate) fn resolve_variables(variables: &[String]) -> Vec<String> {
-    let resolved = variables.iter().filter_map(|variable| match variable.contains('=') {
-        true => Some(variable.clone()),
-        false => std::env::var(variable).ok().map(|value| format!("{variable}={value}")),
+    let resolved = variables.iter().filter_map(|variable| {
+        if variable.contains('=') {
+            Some(variable.clone())
+        } else {
+            std::env::var(variable).ok().map(|value| format!("{variable}={value}"))
+        }
     });
     resolved.collect()
 }

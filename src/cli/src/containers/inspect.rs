@@ -24,9 +24,10 @@ pub(crate) async fn inspect(invocation: &Invocation, args: InspectArgs) -> Resul
     let mut documents: Vec<Value> = Vec::new();
     for name in &args.names {
         for id in find_ids(invocation, name).await? {
-            let route = match args.runtime {
-                true => Route::new(&["containers", &id, "inspect"]),
-                false => Route::new(&["containers", &id]),
+            let route = if args.runtime {
+                Route::new(&["containers", &id, "inspect"])
+            } else {
+                Route::new(&["containers", &id])
             };
             documents.push(invocation.client.get(&route).await?);
         }

@@ -91,19 +91,21 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
         init_container_service(container).is_none() || args.services.contains(&container.service)
     });
     // Scripts expect that `-q` lists only ids of running containers.
-    let lost_ids = match args.quiet || args.all {
-        true => BTreeSet::new(),
-        false => find_lost_ids(invocation, &project, &containers).await?,
+    let lost_ids = if args.quiet || args.all {
+        BTreeSet::new()
+    } else {
+        find_lost_ids(invocation, &project, &containers).await?
     };
-    containers.retain(|container| match statuses.is_empty() {
-        true => {
+    containers.retain(|container| {
+        if statuses.is_empty() {
             args.all
                 || lost_ids.contains(&container.id)
                 || is_running(container)
                 || operation::from_container(container).is_some()
                 || container.state == ContainerState::Pending
+        } else {
+            statuses.iter().any(|status| has_status(container, status))
         }
-        false => statuses.iter().any(|status| has_status(container, status)),
     });
     if !args.orphans && args.services.is_empty() {
         containers = remove_orphans(invocation, containers)?;

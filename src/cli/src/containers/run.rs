@@ -338,9 +338,10 @@ async fn deploy_missing(
     };
     let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
     // With `--no-deps`, its init containers do not run either.
-    let needed = match args.no_deps {
-        true => vec![project.service(&args.service)?],
-        false => project.with_dependencies(&service_names)?,
+    let needed = if args.no_deps {
+        vec![project.service(&args.service)?]
+    } else {
+        project.with_dependencies(&service_names)?
     };
     let client = &invocation.client;
     let credentials = pull::credentials_for(client, &needed).await?;
@@ -402,9 +403,12 @@ async fn wait_for_dependencies(
     let init_containers = init_containers.map(|service| service.name.to_string());
     let init_containers: ServiceFilter =
         init_containers.filter(|name| filter.contains(name)).collect();
-    let init_status = |snapshot: &Snapshot| match init_containers.is_empty() {
-        true => ConditionStatus::Done,
-        false => readiness::ready(snapshot, &init_containers),
+    let init_status = |snapshot: &Snapshot| {
+        if init_containers.is_empty() {
+            ConditionStatus::Done
+        } else {
+            readiness::ready(snapshot, &init_containers)
+        }
     };
     let condition = |snapshot: &Snapshot| match init_status(snapshot) {
         ConditionStatus::Done => readiness::started(snapshot, filter),

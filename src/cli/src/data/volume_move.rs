@@ -48,9 +48,10 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
     else {
         let was_moving = before.last_move.as_ref().is_some_and(is_in_progress);
         let (volume, node) = (&after.volume, &after.node_name);
-        output.note(&match was_moving {
-            true => format!("The move is cancelled: {volume} stays on {node}."),
-            false => format!("{volume} is already on {node}."),
+        output.note(&if was_moving {
+            format!("The move is cancelled: {volume} stays on {node}.")
+        } else {
+            format!("{volume} is already on {node}.")
         });
         return Ok(());
     };

@@ -72,9 +72,10 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
     if invocation.post_change::<Value>(&route, &request).await?.is_none() {
         return Ok(());
     }
-    invocation.output.note(&match is_mounted {
-        true => format!("Services now use {volume} on {node}."),
-        false => format!("Services that mount {volume} will use it on {node}."),
+    invocation.output.note(&if is_mounted {
+        format!("Services now use {volume} on {node}.")
+    } else {
+        format!("Services that mount {volume} will use it on {node}.")
     });
     Ok(())
 }

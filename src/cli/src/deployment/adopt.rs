@@ -42,13 +42,13 @@ impl<'a> Adoption<'a> {
         let client = &invocation.client;
         let listed =
             client.get(&Route::new(&["compose-projects", &project.name, "containers"])).await;
-        let mut containers: Vec<ComposeContainer> =
-            listed.map_err(|error| match error.is_kind(&ProblemKind::NoRoute) {
-                true => {
-                    CliError::Usage("the daemon is too old for `--adopt`; upgrade it first".into())
-                }
-                false => error,
-            })?;
+        let mut containers: Vec<ComposeContainer> = listed.map_err(|error| {
+            if error.is_kind(&ProblemKind::NoRoute) {
+                CliError::Usage("the daemon is too old for `--adopt`; upgrade it first".into())
+            } else {
+                error
+            }
+        })?;
         containers
             .retain(|container| !container.one_off && project.service(&container.service).is_ok());
         // A service has more dependencies, direct or not, than each of them.

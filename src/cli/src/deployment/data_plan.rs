@@ -62,12 +62,11 @@ pub(crate) fn change(data: &Data, effect: DataEffect, message: String) -> DataCh
 /// The services of some data as text: `shop/db`.
 #[must_use]
 pub(crate) fn users(data: &Data) -> String {
-    match data.services.is_empty() {
-        true => format!("project {}", data.project),
-        false => {
-            Vec::from_iter(data.services.iter().map(|name| format!("{}/{name}", data.project)))
-                .join(", ")
-        }
+    if data.services.is_empty() {
+        format!("project {}", data.project)
+    } else {
+        Vec::from_iter(data.services.iter().map(|name| format!("{}/{name}", data.project)))
+            .join(", ")
     }
 }
 
@@ -194,9 +193,10 @@ pub(crate) fn confirm(
 ) -> Result<(), CliError> {
     let is_accepted =
         yes || !changes.iter().any(DataChange::needs_confirmation) || !io::stdin().is_terminal();
-    match is_accepted || invocation.output.confirm("Continue with these changes to data?")? {
-        true => Ok(()),
-        false => Err(CliError::Failed("nothing was changed".into())),
+    if is_accepted || invocation.output.confirm("Continue with these changes to data?")? {
+        Ok(())
+    } else {
+        Err(CliError::Failed("nothing was changed".into()))
     }
 }
 

@@ -214,9 +214,10 @@ fn other_folder_warning(
             && !request.files.contains(file)
     };
     let origin = if !folder.is_empty() && folder != request.working_dir {
-        match services.is_empty() {
-            true => format!("was deployed from {folder}, and this directory replaces it"),
-            false => format!("was deployed from {folder}, and {services} came from there"),
+        if services.is_empty() {
+            format!("was deployed from {folder}, and this directory replaces it")
+        } else {
+            format!("was deployed from {folder}, and {services} came from there")
         }
     } else {
         let file = files.iter().find(is_from_other_folder).filter(|_| !services.is_empty())?;
@@ -284,9 +285,10 @@ fn confirm_plan(
         return Ok(true);
     }
     let question = format!("Remove {}, including all containers?", removed.join(", "));
-    match output.confirm(&question)? {
-        true => Ok(true),
-        false => Err(CliError::Failed("nothing was changed".into())),
+    if output.confirm(&question)? {
+        Ok(true)
+    } else {
+        Err(CliError::Failed("nothing was changed".into()))
     }
 }
 
@@ -304,9 +306,12 @@ fn differences(planned: &Plan, deployed: &Plan) -> Vec<String> {
         Some(format!("  ! service {}: {warning}", plan.service))
     });
     different
-        .map(|plan| match plan.action == PlannedAction::Replace {
-            true => format!("  ~ service {}: replaced, its image changed", plan.service),
-            false => format!("  ~ service {}: {}", plan.service, plan.action),
+        .map(|plan| {
+            if plan.action == PlannedAction::Replace {
+                format!("  ~ service {}: replaced, its image changed", plan.service)
+            } else {
+                format!("  ~ service {}: {}", plan.service, plan.action)
+            }
         })
         .chain(warnings)
         .collect()

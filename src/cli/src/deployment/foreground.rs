@@ -133,9 +133,10 @@ impl Foreground<'_> {
             .with_param("service", self.attached_names().join(","))
             .with_flag("follow", true)
             .with_param("since_ms", logs_since.0);
-        let mut lines = match self.attached.is_empty() {
-            true => None,
-            false => Some(self.invocation.client.get_lines::<LogLine>(&route).await?),
+        let mut lines = if self.attached.is_empty() {
+            None
+        } else {
+            Some(self.invocation.client.get_lines::<LogLine>(&route).await?)
         };
         let names = snapshot
             .containers

@@ -82,11 +82,10 @@ pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -
 
 /// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
 pub(crate) fn note(output: &Output, plan: &Plan, to_build: &[String]) {
-    match output.progress == ProgressMode::Quiet {
-        true => data_plan::lines(&plan.data, output.colour_err)
-            .iter()
-            .for_each(|line| output.note(line)),
-        false => output.note(&text_with_builds(plan, to_build, output.colour_err)),
+    if output.progress == ProgressMode::Quiet {
+        data_plan::lines(&plan.data, output.colour_err).iter().for_each(|line| output.note(line))
+    } else {
+        output.note(&text_with_builds(plan, to_build, output.colour_err))
     }
 }
 

@@ -412,9 +412,8 @@ mod tests {
             snapshot(vec![web(fields), service("db", json!({}))])
         };
         let (waiting, all) = (RolloutWait::default(), ServiceFilter::new());
-        let condition = |_: &Snapshot, filter: &ServiceFilter| match filter.contains("db") {
-            true => ConditionStatus::Done,
-            false => ConditionStatus::Waiting,
+        let condition = |_: &Snapshot, filter: &ServiceFilter| {
+            if filter.contains("db") { ConditionStatus::Done } else { ConditionStatus::Waiting }
         };
         assert_eq!(waiting.check(&canary(1), &all, condition), ConditionStatus::Waiting);
         assert_eq!(waiting.check(&canary(2), &all, condition), ConditionStatus::Done);

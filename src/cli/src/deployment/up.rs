@@ -134,11 +134,10 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
     let mut rollout_wait =
         RolloutWait::from(&before.map(|deployment| deployment.services).unwrap_or_default());
     rollout_wait.until_complete = args.wait;
-    let deployed = match args.adopt {
-        true => adopt(invocation, &project, &options, &args, &mut watch, &mut rollout_wait).await?,
-        false => {
-            deploy::deploy(invocation, &project, &options, &args.flags, &watch.display).await?
-        }
+    let deployed = if args.adopt {
+        adopt(invocation, &project, &options, &args, &mut watch, &mut rollout_wait).await?
+    } else {
+        deploy::deploy(invocation, &project, &options, &args.flags, &watch.display).await?
     };
     let Some(deployed) = deployed else { return Ok(()) };
     args.force.apply(invocation, &project.name, &[]).await?;

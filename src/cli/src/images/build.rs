@@ -79,9 +79,10 @@ pub(crate) async fn build(invocation: &Invocation, args: BuildArgs) -> Result<()
     if args.memory.is_some() {
         invocation.output.warn("--memory is ignored: BuildKit can't limit the memory of a build");
     }
-    let services = match args.with_dependencies {
-        true => project.with_dependencies(&args.services)?,
-        false => project.services(&args.services)?,
+    let services = if args.with_dependencies {
+        project.with_dependencies(&args.services)?
+    } else {
+        project.services(&args.services)?
     };
     let buildable: Vec<_> = services.into_iter().filter(|service| service.has_build).collect();
     if buildable.is_empty() {

@@ -66,9 +66,10 @@ pub(crate) struct PullArgs {
 /// `fizz pull`.
 pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), CliError> {
     let project = invocation.load_project(&args.services)?;
-    let services = match args.include_deps {
-        true => project.with_dependencies(&args.services)?,
-        false => project.services(&args.services)?,
+    let services = if args.include_deps {
+        project.with_dependencies(&args.services)?
+    } else {
+        project.services(&args.services)?
     };
     let policy = args.policy.map_or(PullPolicy::Always, PullPolicy::from);
     let options = ImageOptions { pull: Some(policy), ..ImageOptions::default() };

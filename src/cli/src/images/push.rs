@@ -43,9 +43,10 @@ pub(crate) struct PushFlags {
 /// `fizz push`.
 pub(crate) async fn push(invocation: &Invocation, args: PushArgs) -> Result<(), CliError> {
     let project = invocation.load_project(&args.services)?;
-    let services = match args.include_deps {
-        true => project.with_dependencies(&args.services)?,
-        false => project.services(&args.services)?,
+    let services = if args.include_deps {
+        project.with_dependencies(&args.services)?
+    } else {
+        project.services(&args.services)?
     };
     if invocation.is_dry_run() {
         let images = built_images(invocation, &project, &services);

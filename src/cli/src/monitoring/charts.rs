@@ -62,19 +62,18 @@ pub(crate) async fn charts(
     format: &RowFormat,
 ) -> Result<(), CliError> {
     let route = Route::new(&["history", "usage"]).with_param("points", STEPS);
-    let (route, subject) = match nodes {
-        true => (
+    let (route, subject) = if nodes {
+        (
             route.with_flag("nodes", true),
             name.map_or_else(|| "any node".to_owned(), |name| format!("node {name}")),
-        ),
-        false => {
-            let project = invocation.project_name()?;
-            let subject = name.map_or_else(
-                || format!("project {project}"),
-                |name| format!("service {project}/{name}"),
-            );
-            (route.with_param("project", project).with_optional("service", name), subject)
-        }
+        )
+    } else {
+        let project = invocation.project_name()?;
+        let subject = name.map_or_else(
+            || format!("project {project}"),
+            |name| format!("service {project}/{name}"),
+        );
+        (route.with_param("project", project).with_optional("service", name), subject)
     };
     let mut history: UsageHistory = period.get(invocation, route, &mut vec![]).await?;
     history.series.retain(|series| !nodes || name.is_none_or(|name| name == series.name));

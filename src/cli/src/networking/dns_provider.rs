@@ -159,9 +159,10 @@ async fn report_update(invocation: &Invocation, zone: DnsProvider) -> Result<(),
     let DnsProvider { zone, state, hosts, addresses, .. } =
         wait_until_updated(invocation, zone).await?;
     let output = &invocation.output;
-    output.note(&match state == DnsZoneState::NoRecords {
-        true => format!("Certificates for hosts in {zone} are ordered through its provider."),
-        false => format!("The hosts of routes in {zone} resolve to {}.", addresses.join(", ")),
+    output.note(&if state == DnsZoneState::NoRecords {
+        format!("Certificates for hosts in {zone} are ordered through its provider.")
+    } else {
+        format!("The hosts of routes in {zone} resolve to {}.", addresses.join(", "))
     });
     for (name, conflict) in
         hosts.iter().filter_map(|host| Some((&host.name, host.conflict.as_ref()?)))
@@ -184,12 +185,13 @@ pub(crate) async fn wait_for_records(invocation: &Invocation, node: &str) -> Res
     for zone in zones.into_iter().filter(|it| !it.hosts.is_empty() && !it.nodes.is_empty()) {
         let zone =
             if names_node(&zone) { wait_until_updated(invocation, zone).await? } else { zone };
-        match names_node(&zone) {
-            true => invocation.output.warn(&format!("the DNS records of {} name no other node", zone.zone)),
-            false => invocation.output.note(&format!(
+        if names_node(&zone) {
+            invocation.output.warn(&format!("the DNS records of {} name no other node", zone.zone))
+        } else {
+            invocation.output.note(&format!(
                 "The DNS records of {} do not name `{node}`. Resolvers may keep old ones for {} seconds.",
                 zone.zone, zone.ttl_seconds
-            )),
+            ))
         }
     }
     Ok(())

@@ -141,9 +141,10 @@ impl Output {
     /// Prints the logs of containers. A terminal gets their colours but no other escape sequences. A file or a pipe gets
     /// them unchanged.
     pub(super) fn logs(&self, text: &str) -> Result<(), CliError> {
-        match io::stdout().is_terminal() {
-            true => self.bytes(sanitize(text, self.colour).as_bytes()),
-            false => self.bytes(text.as_bytes()),
+        if io::stdout().is_terminal() {
+            self.bytes(sanitize(text, self.colour).as_bytes())
+        } else {
+            self.bytes(text.as_bytes())
         }
     }
 

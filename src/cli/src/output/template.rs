@@ -107,9 +107,10 @@ impl<'a> Printer<'a> {
             }
             Node::With { value, body, else_body } => {
                 let value = self.evaluate(value, dot)?;
-                match is_true(&value) {
-                    true => self.print(body, &value)?,
-                    false => self.print(else_body, dot)?,
+                if is_true(&value) {
+                    self.print(body, &value)?
+                } else {
+                    self.print(else_body, dot)?
                 }
             }
             Node::Range { list, body, else_body } => self.range(list, body, else_body, dot)?,
@@ -218,9 +219,10 @@ impl<'a> Printer<'a> {
                 break;
             }
         }
-        match self.are_headings {
-            true => Ok(function.call_with_headings(&values)),
-            false => function.call(&values),
+        if self.are_headings {
+            Ok(function.call_with_headings(&values))
+        } else {
+            function.call(&values)
         }
     }
 

@@ -79,9 +79,10 @@ const FUNCTIONS: [Function; 23] = [
     Function("title", |arguments| {
         let (mut title, mut is_in_word) = (String::new(), false);
         for letter in text(single(arguments)?).chars() {
-            match is_in_word {
-                true => title.push(letter),
-                false => title.extend(letter.to_uppercase()),
+            if is_in_word {
+                title.push(letter)
+            } else {
+                title.extend(letter.to_uppercase())
             }
             is_in_word = letter.is_alphanumeric() || letter == '_';
         }

@@ -253,9 +253,12 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
             .iter()
             .filter(|container| !container.one_off && containers::is_running(container));
         // Init containers do not restart with their service.
-        let mut old_containers = old_containers.filter(|container| match filter.is_empty() {
-            true => containers::init_container_service(container).is_none(),
-            false => filter.contains(&container.service),
+        let mut old_containers = old_containers.filter(|container| {
+            if filter.is_empty() {
+                containers::init_container_service(container).is_none()
+            } else {
+                filter.contains(&container.service)
+            }
         });
         old_containers.any(|old| {
             snapshot
@@ -285,12 +288,13 @@ fn restarted(snapshot: &Snapshot, filter: &ServiceFilter, args: &RestartArgs) ->
         let running: ServiceFilter = running.cloned().collect();
         let missing = filter - &running;
         // The state of the other replicas matters only if it may be why this one does not start.
-        return match missing.is_empty() {
-            true => ConditionStatus::Done,
-            false => match ready(snapshot, &missing) {
+        return if missing.is_empty() {
+            ConditionStatus::Done
+        } else {
+            match ready(snapshot, &missing) {
                 ConditionStatus::Done => started_once(snapshot, &missing, index),
                 status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
-            },
+            }
         };
     }
     if args.force.is_set() && !in_turns.is_empty() {
@@ -326,19 +330,17 @@ fn has_restarted(old: &Container, new: &Container) -> bool {
 
 /// `fizz kill`. It waits for the containers to stop only if the signal is SIGKILL, as others need not end a process.
 pub(crate) async fn kill(invocation: &Invocation, args: KillArgs) -> Result<(), CliError> {
-    let selected = match args.remove_orphans && args.services.is_empty() {
-        true => {
-            let deployment = invocation.client.deployment(&invocation.project_name()?).await?;
-            deployment.map(|deployment| Selected::new(deployment, vec![]))
-        }
-        false => Selected::find(invocation, &args.services).await?,
+    let selected = if args.remove_orphans && args.services.is_empty() {
+        let deployment = invocation.client.deployment(&invocation.project_name()?).await?;
+        deployment.map(|deployment| Selected::new(deployment, vec![]))
+    } else {
+        Selected::find(invocation, &args.services).await?
     };
     let Some(selected) = selected else { return Ok(()) };
     let is_sigkill = matches!(args.signal.to_ascii_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
     let action = ServiceAction { signal: Some(args.signal), ..selected.action(ServiceVerb::Kill) };
-    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| match is_sigkill {
-        true => stopped(snapshot, filter),
-        false => ConditionStatus::Done,
+    request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
+        if is_sigkill { stopped(snapshot, filter) } else { ConditionStatus::Done }
     })
     .await
 }
@@ -421,9 +423,10 @@ pub(crate) async fn scale(invocation: &Invocation, args: ScaleArgs) -> Result<()
     }
     let action = ServiceAction { scale: scale.clone(), ..selected.action(ServiceVerb::Scale) };
     request_and_wait(invocation, &selected, &action, None, |snapshot, filter| {
-        match is_scaled(snapshot, &scale) {
-            true => started(snapshot, filter),
-            false => ConditionStatus::Waiting,
+        if is_scaled(snapshot, &scale) {
+            started(snapshot, filter)
+        } else {
+            ConditionStatus::Waiting
         }
     })
     .await

@@ -178,12 +178,11 @@ fn add_unsupported(project: &LoadedProject, as_errors: bool, problems: &mut Prob
         &project.content_variables,
         &mut unsupported,
     );
-    match as_errors {
-        true => {
-            decode::inline_seccomp_profiles(&mut model, &LocalFiles::default(), problems);
-            check(&model, problems)
-        }
-        false => decode::project(&model, &mut unsupported),
+    if as_errors {
+        decode::inline_seccomp_profiles(&mut model, &LocalFiles::default(), problems);
+        check(&model, problems)
+    } else {
+        decode::project(&model, &mut unsupported)
     };
     problems.add_as_warnings(&unsupported);
 }
@@ -221,9 +220,10 @@ fn lines(items: impl IntoIterator<Item = String>) -> String {
 }
 
 fn render_model(project: &LoadedProject, args: &ConfigArgs) -> String {
-    let (model, style) = match args.no_interpolate {
-        true => (project.model.clone(), Style::Tree),
-        false => (print::printable(project.model.clone()), Style::Project),
+    let (model, style) = if args.no_interpolate {
+        (project.model.clone(), Style::Tree)
+    } else {
+        (print::printable(project.model.clone()), Style::Project)
     };
     render_node(&model, style, args.format)
 }

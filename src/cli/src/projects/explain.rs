@@ -157,9 +157,10 @@ fn replica_reason(replica: &ReplicaPlace) -> String {
     let other_nodes =
         replica.runs_on.iter().filter(|name| Some(*name) != replica.node_name.as_ref());
     let other_nodes: Vec<&str> = other_nodes.map(String::as_str).collect();
-    match other_nodes.is_empty() {
-        true => reason.to_owned(),
-        false => format!("{reason}; currently running on {}", other_nodes.join(", ")),
+    if other_nodes.is_empty() {
+        reason.to_owned()
+    } else {
+        format!("{reason}; currently running on {}", other_nodes.join(", "))
     }
 }
 
@@ -178,9 +179,10 @@ pub(crate) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32)
     let objections = explanation.nodes.iter().filter(is_excluded);
     let objections: Vec<String> =
         objections.map(|node| format!("{}: {}", node.name, node.objections.join(", "))).collect();
-    Some(match objections.is_empty() {
-        true => placement.why.clone(),
-        false => format!("{} ({})", placement.why, objections.join("; ")),
+    Some(if objections.is_empty() {
+        placement.why.clone()
+    } else {
+        format!("{} ({})", placement.why, objections.join("; "))
     })
 }
 

@@ -101,9 +101,10 @@ impl Selected {
             let mut services = self.deployment.services.iter();
             services.any(|it| it.name == *name && it.intent == ServiceIntent::Remove)
         };
-        let names = match self.services.is_empty() {
-            true => main_services(&self.deployment).into_iter().map(str::to_owned).collect(),
-            false => self.services.clone(),
+        let names = if self.services.is_empty() {
+            main_services(&self.deployment).into_iter().map(str::to_owned).collect()
+        } else {
+            self.services.clone()
         };
         let (removed, kept): (Vec<String>, Vec<String>) = names.into_iter().partition(is_removed);
         if removed.is_empty() {

@@ -230,9 +230,10 @@ async fn show(invocation: &Invocation, name: &str, scope: &Scope) -> Result<(), 
         Route::new(&["secrets", name, "reveal"]).with_optional("scope", scope.text()?.as_ref());
     let (secret, _): (fizz_wire::RevealedSecret, _) =
         invocation.client.post_with_warnings(&route).await?;
-    match io::stdout().is_terminal() {
-        true => invocation.output.line(&String::from_utf8_lossy(&secret.value.0)),
-        false => invocation.output.bytes(&secret.value.0),
+    if io::stdout().is_terminal() {
+        invocation.output.line(&String::from_utf8_lossy(&secret.value.0))
+    } else {
+        invocation.output.bytes(&secret.value.0)
     }
 }
 

@@ -246,9 +246,10 @@ async fn act(
     let Some(source) = invocation.post_change::<Source>(&route, &action).await? else {
         return Ok(());
     };
-    match detach || source.state == SourceState::Paused {
-        true => invocation.output.line(&project),
-        false => follow::deployment(invocation, &project).await,
+    if detach || source.state == SourceState::Paused {
+        invocation.output.line(&project)
+    } else {
+        follow::deployment(invocation, &project).await
     }
 }
 

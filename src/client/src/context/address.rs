@@ -51,9 +51,10 @@ impl FromStr for NodeAddress {
 impl fmt::Display for NodeAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (host, port) = (self.host(), self.port);
-        match matches!(self.name, ServerName::IpAddress(IpAddr::V6(_))) {
-            true => write!(f, "[{host}]:{port}"),
-            false => write!(f, "{host}:{port}"),
+        if matches!(self.name, ServerName::IpAddress(IpAddr::V6(_))) {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
         }
     }
 }

@@ -424,9 +424,10 @@ fn create_private_directory(directory: &Path) -> io::Result<()> {
         Ok(()) | Err(_) => {}
     }
     let is_private = fs::symlink_metadata(directory)?.mode() & 0o077 == 0;
-    match is_owned_by_user(directory) && is_private {
-        true => Ok(()),
-        false => Err(io::Error::other("other users can access it, or you don't own it")),
+    if is_owned_by_user(directory) && is_private {
+        Ok(())
+    } else {
+        Err(io::Error::other("other users can access it, or you don't own it"))
     }
 }
 

@@ -57,9 +57,10 @@ impl Context {
 
     /// The option of `fizz context` for its nodes, and the nodes. There are none if the daemon is on this machine.
     pub fn nodes(&self) -> (&'static str, &[String]) {
-        match self.tls_nodes.is_empty() {
-            true => ("--ssh", &self.ssh_nodes),
-            false => ("--at", &self.tls_nodes),
+        if self.tls_nodes.is_empty() {
+            ("--ssh", &self.ssh_nodes)
+        } else {
+            ("--at", &self.tls_nodes)
         }
     }
 }
@@ -195,9 +196,10 @@ impl Contexts {
             ("socket", json!(context.socket)),
             ("ssh_config", json!(context.ssh_config)),
         ] {
-            match value.is_null() || value == json!([]) {
-                true => keys.remove(key),
-                false => keys.insert(key.into(), to_entry(&value)),
+            if value.is_null() || value == json!([]) {
+                keys.remove(key)
+            } else {
+                keys.insert(key.into(), to_entry(&value))
             };
         }
         Ok(())
@@ -341,9 +343,10 @@ pub fn check_socket(path: &str) -> Result<(), String> {
 
 /// Checks the path of a file: it must be absolute.
 fn check_file(path: &str) -> Result<(), String> {
-    match std::path::Path::new(path).is_absolute() {
-        true => Ok(()),
-        false => Err(format!("`{path}` is not an absolute file path")),
+    if std::path::Path::new(path).is_absolute() {
+        Ok(())
+    } else {
+        Err(format!("`{path}` is not an absolute file path"))
     }
 }
 

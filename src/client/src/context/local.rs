@@ -22,15 +22,12 @@ pub(crate) async fn connect_socket(socket: &Path) -> Result<Box<dyn Stream>, Err
 /// The error for a socket to which no connection is possible, with a hint for its cause.
 fn connect_error(socket: &Path, error: &io::Error) -> Error {
     let path = socket.display();
-    let start_hint = match cfg!(target_os = "linux") {
-        true => {
-            "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or select another daemon with \
+    let start_hint = if cfg!(target_os = "linux") {
+        "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or select another daemon with \
              `--host unix:///path` or `--context NAME`"
-        }
-        false => {
-            "the daemon runs on Linux; set up a server with `fizz node add USER@HOST`, or connect to one with \
+    } else {
+        "the daemon runs on Linux; set up a server with `fizz node add USER@HOST`, or connect to one with \
              `fizz context create` and `fizz context use`"
-        }
     };
     let group_hint = "join the group `fizz` (`sudo usermod -aG fizz \"$USER\"`, then log in again), or use \
                 sudo";

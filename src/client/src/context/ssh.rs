@@ -96,10 +96,7 @@ pub(super) fn login_error(log: &str) -> String {
     };
     let lines: Vec<&str> = log.lines().map(str::trim_end).filter(is_relevant).collect();
     let last_lines = lines.get(lines.len().saturating_sub(LOG_LINES_MAX)..).unwrap_or_default();
-    match last_lines.is_empty() {
-        true => "ssh gave no reason".to_owned(),
-        false => last_lines.join("\n    "),
-    }
+    if last_lines.is_empty() { "ssh gave no reason".to_owned() } else { last_lines.join("\n    ") }
 }
 
 #[cfg(test)]

@@ -188,9 +188,10 @@ impl TlsEndpoint {
     /// another connection ended.
     pub(crate) async fn reconnect(&self) -> Option<TlsStream<TcpStream>> {
         let node = self.node(self.current.load(Ordering::Relaxed)).ok()?;
-        match self.has_answered.load(Ordering::Relaxed) {
-            true => self.connect_to(node).await.ok(),
-            false => None,
+        if self.has_answered.load(Ordering::Relaxed) {
+            self.connect_to(node).await.ok()
+        } else {
+            None
         }
     }
 

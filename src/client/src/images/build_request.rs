@@ -164,9 +164,10 @@ fn ulimits(build: &Value) -> Result<BTreeMap<String, (i64, i64)>, String> {
     let entries = build.get("ulimits").and_then(Value::as_object).into_iter().flatten();
     let parse_limit = |(name, value): (&String, &Value)| {
         let number = |value: Option<&Value>| value.and_then(Value::as_i64);
-        let limits = match value.is_object() {
-            true => number(value.get("soft")).zip(number(value.get("hard"))),
-            false => number(Some(value)).map(|limit| (limit, limit)),
+        let limits = if value.is_object() {
+            number(value.get("soft")).zip(number(value.get("hard")))
+        } else {
+            number(Some(value)).map(|limit| (limit, limit))
         };
         limits
             .map(|limits| (name.clone(), limits))

@@ -265,9 +265,10 @@ impl Project {
 
 /// A local folder as the sources of bind mounts name it.
 fn folder_on_node(folder: &Path) -> PathBuf {
-    match cfg!(windows) {
-        true => lexical::linux_path(&folder.to_string_lossy()).into(),
-        false => folder.to_owned(),
+    if cfg!(windows) {
+        lexical::linux_path(&folder.to_string_lossy()).into()
+    } else {
+        folder.to_owned()
     }
 }
 

@@ -50,9 +50,10 @@ impl Outline {
     /// Whether a volume in a runtime is the declared one, or that of one of its replicas.
     #[must_use]
     pub fn is_volume(&self, declared: &str, name: &str) -> bool {
-        match self.per_replica.contains(declared) {
-            true => replica_of_volume(declared, name).is_some(),
-            false => declared == name,
+        if self.per_replica.contains(declared) {
+            replica_of_volume(declared, name).is_some()
+        } else {
+            declared == name
         }
     }
 }

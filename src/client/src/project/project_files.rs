@@ -103,11 +103,10 @@ impl ProjectFiles {
             return Ok(false);
         }
         self.mounts.insert(path.to_owned(), files);
-        match self.mounts.values().flatten().map(|file| file.bytes).sum::<u64>()
-            <= PROJECT_BYTES_MAX
-        {
-            true => Ok(true),
-            false => Err(TOO_MANY_BYTES),
+        if self.mounts.values().flatten().map(|file| file.bytes).sum::<u64>() <= PROJECT_BYTES_MAX {
+            Ok(true)
+        } else {
+            Err(TOO_MANY_BYTES)
         }
     }
 

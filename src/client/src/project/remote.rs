@@ -51,11 +51,10 @@ impl Checkout {
         let commit =
             commit.map_err(|error| Error::Failed(format!("can't fetch {url}: {error}")))?;
         let target = export.root.join(path.trim_start_matches('/'));
-        let file = match target.is_dir() {
-            true => {
-                super::FILE_NAMES.iter().map(|name| target.join(name)).find(|file| file.exists())
-            }
-            false => Some(target).filter(|file| file.exists()),
+        let file = if target.is_dir() {
+            super::FILE_NAMES.iter().map(|name| target.join(name)).find(|file| file.exists())
+        } else {
+            Some(target).filter(|file| file.exists())
         };
         let missing = || {
             Error::Failed(format!("{text} has no Compose file; name one as `URL#REFERENCE:PATH`"))

@@ -107,10 +107,7 @@ impl Machine {
         let result = self.install_from(directory, facts, files).await;
         // The error of the installation matters more than one of this removal.
         result.and(self.run(&format!("rm -r {directory}"), b"").await)?;
-        match facts.is_root() || facts.has_daemon() {
-            true => Ok(()),
-            false => self.0.log_in_again().await,
-        }
+        if facts.is_root() || facts.has_daemon() { Ok(()) } else { self.0.log_in_again().await }
     }
 
     async fn install_from(
@@ -159,9 +156,10 @@ impl Machine {
     /// Runs a command that must succeed, and returns its standard output.
     async fn run(&self, command: &str, input: &[u8]) -> Result<String, CliError> {
         let output = self.0.run(command, input).await?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(failure(command, &output)),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(failure(command, &output))
         }
     }
 }

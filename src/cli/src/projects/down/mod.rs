@@ -66,9 +66,10 @@ pub(crate) async fn remove(
     args: &DownArgs,
 ) -> Result<(), CliError> {
     let project = &selection.project;
-    let deployment = match args.services.is_empty() || selection.outline.is_some() {
-        true => invocation.client.deployment(project).await?,
-        false => Some(deployments::get(&invocation.client, project).await?),
+    let deployment = if args.services.is_empty() || selection.outline.is_some() {
+        invocation.client.deployment(project).await?
+    } else {
+        Some(deployments::get(&invocation.client, project).await?)
     };
     let inventory = take_inventory(invocation, project, deployment.as_ref(), args).await?;
     check_names(selection, &inventory, &args.services)?;

@@ -50,9 +50,10 @@ pub(super) fn plan(selection: &Selection, inventory: &Inventory, args: &DownArgs
     let mut planner = Planner { selection, inventory, args, plan: DownPlan::default() };
     planner.select_services();
     planner.note_anonymous_volumes();
-    match args.volumes {
-        true => planner.select_volumes(),
-        false => planner.plan.is_one_request = planner.plan.removes_project,
+    if args.volumes {
+        planner.select_volumes()
+    } else {
+        planner.plan.is_one_request = planner.plan.removes_project;
     }
     planner.note_lost_protection();
     planner.plan
@@ -102,13 +103,13 @@ impl<'a> Planner<'a> {
             };
             let users = data_plan::users(data);
             let node = &data.node_name;
-            let (effect, message) = match self.args.volumes && self.plan.services.contains(service)
-            {
-                true => (DataEffect::Deleted, format!("of {users} will be deleted from {node}")),
-                false => (
+            let (effect, message) = if self.args.volumes && self.plan.services.contains(service) {
+                (DataEffect::Deleted, format!("of {users} will be deleted from {node}"))
+            } else {
+                (
                     DataEffect::LeftBehind,
                     format!("of {users} stays on {node}, and the next `up` starts without it"),
-                ),
+                )
             };
             self.plan.data.push(data_plan::change(data, effect, message));
         }
