@@ -320,7 +320,8 @@ mod tests {
     #[test]
     fn every_command_with_services_is_in_one_of_the_lists() {
         let root = command::<DaemonArgs>();
-        let (mut commands, mut unknown) = (vec![&root], vec![]);
+        let mut commands = vec![&root];
+        let mut unknown = vec![];
         while let Some(command) = commands.pop() {
             commands.extend(command.get_subcommands());
             let name = command.get_name();

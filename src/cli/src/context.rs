@@ -363,7 +363,8 @@ fn use_context(invocation: &Invocation, store: &ContextStore, name: &str) -> Res
 }
 
 fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(), CliError> {
-    let (choice, output) = (invocation.globals.daemon_choice()?, &invocation.output);
+    let choice = invocation.globals.daemon_choice()?;
+    let output = &invocation.output;
     let current = choice.context_name(contexts.current());
     let mut names = [DEFAULT_CONTEXT].into_iter().chain(contexts.names());
     if args.quiet {

@@ -16,14 +16,15 @@ pub(super) fn describe(root: Command, groups: &[(&str, &str)]) -> Command {
 
 /// clap lists all subcommands under one heading, so the template has the list itself.
 fn grouped_template(root: &Command, groups: &[(&str, &str)]) -> StyledStr {
-    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in groups {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
         let commands = names.split(' ').filter_map(|name| root.find_subcommand(name));
         for command in commands.filter(|command| !command.is_hide_set()) {
-            let (name, about) =
-                (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let name = command.get_name();
+            let about = command.get_about().cloned().unwrap_or_default();
             let _ = writeln!(text, "  {literal}{name:12}{literal:#}{about}");
         }
     }
@@ -67,7 +68,8 @@ mod tests {
 
     #[test]
     fn every_visible_command_is_listed_once() {
-        let (root, help) = (crate::command::<DaemonArgs>(), help(""));
+        let root = crate::command::<DaemonArgs>();
+        let help = help("");
         let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
         let mut expected: Vec<&str> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<&str> =

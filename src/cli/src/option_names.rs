@@ -61,7 +61,8 @@ mod tests {
             ("fizz exec --no-TTY=x web sh", "'--no-TTY'"),
             ("fizz exec --no-tty=x web sh", "'--no-tty'"),
         ] {
-            let (command, words) = (command::<NoSettings>(), line.split(' ').map(OsString::from));
+            let command = command::<NoSettings>();
+            let words = line.split(' ').map(OsString::from);
             let words: Vec<OsString> = words.collect();
             let error = command.clone().try_get_matches_from(&words).unwrap_err();
             let message = with_typed_names(error, &command, &words).to_string();

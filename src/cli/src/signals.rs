@@ -17,13 +17,17 @@ impl ShutdownSignals {
     /// Listens for the signals from now on, in place of their default action.
     pub(crate) fn new() -> Result<Self, CliError> {
         #[cfg(unix)]
-        let (interrupt, terminate, hang_up) = (
-            signal(SignalKind::interrupt()),
-            signal(SignalKind::terminate()),
-            signal(SignalKind::hangup()),
-        );
+        let interrupt = signal(SignalKind::interrupt());
+        #[cfg(unix)]
+        let terminate = signal(SignalKind::terminate());
+        #[cfg(unix)]
+        let hang_up = signal(SignalKind::hangup());
         #[cfg(windows)]
-        let (interrupt, terminate, hang_up) = (ctrl_c(), ctrl_break(), ctrl_close());
+        let interrupt = ctrl_c();
+        #[cfg(windows)]
+        let terminate = ctrl_break();
+        #[cfg(windows)]
+        let hang_up = ctrl_close();
         let signals = interrupt.and_then(|interrupt| Ok(Self(interrupt, terminate?, hang_up?)));
         signals.map_err(CliError::io("can't listen for signals"))
     }

@@ -125,7 +125,8 @@ async fn examine_node(invocation: &Invocation, node: &str) -> Result<Examination
 async fn examine_all(invocation: &Invocation) -> Result<(Vec<Examination>, Vec<String>), CliError> {
     let nodes: Vec<Node> = invocation.client.get(&Route::new(&["nodes"])).await?;
     let requests = nodes.iter().map(|node| examine_node(invocation, &node.id));
-    let (mut examinations, mut warnings) = (vec![], vec![]);
+    let mut examinations = vec![];
+    let mut warnings = vec![];
     for (node, result) in nodes.iter().zip(join_all(requests).await) {
         match result {
             Ok(examination) => examinations.push(examination),

@@ -119,7 +119,8 @@ pub(super) enum ClusterCommand {
 
 /// `fizz init`.
 pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     client.require_single_node("init")?;
     let backup = restore::read(output, &args.restore).await?;
     if invocation.is_dry_run()

@@ -196,7 +196,8 @@ NODE     VERSION   STATE
 cellar   0.2.0     failed
 attic    0.2.0     waiting";
         assert_eq!(text(&upgrade), expected);
-        let (state, reason) = (UpgradeState::Waiting, Some("attic is away".to_owned()));
+        let state = UpgradeState::Waiting;
+        let reason = Some("attic is away".to_owned());
         let dry_run = Upgrade { state, reason, program: None, version: None, ..upgrade };
         let text_of_dry_run = text(&dry_run);
         assert!(

@@ -225,7 +225,8 @@ async fn upload_stdin(
     containers: &[Container],
     path: &str,
 ) -> Result<(), CliError> {
-    let (mut senders, mut uploads) = (Vec::new(), Vec::new());
+    let mut senders = Vec::new();
+    let mut uploads = Vec::new();
     for container in containers {
         let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(CHUNKS_QUEUED_MAX);
         senders.push(sender);

@@ -33,7 +33,8 @@ pub(crate) async fn restore_all(
 ) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
     let all: Vec<VolumeProtection> = client.get(&Route::new(&["volume-backups"])).await?;
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failed = Vec::new();
     let all_lost = lost_data(&all);
     let is_nothing_lost = all_lost.is_empty();
     for lost in all_lost {

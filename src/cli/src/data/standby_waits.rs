@@ -122,7 +122,8 @@ impl DrainMoves {
                     let mut services = last_move.services.iter();
                     are_pending |= services
                         .any(|it| !it.ready && it.ready_since_ms.is_none() && it.stuck.is_none());
-                    let (from, kept) = (&last_move.from_name, last_move.kept_as.join(", "));
+                    let from = &last_move.from_name;
+                    let kept = last_move.kept_as.join(", ");
                     format!("Moved {volume} to {to}. {from} keeps the old data as {kept}.")
                 }
                 MoveState::Copying

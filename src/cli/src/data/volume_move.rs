@@ -47,7 +47,8 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
     let Some(started) = after.last_move.as_ref().filter(|last_move| is_in_progress(last_move))
     else {
         let was_moving = before.last_move.as_ref().is_some_and(is_in_progress);
-        let (volume, node) = (&after.volume, &after.node_name);
+        let volume = &after.volume;
+        let node = &after.node_name;
         output.note(&if was_moving {
             format!("The move is cancelled: {volume} stays on {node}.")
         } else {
@@ -131,7 +132,8 @@ fn progress_text(volume_move: &VolumeMove) -> Option<String> {
 
 /// What a move waits for while it shows no progress.
 fn waiting_text(volume_move: &VolumeMove) -> String {
-    let (from, to) = (&volume_move.from_name, &volume_move.to_name);
+    let from = &volume_move.from_name;
+    let to = &volume_move.to_name;
     let unready = volume_move.services.iter().find(|moved| !moved.ready);
     match (&volume_move.state, unready) {
         (MoveState::Copying, _) if volume_move.pass == 0 => format!(
@@ -163,7 +165,8 @@ fn summary(done: &VolumeMove) -> String {
     }
     if !done.kept_as.is_empty() {
         let verb = if done.set_aside { "keeps" } else { "will rename and keep" };
-        let (from, kept) = (&done.from_name, done.kept_as.join(", "));
+        let from = &done.from_name;
+        let kept = done.kept_as.join(", ");
         text.push_str(&format!(
             "\n{from} {verb} the old data as {kept}. Remove it when you no longer need it."
         ));

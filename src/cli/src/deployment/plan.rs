@@ -92,7 +92,8 @@ pub(crate) fn note(output: &Output, plan: &Plan, to_build: &[String]) {
 fn heading(plan: &Plan, to_build: &[String]) -> String {
     let kept = plan.services.iter().filter(|plan| plan.action == PlannedAction::Keep);
     let unchanged = kept.filter(|plan| !to_build.contains(&plan.service)).count();
-    let (project, version) = (&plan.project, plan.version);
+    let project = &plan.project;
+    let version = plan.version;
     match (has_changes(plan) || !to_build.is_empty(), version) {
         (false, _) if !plan.data.is_empty() => format!("Plan for {project}: no service changes"),
         (false, _) => format!("Plan for {project}: no changes"),

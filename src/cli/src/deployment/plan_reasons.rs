@@ -21,7 +21,8 @@ fn row(reason: &ReplaceReason) -> Option<(String, String)> {
     let (subject, text) = match &reason.cause {
         ReplaceCause::Definition => return None,
         ReplaceCause::Image => {
-            let (before, after) = (reason.before.as_deref(), reason.after.as_deref());
+            let before = reason.before.as_deref();
+            let after = reason.after.as_deref();
             ("image".into(), format!("{} -> {}", short_id(before), short_id(after)))
         }
         ReplaceCause::Config => (format!("file {target}"), "its contents changed".into()),
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_plan_names_each_reason_and_warns_of_a_version_that_was_rolled_back() {
-        let (old, new) = ("a".repeat(64), "b".repeat(64));
+        let old = "a".repeat(64);
+        let new = "b".repeat(64);
         let web = serde_json::from_value(json!({
             "service": "web", "action": "replace", "replicas_before": 1, "replicas_after": 1, "changes": [],
             "reasons": [

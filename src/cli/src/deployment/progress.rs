@@ -411,7 +411,8 @@ mod tests {
             let fields = json!({"stage": "canary", "canaries": 2, "updated": updated});
             snapshot(vec![web(fields), service("db", json!({}))])
         };
-        let (waiting, all) = (RolloutWait::default(), ServiceFilter::new());
+        let waiting = RolloutWait::default();
+        let all = ServiceFilter::new();
         let condition = |_: &Snapshot, filter: &ServiceFilter| {
             if filter.contains("db") { ConditionStatus::Done } else { ConditionStatus::Waiting }
         };

@@ -241,7 +241,8 @@ impl ImageTransferTracker {
             (true, _) => self.operation.into(),
             (false, 0) => format!("[{bar}] {}", self.operation),
             (false, _) => {
-                let (current, total) = (decimal_bytes(current), decimal_bytes(total));
+                let current = decimal_bytes(current);
+                let total = decimal_bytes(total);
                 format!("[{bar}] {current} / {total} {}", self.operation)
             }
         }

@@ -64,7 +64,8 @@ pub(crate) struct ProjectWatcher<'a> {
 impl<'a> ProjectWatcher<'a> {
     /// Reads the current state before the first change.
     pub(crate) async fn begin(invocation: &'a Invocation, project: &str) -> Result<Self, CliError> {
-        let (mut tracker, mut ended_before) = (ProgressTracker::default(), BTreeMap::new());
+        let mut tracker = ProgressTracker::default();
+        let mut ended_before = BTreeMap::new();
         for container in containers::list(&invocation.client, project, true).await? {
             tracker.add_existing_container(&container);
             if container.state.has_ended() {
@@ -314,7 +315,8 @@ async fn last_lines(
     let route =
         Route::new(&["logs"]).with_param("container", &container.id).with_param("tail", LAST_LINES);
     let mut lines = invocation.client.get_lines(&route).await?;
-    let (mut log_lines, mut partial) = (Vec::new(), PartialLines::default());
+    let mut log_lines = Vec::new();
+    let mut partial = PartialLines::default();
     while let Some(line) = lines.next().await? {
         log_lines.extend(partial.join(line).into_iter().flatten());
     }

@@ -129,7 +129,8 @@ fn images_table(images: &[ClusterImage]) -> String {
     let rows = images.iter().map(|image| {
         let size =
             if image.nodes.is_empty() { "-".to_owned() } else { decimal_bytes(image.size_bytes) };
-        let (platforms, nodes) = (list(&image.platforms), list(&image.nodes));
+        let platforms = list(&image.platforms);
+        let nodes = list(&image.nodes);
         [
             list(&names(image)),
             short_digest(&image.digest),
@@ -221,7 +222,8 @@ async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> 
 }
 
 async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     let question = "Remove all cluster images that no deployment uses, including pushed images?";
     if !args.yes && std::io::stdin().is_terminal() && !output.confirm(question)? {
         return Ok(());

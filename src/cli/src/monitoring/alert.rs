@@ -87,7 +87,8 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
 }
 
 async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     let status: Status = client.get(&Route::new(&["status"])).await?;
     let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
     status.warnings.iter().for_each(|warning| output.warn(warning));

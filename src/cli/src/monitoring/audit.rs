@@ -32,7 +32,8 @@ pub(crate) async fn audit(invocation: &Invocation, args: AuditArgs) -> Result<()
     let mut period = Period::parse(Some(&args.since), args.until.as_deref())?;
     let project = args.project.as_ref().or(invocation.globals.project_name.as_ref());
     let route = Route::new(&["audit"]).with_optional("project", project);
-    let (mut entries, mut warned) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut warned = Vec::new();
     while period.since.is_some() {
         let page: AuditPage = period.get(invocation, route.clone(), &mut warned).await?;
         entries.extend(page.entries);

@@ -166,7 +166,8 @@ fn link_requests() -> mpsc::Receiver<()> {
 }
 
 async fn publish(invocation: &Invocation, request: &PublishConsole) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     let Console { host, max_role } = client.put(&Route::new(&["console"]), request).await?;
     output
         .line(&format!("Published the console at https://{host} for roles up to `{max_role}`."))?;

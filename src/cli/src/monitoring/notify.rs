@@ -58,7 +58,8 @@ pub(crate) async fn notify(
     invocation: &Invocation,
     command: NotifyCommand,
 ) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     match command {
         NotifyCommand::Add(args) => add(invocation, args).await,
         NotifyCommand::Ls(listing) => {

@@ -101,10 +101,8 @@ fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {
     }
     let [title, cause, hint] =
         [&alert.title, &alert.cause, &alert.hint].map(|text| text.replace(char::is_control, " "));
-    let (severity, notes) = (
-        styled(colour, style, &format!("{:8}", alert.severity)),
-        styled(colour, FAINT, &format!("({notes})")),
-    );
+    let severity = styled(colour, style, &format!("{:8}", alert.severity));
+    let notes = styled(colour, FAINT, &format!("({notes})"));
     format!("{severity}  {title} {notes}\n  cause:  {cause}\n  next:   {hint}")
 }
 

@@ -71,7 +71,8 @@ pub(crate) async fn run(
     invocation: &Invocation,
     command: FederationCommand,
 ) -> Result<(), CliError> {
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     match command {
         FederationCommand::Invite(args) => invite(invocation, args).await,
         FederationCommand::Join(args) => join(invocation, args).await,

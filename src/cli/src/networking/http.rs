@@ -194,7 +194,8 @@ mod tests {
 
     #[test]
     fn the_table_adds_up_the_requests_of_all_nodes() {
-        let (name, service) = ("shop.example.com/api".to_owned(), "shop/api".to_owned());
+        let name = "shop.example.com/api".to_owned();
+        let service = "shop/api".to_owned();
         let traffic = HttpTraffic {
             route: name.clone(),
             service: service.clone(),
@@ -202,7 +203,8 @@ mod tests {
             ..<_>::default()
         };
         let proxy = HttpProxy { routes: vec![traffic], ..HttpProxy::default() };
-        let (tls, path_match) = (RouteTls::Off, PathMatch::Prefix);
+        let tls = RouteTls::Off;
+        let path_match = PathMatch::Prefix;
         let route = HttpRoute {
             name,
             service,

@@ -217,8 +217,10 @@ fn ports_table(rows: &Rows, previous: Option<(&Rows, Duration)>) -> String {
     let cells = rows.iter().map(|(key, row)| {
         let services: Vec<String> = row.services.iter().cloned().collect();
         let [open, routed, failed] = [row.open, row.routed, row.failed].map(|n| n.to_string());
-        let (port, replica) = (key.1.clone(), key.2.clone());
-        let (node, address) = (row.node.clone(), row.address.clone());
+        let port = key.1.clone();
+        let replica = key.2.clone();
+        let node = row.node.clone();
+        let address = row.address.clone();
         let mut cells = vec![port, services.join(","), replica, node, address, row.state()];
         cells.extend([open, routed, failed]);
         cells.extend(previous.map(|(rows, age)| {
@@ -334,8 +336,8 @@ PORT       SERVICE    REPLICA   NODE   ADDRESS         STATE                    
             let replica = |pair: &(&str, u64)| replica(pair.0, "open", pair.1);
             rows(&[node("a", routed.iter().map(replica).collect())])
         };
-        let (previous, current) =
-            (rows_with(&[("1", 5), ("2", 9)]), rows_with(&[("1", 12), ("2", 0), ("3", 4)]));
+        let previous = rows_with(&[("1", 5), ("2", 9)]);
+        let current = rows_with(&[("1", 12), ("2", 0), ("3", 4)]);
         let table = ports_table(&current, Some((&previous, Duration::from_millis(2000))));
         let last_column: Vec<&str> =
             table.lines().filter_map(|line| line.rsplit("   ").next()).map(str::trim).collect();

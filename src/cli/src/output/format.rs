@@ -57,7 +57,8 @@ fn scale_bytes(bytes: u64, base: u64, units: &[&str]) -> String {
 /// The date (year, month, day) that is this number of days after 1970-01-01.
 fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let era = days.div_euclid(146_097);
+    let day_of_era = days.rem_euclid(146_097);
     let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let shifted_month = (5 * day_of_year + 2) / 153;
@@ -72,8 +73,9 @@ pub(crate) fn rfc3339(seconds: u64, fraction: &str) -> String {
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
     let (year, month, day) = civil_from_days(seconds / 86_400);
     let second_of_day = seconds % 86_400;
-    let (hour, minute, second) =
-        (second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60);
+    let hour = second_of_day / 3600;
+    let minute = second_of_day / 60 % 60;
+    let second = second_of_day % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
@@ -121,7 +123,9 @@ fn parse_millis(fraction: &str) -> Option<u64> {
 fn parse_date(text: &str) -> Option<u64> {
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
     let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
+    let year = parts.next()??;
+    let month = parts.next()??;
+    let day = parts.next()??;
     let days = days_since_epoch(year, month, day);
     if civil_from_days(days) != (year, month, day) {
         return None;
@@ -129,7 +133,8 @@ fn parse_date(text: &str) -> Option<u64> {
     let (time, offset) = split_zone(time)?;
     let (time_of_day, fraction) = time.split_once('.').unwrap_or((time, ""));
     let mut parts = time_of_day.splitn(3, ':').map(|part| part.parse::<i64>().ok());
-    let (hour, minute) = (parts.next()??, parts.next().unwrap_or(Some(0))?);
+    let hour = parts.next()??;
+    let minute = parts.next().unwrap_or(Some(0))?;
     let second = parts.next().unwrap_or(Some(0))?;
     if hour > 23 || minute > 59 || second > 60 {
         return None;

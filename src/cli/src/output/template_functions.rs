@@ -77,7 +77,8 @@ const FUNCTIONS: [Function; 23] = [
         Some(list.as_str()?.split(separator.as_str()?).collect::<Vec<_>>().into())
     }),
     Function("title", |arguments| {
-        let (mut title, mut is_in_word) = (String::new(), false);
+        let mut title = String::new();
+        let mut is_in_word = false;
         for letter in text(single(arguments)?).chars() {
             if is_in_word {
                 title.push(letter)

@@ -253,7 +253,8 @@ impl<'a> Parser<'a> {
 
     /// Parses an `if`, a `range` or a `with` up to its `end`.
     fn branch(&mut self, keyword: &str) -> Result<Node, String> {
-        let (action_start, variable_count) = (self.action_start, self.variables.len());
+        let action_start = self.action_start;
+        let variable_count = self.variables.len();
         let is_range = keyword == "range";
         let pipeline = self.pipeline(if is_range { 2 } else { 1 })?;
         self.close()?;
@@ -342,7 +343,8 @@ impl<'a> Parser<'a> {
     /// Parses commands up to the end of the action, or to a `)`.
     fn commands(&mut self) -> Result<Vec<Command>, String> {
         let start = self.position();
-        let (mut commands, mut command) = (Vec::new(), Command::new());
+        let mut commands = Vec::new();
+        let mut command = Command::new();
         loop {
             let rest = self.rest.trim_start_matches(SPACE);
             let ends = rest.is_empty() || rest.starts_with(')') || self.after_action().is_some();
@@ -374,7 +376,8 @@ impl<'a> Parser<'a> {
 
     /// Parses an operand.
     fn operand(&mut self) -> Result<Operand, String> {
-        let (position, rest) = (self.position(), self.rest);
+        let position = self.position();
+        let rest = self.rest;
         if let Some(after) = rest.strip_prefix('.') {
             let fields = self.fields();
             if fields.is_empty() {

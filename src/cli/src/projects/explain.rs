@@ -201,8 +201,10 @@ mod tests {
     fn a_scheduled_service_has_its_last_and_its_next_run() {
         let mut explanation = explanation(json!([]), json!([]), json!([]));
         let hours = |number: u64| WallTime(number * 3_600_000);
-        let (last_ms, next_ms) = (Some(hours(2).0), Some(hours(6).0));
-        let (schedule, zone) = ("0 * * * *".into(), "Europe/Berlin".into());
+        let last_ms = Some(hours(2).0);
+        let next_ms = Some(hours(6).0);
+        let schedule = "0 * * * *".into();
+        let zone = "Europe/Berlin".into();
         explanation.cron = Some(Cron { schedule, zone, next_ms, last_ms });
         let expected = "\
 SCHEDULE    LAST RUN      NEXT RUN

@@ -144,7 +144,8 @@ pub(crate) async fn changes_since(
 fn later_versions(revisions: &[Revision], version: u64, now: WallTime) -> Vec<String> {
     let later_revisions = revisions.iter().rev().filter(|revision| version < revision.version);
     let line = |revision: &Revision| {
-        let (name, author) = (&revision.name, &revision.by_name);
+        let name = &revision.name;
+        let author = &revision.by_name;
         let age = ago(now, revision.at_ms).to_lowercase();
         format!("  version {name}, {age} by {author}, {}: {}", origin(revision), changes(revision))
     };

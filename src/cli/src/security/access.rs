@@ -128,7 +128,8 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
 fn grants_table(grants: &[Grant], now: WallTime) -> String {
     let rows = grants.iter().map(|grant| {
         let expires = relative_time(now, grant.expires_ms);
-        let (name, role) = (grant.name.clone(), grant.role.to_string());
+        let name = grant.name.clone();
+        let role = grant.role.to_string();
         let projects = grant.projects.join(", ");
         let created = ago(now, grant.created_ms);
         let trusted = if grant.trusted { "yes" } else { "no" }.to_owned();

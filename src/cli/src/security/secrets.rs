@@ -252,7 +252,8 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
 async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
     let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
-    let (client, output) = (&invocation.client, &invocation.output);
+    let client = &invocation.client;
+    let output = &invocation.output;
     let route = Route::new(&["secrets", &args.name, "rotate"]);
     let mut request = RotateSecret { scope, value, dry_run: true };
     let preview: SecretRotated = client.post(&route, &request).await?;

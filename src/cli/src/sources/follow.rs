@@ -94,7 +94,8 @@ pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result
         sleep(POLL_INTERVAL).await;
         current = source(invocation, project).await?;
     }
-    let (subject, detail) = (subject(&current), &current.detail);
+    let subject = subject(&current);
+    let detail = &current.detail;
     let problem = match &current.state {
         SourceState::Current => {
             output.note(&format!("{project} is up to date."));

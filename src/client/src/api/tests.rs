@@ -305,7 +305,8 @@ async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_n
     let not_ready_problem = problem("urn:fizz:not-ready", 503, "wait");
     let revoked_problem = problem("urn:fizz:unauthenticated", 401, "the access token was revoked");
     let nodes = json!([1]);
-    let (mut listeners, mut addresses) = (vec![], vec![]);
+    let mut listeners = vec![];
+    let mut addresses = vec![];
     for _ in 0..3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         addresses.push(listener.local_addr().unwrap().to_string());

@@ -50,7 +50,8 @@ impl FromStr for NodeAddress {
 
 impl fmt::Display for NodeAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (host, port) = (self.host(), self.port);
+        let host = self.host();
+        let port = self.port;
         if matches!(self.name, ServerName::IpAddress(IpAddr::V6(_))) {
             write!(f, "[{host}]:{port}")
         } else {

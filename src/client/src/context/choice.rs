@@ -87,10 +87,8 @@ mod tests {
 
     #[test]
     fn options_precede_the_environment_and_that_precedes_the_current_context() {
-        let (host, context) = (
-            |text: &str| DaemonChoice::Host(text.into()),
-            |text: &str| DaemonChoice::Context(text.into()),
-        );
+        let host = |text: &str| DaemonChoice::Host(text.into());
+        let context = |text: &str| DaemonChoice::Context(text.into());
         for (options, environment, expected) in [
             (options("", ""), options("", ""), DaemonChoice::Current),
             (options("", ""), options("", "b"), context("b")),

@@ -60,7 +60,8 @@ impl ConnectionFiles {
 
     /// The arguments that log in to a node, and then run `ssh` in the background. `options` are those of the login.
     pub(super) fn login_args(&self, options: Vec<String>, node: &str) -> Vec<String> {
-        let (control, log) = (path_text(&self.control), path_text(&self.log));
+        let control = path_text(&self.control);
+        let log = path_text(&self.log);
         let own = ["-f", "-N", "-M", "-S", &control, "-E", &log];
         let own = own.into_iter().chain(["-o", CONTROL_PERSIST, "-o", "StreamLocalBindUnlink=yes"]);
         own.map(str::to_owned).chain(options).chain(["--".to_owned(), node.to_owned()]).collect()

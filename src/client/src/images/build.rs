@@ -94,8 +94,10 @@ impl<'a> Builds<'a> {
         service: &'a ServiceSpec,
         required: Option<Builder>,
     ) -> Result<(), Error> {
-        let (client, project, flags, on_event) =
-            (self.client, self.project, self.flags, self.on_event);
+        let client = self.client;
+        let project = self.project;
+        let flags = self.flags;
+        let on_event = self.on_event;
         let name = service.name.as_str();
         if self.result_of(service).is_some_and(|id| required.is_none() || is_shared(id)) {
             return Ok(());

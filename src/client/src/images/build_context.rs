@@ -283,7 +283,8 @@ pub fn append_owned(
 
 /// The relative path of a file in a directory. `None` if it is outside.
 fn path_within(directory: &Path, path: &Path) -> Option<String> {
-    let (directory, path) = (directory.canonicalize().ok()?, path.canonicalize().ok()?);
+    let directory = directory.canonicalize().ok()?;
+    let path = path.canonicalize().ok()?;
     path.strip_prefix(directory)
         .ok()?
         .to_str()

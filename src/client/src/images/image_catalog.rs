@@ -258,8 +258,8 @@ mod tests {
 
     #[test]
     fn a_name_means_the_newer_of_the_clusters_image_and_the_engines() {
-        let (catalog, web) =
-            (catalog("app:7", true), service("web", "docker.io/library/app:7", false));
+        let catalog = catalog("app:7", true);
+        let web = service("web", "docker.io/library/app:7", false);
         for (local, expected) in [
             (None, "stored"),
             (Some(("sha256:2", 50)), "stored"),
@@ -290,7 +290,8 @@ mod tests {
 
     #[test]
     fn a_built_image_is_planned_for_all_nodes_only_in_a_cluster() {
-        let (web, placeholder) = (service("web", "new", true), ClusterImage::default().to_string());
+        let web = service("web", "new", true);
+        let placeholder = ClusterImage::default().to_string();
         let in_cluster = catalog("app:7", true);
         assert_eq!(planned(&in_cluster, &web, None), Some(placeholder.clone()));
         assert_eq!(planned(&in_cluster, &web, Some(("sha256:2", 0))), Some(placeholder));

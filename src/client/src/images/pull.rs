@@ -179,8 +179,8 @@ pub async fn prepare(
     let may_build = |service: &ServiceSpec| service.has_build && !options.no_build;
     let with_action =
         |action| services.iter().copied().filter(move |service| action_for(service) == action);
-    let (mut to_pull, mut to_build): (Vec<_>, Vec<_>) =
-        (with_action(ImageAction::Pull).collect(), with_action(ImageAction::Build).collect());
+    let mut to_pull: Vec<_> = with_action(ImageAction::Pull).collect();
+    let mut to_build: Vec<_> = with_action(ImageAction::Build).collect();
     if has_no_runtime(client, services).await {
         let missing =
             to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
@@ -302,11 +302,14 @@ pub(crate) mod tests {
         let pull = |pull| ImageOptions { pull: Some(pull), ..ImageOptions::default() };
         let build = ImageOptions { build: true, ..ImageOptions::default() };
         let no_build = ImageOptions { no_build: true, ..ImageOptions::default() };
-        let (always, missing, never) =
-            (pull(PullPolicy::Always), pull(PullPolicy::Missing), pull(PullPolicy::Never));
+        let always = pull(PullPolicy::Always);
+        let missing = pull(PullPolicy::Missing);
+        let never = pull(PullPolicy::Never);
         let older = PullPolicy::OlderThanSeconds(50);
         let pulled = |at| Image { pulled_ms: at, created_ms: 60_000, ..image(&[]) };
-        let (undated, old, recent) = (pulled(None), pulled(Some(10_000)), pulled(Some(60_000)));
+        let undated = pulled(None);
+        let old = pulled(Some(10_000));
+        let recent = pulled(Some(60_000));
         for (policy, origin, options, present, expected) in [
             (PullPolicy::Missing, ImageOrigin::Registry, &none, None, ImageAction::Pull),
             (PullPolicy::Missing, ImageOrigin::Registry, &none, Some(&undated), ImageAction::Keep),

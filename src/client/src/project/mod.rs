@@ -278,7 +278,8 @@ fn to_path(path: &[String]) -> tree::Path {
 
 /// The position of a value in the files, or of the nearest parent that has a position.
 fn position(root: &Node, path: &[String]) -> Position {
-    let (mut node, mut position) = (root, root.position);
+    let mut node = root;
+    let mut position = root.position;
     for key in path {
         let Some(entry) = node.as_map().and_then(|map| map.get(key)) else { break };
         node = &entry.node;

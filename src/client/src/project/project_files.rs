@@ -70,7 +70,8 @@ impl ProjectFiles {
         let read_paths = project.services.values().flat_map(|service| bind_sources(service, true));
         let paths =
             read_paths.filter(|path| path.starts_with(folder) && !selected.is_written(path));
-        let (paths, mut bytes_left): (BTreeSet<&Path>, u64) = (paths.collect(), PROJECT_BYTES_MAX);
+        let paths: BTreeSet<&Path> = paths.collect();
+        let mut bytes_left: u64 = PROJECT_BYTES_MAX;
         for path in paths {
             let Some(name) = path.to_str() else { continue };
             let mut files = vec![];

@@ -291,7 +291,8 @@ async fn remove_images(
             }
             Err(error) => return Err(error),
         };
-        let (name, status) = (image.clone(), status.to_owned());
+        let name = image.clone();
+        let status = status.to_owned();
         watch.display.show(&Row { kind: "Image", name, status, severity });
     }
     watch.display.finish();

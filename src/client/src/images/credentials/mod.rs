@@ -133,7 +133,8 @@ async fn find_in_config(
 /// The credentials in an entry of the file. `None` for an empty entry, which stands for credentials that a credential
 /// helper stores.
 fn from_auth(registry: &str, auth: &Auth) -> Result<Option<RegistryCredentials>, String> {
-    let (mut username, mut password) = (auth.username.clone(), auth.password.clone());
+    let mut username = auth.username.clone();
+    let mut password = auth.password.clone();
     if !auth.auth.is_empty() {
         let decoded =
             STANDARD.decode(&auth.auth).ok().and_then(|bytes| String::from_utf8(bytes).ok());

@@ -63,7 +63,8 @@ pub(super) fn sources(variable: impl Fn(&str) -> Option<OsString>, user_id: u32)
     let variable = |name| variable(name).filter(|value| !value.is_empty());
     let path = |name| variable(name).map(PathBuf::from);
     let in_home = |name: &str| path("HOME").map(|home| home.join(name));
-    let (docker, podman) = (path("DOCKER_CONFIG"), path("REGISTRY_AUTH_FILE"));
+    let docker = path("DOCKER_CONFIG");
+    let podman = path("REGISTRY_AUTH_FILE");
     let reads_defaults = docker.is_none() && podman.is_none();
     let mut files = Vec::new();
     files.extend(podman);
