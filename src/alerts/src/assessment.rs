@@ -175,7 +175,7 @@ impl Deadlines {
                 before.get(&overdue.alert.id).filter(|(last, _)| *last == (limit, progress));
             let since = unchanged.map_or(now, |(_, since)| *since);
             self.0.insert(overdue.alert.id.clone(), ((limit, progress), since));
-            if limit <= now - since {
+            if now - since >= limit {
                 assessment.conditions.push(overdue);
             }
         }

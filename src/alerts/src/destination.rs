@@ -322,7 +322,7 @@ impl Destination {
         let secret_parts = [self.credentials(), Some(self.uri.path()), self.uri.query()];
         let parts =
             secret_parts.into_iter().flatten().flat_map(|part| part.split(['/', ':', '&', '=']));
-        parts.filter(|part| 4 <= part.len()).fold(text.to_owned(), |text, part| {
+        parts.filter(|part| part.len() >= 4).fold(text.to_owned(), |text, part| {
             text.replace(part, "…").replace(&*percent_decode_str(part).decode_utf8_lossy(), "…")
         })
     }

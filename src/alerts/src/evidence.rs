@@ -178,7 +178,7 @@ pub fn servers(view: &NodeView) -> impl Iterator<Item = Server<'_>> {
         let spec = view.projects.get(&key.project)?.services.get(&key.service)?;
         // A program that is asked to stop closes its ports first.
         let stays = service.desired_state == DesiredState::Run
-            && service.restart_requests <= container.handled_restart_requests
+            && container.handled_restart_requests >= service.restart_requests
             && !container.stopped_on_request;
         let ports: Vec<u16> = served_ports(spec).into_keys().collect();
         let is_server = !ports.is_empty() && !spec.deploy.mode.is_job();
@@ -233,7 +233,7 @@ impl Evidence {
                 _ => VecDeque::new(),
             };
             samples.push_back((now, counts));
-            while samples.get(1).is_some_and(|(at, _)| REQUEST_WINDOW <= now - *at) {
+            while samples.get(1).is_some_and(|(at, _)| now - *at >= REQUEST_WINDOW) {
                 samples.pop_front();
             }
             self.requests.insert(key, samples);

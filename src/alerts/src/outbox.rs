@@ -180,7 +180,7 @@ impl Outbox {
             return None;
         }
         let has_waited = |item: &Item, delay: Millis| {
-            self.due_since.get(&item.alert.id).is_some_and(|since| delay <= now.monotonic - *since)
+            self.due_since.get(&item.alert.id).is_some_and(|since| now.monotonic - *since >= delay)
         };
         let is_own = |item: &Item| item.entry.observer.is_some();
         if !items.iter().any(|item| !is_own(item) && has_waited(item, turn.delay(TURN_TIME))) {
@@ -220,7 +220,7 @@ impl Outbox {
             let logged = log.get(id);
             let is_over = own.news == AlertNews::Resolved
                 && logged.is_none()
-                && own.at + RECURRENCE_WINDOW < now;
+                && now > own.at + RECURRENCE_WINDOW;
             !is_over && logged.is_none_or(|logged| logged.at < own.at)
         });
         log.extend(self.unlogged.clone());
@@ -253,12 +253,12 @@ impl Outbox {
             let open = previous.filter(|entry| entry.news != AlertNews::Resolved && !is_new_outage(entry));
             let (news, is_due, is_near) = match open {
                 Some(entry) => {
-                    let is_due = REPEAT_INTERVAL <= age || (is_critical && !entry.was_critical);
-                    (entry.news, is_due && episode.is_firing, REPEAT_INTERVAL.0 / 4 * 3 <= age.0)
+                    let is_due = age >= REPEAT_INTERVAL || (is_critical && !entry.was_critical);
+                    (entry.news, is_due && episode.is_firing, age.0 >= REPEAT_INTERVAL.0 / 4 * 3)
                 }
                 None => {
                     let half = Millis(episode.condition.pending_time.0 / 2);
-                    let is_near = episode.present_since.is_some_and(|since| half <= now.monotonic - since);
+                    let is_near = episode.present_since.is_some_and(|since| now.monotonic - since >= half);
                     let news = if age < RECURRENCE_WINDOW { AlertNews::Recurring } else { AlertNews::Firing };
                     (news, episode.is_firing, is_near)
                 }
@@ -320,7 +320,7 @@ impl Outbox {
     fn late(&self, tracker: &Tracker, now: Now) -> Vec<Item> {
         let items = self.untold.iter().filter_map(|(id, untold)| {
             let absent_for =
-                tracker.absent_for(id, now.monotonic).filter(|time| RESOLVE_TIME <= *time)?;
+                tracker.absent_for(id, now.monotonic).filter(|time| *time >= RESOLVE_TIME)?;
             // An entry has the time at which it was last due, which the tracker may have forgotten.
             let ended = untold.entry.at.max(WallTime(now.wall.0.saturating_sub(absent_for.0)));
             let mut item = untold.clone();
@@ -376,10 +376,10 @@ impl Outbox {
                 alert,
                 entry,
                 previous: Some(previous.at),
-                is_due: resolve_time <= absent_for,
+                is_due: absent_for >= resolve_time,
                 is_late: false,
             };
-            (resolve_time <= absent_for + Millis(RESOLVE_TIME.0 / 2)).then_some(item)
+            (absent_for + Millis(RESOLVE_TIME.0 / 2) >= resolve_time).then_some(item)
         });
         items.collect()
     }

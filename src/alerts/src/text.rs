@@ -47,11 +47,11 @@ pub(crate) fn fit(
         let escaped = escape(paragraph);
         let remaining = paragraphs.len() - index;
         let reserved = if remaining == 1 { 0 } else { "\n\n".len() + rest(remaining).len() };
-        if bytes_max < text.len() + escaped.len() + reserved {
+        if text.len() + escaped.len() + reserved > bytes_max {
             return text + &rest(remaining);
         }
         text.push_str(&escaped);
-        if 1 < remaining {
+        if remaining > 1 {
             text.push_str("\n\n");
         }
     }

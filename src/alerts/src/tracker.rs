@@ -140,7 +140,7 @@ impl Episode {
             }
         }
         let present_for = time - *self.present_since.get_or_insert(time);
-        self.is_firing |= condition.pending_time <= present_for
+        self.is_firing |= present_for >= condition.pending_time
             || (condition.failing_version.is_some() && self.flaps());
         (self.condition, self.last_seen) = (condition, time);
     }
@@ -162,7 +162,7 @@ impl Episode {
     }
 
     fn flaps(&self) -> bool {
-        FLAPS_MIN <= self.failures.len()
+        self.failures.len() >= FLAPS_MIN
     }
 
     fn is_current(&self) -> bool {
@@ -177,7 +177,7 @@ impl Episode {
         };
         let has_lasted = self
             .present_since
-            .is_some_and(|since| self.condition.pending_time <= now.monotonic - since);
+            .is_some_and(|since| now.monotonic - since >= self.condition.pending_time);
         if self.is_firing && self.flaps() && !has_lasted {
             (alert.kind, alert.severity) = (AlertKind::ServiceRestarting, AlertSeverity::Warning);
             alert.title = format!("{} keeps restarting or failing", alert.subject);

@@ -40,7 +40,7 @@ fn check_grant(state: &ClusterState, change: &Change, now: WallTime) -> Result<(
             "access token `{name}` already exists: revoke it with `fizz access revoke {name}`, or choose another name"
         )));
     }
-    if current.is_none() && GRANTS_MAX <= state.grants().iter().count() {
+    if current.is_none() && state.grants().iter().count() >= GRANTS_MAX {
         return Err(Refusal::Conflict(format!(
             "the cluster has reached its limit of {GRANTS_MAX} access tokens: revoke unused ones"
         )));

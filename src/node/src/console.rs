@@ -70,7 +70,7 @@ fn check_login(state: &ClusterState, change: &Change, now: WallTime) -> Result<(
         )));
     }
     let others = state.logins().iter().filter(|(_, other)| other.approver == login.approver);
-    if LOGINS_MAX <= others.count() {
+    if others.count() >= LOGINS_MAX {
         return Err(Refusal::Conflict(format!(
             "you have reached the limit of {LOGINS_MAX} logins: sign out of unused ones, and try again later"
         )));

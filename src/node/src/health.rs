@@ -249,9 +249,9 @@ impl Monitor {
             Verdict::Undecided
         } else {
             self.failures = self.failures.saturating_add(1);
-            if self.check.failed_after <= self.failures && self.check.retries < self.failures {
+            if self.failures >= self.check.failed_after && self.failures > self.check.retries {
                 Verdict::LivenessFailed
-            } else if self.check.retries <= self.failures {
+            } else if self.failures >= self.check.retries {
                 Verdict::BecameUnhealthy
             } else {
                 Verdict::Undecided

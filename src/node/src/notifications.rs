@@ -81,7 +81,7 @@ fn add_channel(
             "channel `{name}` already exists: remove it with `fizz notify rm {name}`, or choose another name"
         )));
     }
-    if CHANNELS_MAX <= store.state.channels().iter().count() {
+    if store.state.channels().iter().count() >= CHANNELS_MAX {
         return Err(Refusal::Conflict(format!(
             "the cluster has reached its limit of {CHANNELS_MAX} channels: remove unused ones"
         )));
@@ -107,7 +107,7 @@ fn check_silence(state: &ClusterState, change: &Change, now: WallTime) -> Result
     let active = state.silences().iter().filter(|(_, silence)| now < silence.expires);
     match (state.silences().get(subject), silence) {
         (None, None) => Err(Refusal::NotFound { what: "silence", name: subject.clone() }),
-        (None, Some(_)) if SILENCES_MAX <= active.count() => Err(Refusal::Conflict(format!(
+        (None, Some(_)) if active.count() >= SILENCES_MAX => Err(Refusal::Conflict(format!(
             "the cluster has reached its limit of {SILENCES_MAX} silences: silence whole projects instead"
         ))),
         (None | Some(_), _) => Ok(()),
@@ -122,7 +122,7 @@ pub(crate) fn delete_expired_notifications(store: &mut Store, now: Now) {
         let is_over = entry.news == AlertNews::Resolved
             || entry.observer.is_some_and(has_left)
             || state.channels().get(&key.channel).is_none();
-        is_over && entry.at + RESOLUTION_KEPT <= time
+        is_over && time >= entry.at + RESOLUTION_KEPT
     };
     let log = state.deliveries().iter().filter(|(key, entry)| is_obsolete(key, entry));
     let silences = state.silences().iter().filter(|(_, silence)| silence.expires <= time);

@@ -77,7 +77,7 @@ impl ContainerView<'_> {
         let has_handled_start_requests =
             has_completed || has_ignored_stop || self.record.has_handled_start_requests(service);
         has_handled_start_requests
-            && service.restart_requests <= self.record.handled_restart_requests
+            && self.record.handled_restart_requests >= service.restart_requests
     }
 
     /// Whether the runtime has it, or had it until it was pruned and no user has asked for it since.
@@ -170,7 +170,7 @@ pub fn runs_or_will_run(
     let is_final = container.state.has_ended()
         && container.matches_template(&service.template)
         && container.has_handled_start_requests(service)
-        && service.restart_requests <= container.handled_restart_requests
+        && container.handled_restart_requests >= service.restart_requests
         && !needs_replacement(container, restart)
         && !restarts_by_policy(container, restart);
     !is_final

@@ -40,9 +40,9 @@ fn due_tick(
     let tick = cron
         .schedule
         .last_until(&cron.time_zone, minute)
-        .filter(|tick| last_recorded < Some(*tick))?;
+        .filter(|tick| Some(*tick) > last_recorded)?;
     let delay = Millis(now.0.saturating_sub(tick.time().0));
-    let is_missed = LATE_MAX < delay && cron.missed == MissedRunPolicy::Skip;
+    let is_missed = delay > LATE_MAX && cron.missed == MissedRunPolicy::Skip;
     let is_forbidden = is_running && cron.concurrency == ConcurrencyPolicy::Forbid;
     (!is_missed && !is_forbidden).then_some(tick)
 }

@@ -35,7 +35,7 @@ pub fn is_finished(
     }
     container.has_completed()
         && container.matches_template(&service.template)
-        && service.restart_requests <= container.handled_restart_requests
+        && container.handled_restart_requests >= service.restart_requests
 }
 
 /// The pending and finished replicas of a job. `None` if the service is no job. `containers` has all containers of the
@@ -118,7 +118,7 @@ pub(super) fn progress(
     let mut progress = Progress::default();
     for replica in replicas {
         let is_new = !containers_of(&replica).iter().any(is_up_to_date);
-        let may_start = !is_new || 0 < available_starts;
+        let may_start = !is_new || available_starts > 0;
         available_starts -= usize::from(is_new && may_start);
         let update = UpdatePermission {
             may_update: true,

@@ -289,7 +289,7 @@ fn dependency_status(
     }
     let required =
         view.assignments.iter().filter(|assignment| is_considered(assignment.node)).count();
-    if !lacks_replicas && required <= met {
+    if !lacks_replicas && met >= required {
         return DependencyStatus::Met;
     }
     if view.record.desired_state != DesiredState::Run {

@@ -113,7 +113,7 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
         // A replacement from another template counts only after the monitor period: it may still fail.
         let supersedes = |other: &ContainerView<'_>, container: &ContainerView<'_>| {
             let is_stable = other.record.template_hash == container.record.template_hash
-                || ctx.update.monitor <= other.time_in_state;
+                || other.time_in_state >= ctx.update.monitor;
             other.record.node == assignment.node && other.is_serving() && is_stable
         };
         let is_surplus = |container: &ContainerView<'_>| {
@@ -254,7 +254,7 @@ fn old_container_step(
         !is_waiting && (ctx.update.may_stop || !container.is_healthy())
     } else {
         // The new container may still fail, so the old one stays until the monitor period is over.
-        let is_replaced = current.is_serving() && ctx.update.monitor <= current.time_in_state;
+        let is_replaced = current.is_serving() && current.time_in_state >= ctx.update.monitor;
         is_replaced || current.is_done(ctx.restart) || container.must_be_replaced(ctx.restart)
     };
     let is_created = current.counts_as_created(service);

@@ -94,13 +94,13 @@ fn rolling_wait(
     }
     let is_pending = |id: ContainerId| pending.iter().any(|it| it.record.id == id);
     let is_back = |it: &ContainerView<'_>| {
-        let has_settled = is_pending(it.record.id) || update.monitor <= it.time_in_state;
+        let has_settled = is_pending(it.record.id) || it.time_in_state >= update.monitor;
         (it.is_serving() && has_settled) || it.is_done(view.spec.deploy.restart)
     };
     let away = replicas(view).filter(|it| !is_back(it)).map(|it| (it, "be healthy"));
     let earlier = pending[..position].iter().filter(|it| is_back(it)).map(|it| (*it, "restart"));
     let awaited: Vec<_> = away.chain(earlier).collect();
     let (first, event) =
-        awaited.first().filter(|_| update.parallelism as usize <= awaited.len())?;
+        awaited.first().filter(|_| awaited.len() >= update.parallelism as usize)?;
     Some(format!("{} to {event}", first.record.name).into())
 }

@@ -238,7 +238,7 @@ fn wait_for_ports(replicas: &mut [ReplicaProgress]) {
         replicas.iter().filter(|replica| replica.is_moving && replica.port_users.is_empty());
     let mut releasing: BTreeSet<Replica> = unblocked.map(|replica| replica.replica).collect();
     let mut added = releasing.len();
-    while 0 < added {
+    while added > 0 {
         let old_count = releasing.len();
         for replica in replicas.iter_mut().filter(|replica| !replica.port_users.is_empty()) {
             replica.waits_for_port = replica.port_users.iter().all(|user| releasing.contains(user));
@@ -361,12 +361,12 @@ impl Budget {
             || (self.is_group && replica.eligible && replica.cannot_recover)
             // The replicas that have the starts may not stop before this one serves, so it must not wait for them.
             || (replica.eligible && replica.cannot_be_created)
-            || (0 < available_starts && is_allowed && !is_waiting);
+            || (available_starts > 0 && is_allowed && !is_waiting);
         if may_start && replica.needs_new_container && !replica.has_no_fallback {
             self.starts = self.starts.saturating_sub(1);
         }
         let can_stop =
-            replica.is_serving && replica.is_in_progress() && 0 < self.stops && !is_waiting;
+            replica.is_serving && replica.is_in_progress() && self.stops > 0 && !is_waiting;
         self.stops -= usize::from(can_stop);
         UpdatePermission {
             may_update: replica.has_new_container
@@ -452,7 +452,7 @@ fn replica_status(
     let others_run = containers
         .iter()
         .any(|container| container.alive && container.record.id != current.record.id);
-    let is_stable = current.is_healthy() && monitor <= current.time_in_state;
+    let is_stable = current.is_healthy() && current.time_in_state >= monitor;
     if !others_run
         && (is_stable || current.is_done(restart) || view.record.rollout.stage == Stage::Done)
     {

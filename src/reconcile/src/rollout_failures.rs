@@ -57,7 +57,7 @@ pub(super) fn cannot_recover(view: &ServiceView<'_>, container: &ContainerView<'
     match record.state {
         ContainerState::Unhealthy => true,
         ContainerState::Pending | ContainerState::Running => {
-            1 < record.consecutive_restarts && !container.is_healthy()
+            record.consecutive_restarts > 1 && !container.is_healthy()
         }
         ContainerState::Healthy => false,
         ContainerState::Stopped | ContainerState::Failed => {

@@ -357,7 +357,7 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         DesiredState::Run if never_started(container) => {
             let is_retried = container_view::restarts_by_policy(container.record, restart);
             container.has_handled_start_and_restart_requests(view.record)
-                && (!is_retried || ATTEMPTS_BEFORE_STUCK <= container.record.consecutive_restarts)
+                && (!is_retried || container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK)
         }
         DesiredState::Run => {
             container_view::has_ended_for_good(container, view.record, restart)

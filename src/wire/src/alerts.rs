@@ -233,7 +233,7 @@ impl Status {
             .subjects_in(SubjectState::Changing)
             .map(|it| it.name.replacen(':', " ", 1))
             .collect();
-        if HEADLINE_NAMES_MAX < names.len() {
+        if names.len() > HEADLINE_NAMES_MAX {
             let others = names.drain(HEADLINE_NAMES_MAX - 1..).count();
             names.push(format!("{others} more"));
         }

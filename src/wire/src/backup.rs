@@ -327,7 +327,7 @@ impl Backup {
             let is_broken = is_json && !error.is_data();
             if is_broken { BackupError::Damaged(error.to_string()) } else { BackupError::Foreign }
         })?;
-        if BACKUP_VERSION < head.fizz_backup {
+        if head.fizz_backup > BACKUP_VERSION {
             return Err(BackupError::Newer { version: head.fizz_backup, fizz: head.fizz });
         }
         serde_json::from_slice(json).map_err(|error| BackupError::Damaged(error.to_string()))

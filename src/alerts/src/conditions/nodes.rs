@@ -194,7 +194,7 @@ pub(super) fn own_problems(
         );
     }
     let clock_error = view.cluster.as_ref().and_then(|cluster| cluster.clock_error_ms);
-    if let Some(error) = clock_error.filter(|error| CLOCK_ERROR_MAX.0 < error.unsigned_abs()) {
+    if let Some(error) = clock_error.filter(|error| error.unsigned_abs() > CLOCK_ERROR_MAX.0) {
         let cause =
             format!("it differs from the other nodes by {error} ms, so the node refuses changes");
         all.push(

@@ -37,8 +37,8 @@ pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Asse
     }
     for (route @ (key, name), streak) in &evidence.failure_streaks {
         let time = streak.last - streak.first;
-        if STREAK_TIME_MIN <= time
-            && STREAK_REQUESTS_MIN <= streak.count
+        if time >= STREAK_TIME_MIN
+            && streak.count >= STREAK_REQUESTS_MIN
             && explained.insert(route.clone())
         {
             let node = view.name_of(view.me);
@@ -96,6 +96,6 @@ fn failures(first: RequestCounts, last: RequestCounts) -> Option<String> {
         (0, _) => "got no response before the client gave up",
         _ => "got a 5xx status or no response",
     };
-    (REQUESTS_MIN <= total && total <= 2 * failed)
+    (total >= REQUESTS_MIN && 2 * failed >= total)
         .then(|| format!("{failed} of {total} requests {how}"))
 }

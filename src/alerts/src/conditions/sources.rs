@@ -89,7 +89,7 @@ fn verdict(source: &Source<'_>, now: WallTime) -> Verdict {
 }
 
 fn is_lasting(failures: &Failures, now: WallTime) -> bool {
-    failures.since + OUTAGE_TIME_MAX <= now
+    now >= failures.since + OUTAGE_TIME_MAX
 }
 
 fn one_line(text: &str) -> String {

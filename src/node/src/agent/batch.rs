@@ -220,7 +220,7 @@ pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> B
     let remaining = specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded)));
     let is_selected = |service| pass.only.as_ref().is_none_or(|only| only.contains(service));
     for (service, _) in remaining.filter(|(service, _)| is_selected(*service)) {
-        if BATCH_MAX <= size {
+        if size >= BATCH_MAX {
             is_last = false;
             break;
         }

@@ -42,7 +42,7 @@ impl LocalContainers {
     /// Ends the delays after failed operations, because the reason for the failures may be gone.
     pub(super) fn retry_failed_operations(&mut self) {
         for container in
-            self.containers.values_mut().filter(|container| 0 < container.operation_failures)
+            self.containers.values_mut().filter(|container| container.operation_failures > 0)
         {
             container.operation_backoff_until = None;
             container.operation_failures = 0;

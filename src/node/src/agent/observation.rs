@@ -359,7 +359,7 @@ impl ContainerAgent {
         }
         // All attempts of a job count, however long each of them ran.
         let ran_for = now.monotonic - container.alive_since;
-        let was_stable = container.alive && BACKOFF_RESET_TIME <= ran_for && !is_job;
+        let was_stable = container.alive && ran_for >= BACKOFF_RESET_TIME && !is_job;
         (container.alive, container.health_monitor, container.run_deadline) = (false, None, None);
         container.ended_at = exit.at;
         let exceeded_timeout = container.exceeded_timeout.take();

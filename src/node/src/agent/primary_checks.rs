@@ -50,7 +50,7 @@ impl ContainerAgent {
         let was_primary = record.passes_primary_check;
         // During the trial of an upgrade, the previous release must be able to read the record.
         let is_primary = monitor.finish(passed, was_primary, now.monotonic)
-            && PRIMARY_CHECKS.encoding_version <= store.state.encoding_version_max();
+            && store.state.encoding_version_max() >= PRIMARY_CHECKS.encoding_version;
         if is_primary != was_primary {
             store.work_queue.enqueue(&record.service.project);
             store.update_container_record(id, now, |it| it.passes_primary_check = is_primary);

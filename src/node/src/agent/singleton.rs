@@ -134,7 +134,7 @@ impl ContainerAgent {
 
     /// Whether this node is part of a quorum, and every node outside it has had the time to stop its singletons.
     pub(crate) fn is_minority_fenced(&self, store: &Store, now: Now) -> bool {
-        store.cluster.started_at().is_some_and(|started_at| started_at + LEASE <= now.monotonic)
+        store.cluster.started_at().is_some_and(|started_at| now.monotonic >= started_at + LEASE)
             && self.quorum.start_delay(now.monotonic) == Some(Millis(0))
             && other_members(store).all(|node| self.replacement_blocker(store, node, now).is_none())
     }
@@ -187,7 +187,7 @@ impl ContainerAgent {
                 local_container.lease_lost_at = None;
             } else if !local_container.alive {
                 // It is being started. It is stopped once its process runs.
-            } else if lost_at + STOP_GRACE <= now.monotonic {
+            } else if now.monotonic >= lost_at + STOP_GRACE {
                 // If it survives the kill, it is killed again with the next round of pings.
                 local_container.lease_lost_at = Some(lost_at + PROBE_INTERVAL);
                 kill_singleton(store, id);

@@ -128,7 +128,7 @@ impl Channel {
             return shared;
         }
         let candidates =
-            self.keys.iter().map(|(epoch, _)| epoch).filter(|epoch| shared <= Some(*epoch));
+            self.keys.iter().map(|(epoch, _)| epoch).filter(|epoch| Some(*epoch) >= shared);
         let candidates: Vec<Epoch> = candidates.collect();
         let guesses = self.key_guesses.entry(receiver).or_default();
         let index = guesses.checked_rem(candidates.len()).unwrap_or_default();
@@ -209,7 +209,7 @@ impl Channel {
         }
         let sources = &mut self.contacts.entry(node).or_default().replay_sources;
         sources.insert(from, now);
-        if REPLAY_SOURCES_MAX < sources.len() {
+        if sources.len() > REPLAY_SOURCES_MAX {
             let oldest = sources.iter().min_by_key(|(_, at)| **at).map(|(address, _)| *address);
             oldest.map(|address| sources.remove(&address));
         }

@@ -287,7 +287,7 @@ impl Cluster {
     pub(super) fn defer(&mut self, event: Event) -> Option<Effect> {
         let member = self.0.as_mut()?;
         if let Event::Requested(id, _) = event
-            && DEFERRED_EVENTS_MAX <= member.deferred_events.len()
+            && member.deferred_events.len() >= DEFERRED_EVENTS_MAX
         {
             let reason = "this node must synchronize its state before it accepts changes, \
                           and too many requests are already waiting: try again";
@@ -320,7 +320,7 @@ impl Cluster {
     pub(super) fn clock_problem(&self) -> Option<String> {
         let error = self.clock_error_ms()?;
         let error_abs = error.unsigned_abs();
-        (CLOCK_ERROR_MAX.0 < error_abs).then(|| {
+        (error_abs > CLOCK_ERROR_MAX.0).then(|| {
             let seconds = error_abs as f64 / 1000.0;
             let direction = if error < 0 { "behind" } else { "ahead of" };
             format!(

@@ -134,13 +134,13 @@ impl Quorum {
     pub(crate) fn start_delay(&self, now: MonotonicTime) -> Option<Millis> {
         let lease = self.0.as_ref()?;
         let delay = (lease.held_since? + GOSSIP_PROPAGATION_TIME) - now;
-        (now + REMAINING_MIN <= lease.expires_at).then_some(delay)
+        (lease.expires_at >= now + REMAINING_MIN).then_some(delay)
     }
 
     /// Whether a round of pings is due. If so, the caller sends it, and the next one is due after [`PROBE_INTERVAL`].
     pub(crate) fn take_due_probe(&mut self, now: MonotonicTime) -> bool {
         let Some(lease) = &mut self.0 else { return false };
-        let is_due = lease.last_probe.is_none_or(|sent_at| sent_at + PROBE_INTERVAL <= now);
+        let is_due = lease.last_probe.is_none_or(|sent_at| now >= sent_at + PROBE_INTERVAL);
         if is_due {
             lease.last_probe = Some(now);
         }
@@ -179,7 +179,7 @@ pub(crate) fn probe_targets(
     let target_count = needed + needed / 4 + 3;
     living.sort_unstable_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(&b.0)));
     let is_stale =
-        |acked_ping: &Option<MonotonicTime>| acked_ping.is_none_or(|at| at + PROBE_INTERVAL <= now);
+        |acked_ping: &Option<MonotonicTime>| acked_ping.is_none_or(|at| now >= at + PROBE_INTERVAL);
     living
         .into_iter()
         .take(target_count)
@@ -256,7 +256,7 @@ mod tests {
             let other_count = sides.len() - 1;
             let has_quorum = |side: bool| {
                 let member_count = sides.iter().filter(|other| **other == side).count();
-                0 < member_count && lease_end(other_count, &vec![at(1); member_count - 1]).is_some()
+                member_count > 0 && lease_end(other_count, &vec![at(1); member_count - 1]).is_some()
             };
             prop_assert!(!(has_quorum(true) && has_quorum(false)));
         }

@@ -23,7 +23,7 @@ pub(super) fn federation_errors(store: &Store, project: &ProjectSpec) -> Vec<Fie
         let total = count(project) + others.map(|(_, other)| count(&other.spec)).sum::<usize>();
         let message = match store.state.supports(FEDERATION) {
             Err(error) => error.to_string(),
-            Ok(()) if SERVICES_MAX < total => {
+            Ok(()) if total > SERVICES_MAX => {
                 format!("the cluster would have {total} {kind}, but its limit is {SERVICES_MAX}")
             }
             Ok(()) => return None,

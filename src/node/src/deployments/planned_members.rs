@@ -67,7 +67,7 @@ pub(super) fn group_warnings(
         let wanted = group.members.iter().filter(|member| member.is_wanted);
         let missing = wanted.filter_map(|member| Some((member.absence?, &member.id))).max();
         if let Some((absence, member)) =
-            missing.filter(|(it, _)| fizz_reconcile::Absence::Starting < *it)
+            missing.filter(|(it, _)| *it > fizz_reconcile::Absence::Starting)
             && has_working_member
             && applied().any(|it| it.plan.action == PlannedAction::Replace)
         {

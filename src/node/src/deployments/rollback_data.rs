@@ -88,7 +88,7 @@ pub fn snapshots_of_version(
         let mut pairs = other.services.values().zip(record.services.values());
         other.services.keys().eq(record.services.keys()) && pairs.all(|(a, b)| a.is_same(b))
     };
-    let later = state.revisions_of(&target.project).filter(|(key, _)| target.version < key.version);
+    let later = state.revisions_of(&target.project).filter(|(key, _)| key.version > target.version);
     let unchanged = later.take_while(|(_, later)| has_same_services(later)).map(|(key, _)| key);
     let versions: Vec<&RevisionKey> = [target].into_iter().chain(unchanged).collect();
     let of_version = || {

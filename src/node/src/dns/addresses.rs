@@ -80,6 +80,6 @@ pub(super) fn choose(
 fn is_stable(view: &NodeView, node: NodeId, must_wait: bool, now: WallTime) -> bool {
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
     member.filter(|_| node != view.me).is_none_or(|member| {
-        member.state == NodeState::Alive && (!must_wait || member.state_since + STABLE_TIME <= now)
+        member.state == NodeState::Alive && (!must_wait || now >= member.state_since + STABLE_TIME)
     })
 }

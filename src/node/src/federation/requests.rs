@@ -89,7 +89,7 @@ pub fn check_new_neighbour(
         None if state.pairing(name) != Pairing::Unpaired => format!(
             "`{name}` is already a neighbour: choose another name, or remove it with `fizz federation rm {name}`"
         ),
-        None if NEIGHBOURS_MAX <= others.count() => format!(
+        None if others.count() >= NEIGHBOURS_MAX => format!(
             "the cluster has reached its limit of {NEIGHBOURS_MAX} neighbours: remove unused ones"
         ),
         None => return Ok(()),

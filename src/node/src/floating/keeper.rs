@@ -167,7 +167,7 @@ impl Keeper {
         now: MonotonicTime,
     ) -> Vec<AddressFrame> {
         // Probes from before a pause of the daemon prove nothing.
-        if self.last_step + KEEPER_RENEWAL < now {
+        if now > self.last_step + KEEPER_RENEWAL {
             self.unanswered_probes = 0;
         }
         self.last_step = now;
@@ -347,7 +347,7 @@ impl Keeper {
             return false;
         }
         let since = *self.superseded_since.get_or_insert(now);
-        floating.record.is_routed || SETTLING_TIME <= now - since
+        floating.record.is_routed || now - since >= SETTLING_TIME
     }
 
     /// Defends the address. Returns whether another member has answered for too long.
@@ -358,7 +358,7 @@ impl Keeper {
         now: MonotonicTime,
     ) -> bool {
         self.conflict = self.conflict.filter(|(_, last)| now - *last < CONFLICT_END);
-        if SETTLING_TIME <= now - self.last_stranger {
+        if now - self.last_stranger >= SETTLING_TIME {
             self.claim.problem.take_if(|problem| matches!(problem, ClaimProblem::InUse(_)));
         }
         for &(frame, sender) in heard {
@@ -374,7 +374,7 @@ impl Keeper {
                 continue;
             };
             let since = self.conflict.map_or(now, |(since, _)| since);
-            if self.patience(rival, now) <= now - since {
+            if now - since >= self.patience(rival, now) {
                 return true;
             }
             // The first announcement tells the rival of the conflict. The others follow its last answer.
@@ -389,7 +389,7 @@ impl Keeper {
     /// longer, and then the one that has taken over from the other. Every node yields in the end, as the other one's
     /// daemon may hang.
     fn patience(&self, rival: &ClaimRecord, now: MonotonicTime) -> Millis {
-        let was_in_majority = self.last_minority.is_none_or(|time| SETTLING_TIME <= now - time);
+        let was_in_majority = self.last_minority.is_none_or(|time| now - time >= SETTLING_TIME);
         let has_taken_over = rival.stage.holds() && rival.term < self.claim.term;
         Millis(PATIENCE_STEP.0 * (2 * u64::from(was_in_majority) + u64::from(has_taken_over)))
     }

@@ -72,7 +72,7 @@ pub fn check_new_address(
     if state.floating_addresses().get(&address).is_some() {
         return conflict(format!("{address} is already a floating address"));
     }
-    if ADDRESSES_MAX <= state.floating_addresses().iter().count() {
+    if state.floating_addresses().iter().count() >= ADDRESSES_MAX {
         return conflict(format!("a cluster can have at most {ADDRESSES_MAX} floating addresses"));
     }
     for (_, node) in state.members() {

@@ -47,7 +47,7 @@ impl GcTimers {
 
     /// Whether a run is due. If so, it counts as done.
     pub(super) fn is_due(&mut self, now: MonotonicTime) -> bool {
-        let is_due = self.last_run + INTERVAL <= now;
+        let is_due = now >= self.last_run + INTERVAL;
         if is_due {
             self.last_run = now;
         }
@@ -65,7 +65,7 @@ impl GracePeriod {
         now: MonotonicTime,
     ) -> bool {
         let period = Millis(GRACE_PERIOD.0 + GRACE_PERIOD_STEP.0 * ring_position as u64);
-        let has_expired = is_condition_met && *self.0.get_or_insert(now) + period <= now;
+        let has_expired = is_condition_met && now >= *self.0.get_or_insert(now) + period;
         if has_expired || !is_condition_met {
             self.0 = None;
         }
@@ -91,7 +91,7 @@ impl<K: Clone + Ord> GracePeriods<K> {
             (key, since)
         };
         self.0 = ownerless.map(with_time).collect();
-        let expired = self.0.iter().filter(|(_, since)| **since + GRACE_PERIOD <= now);
+        let expired = self.0.iter().filter(|(_, since)| now >= **since + GRACE_PERIOD);
         expired.map(|(key, _)| key.clone()).collect()
     }
 }

@@ -27,7 +27,7 @@ pub(crate) fn force(
     for name in groups.collect::<BTreeSet<GroupName>>() {
         let group = group_of(store, project, &name, now);
         let missing = group.members.iter().filter(|member| {
-            !member.is_wanted || member.absence.is_some_and(|it| Absence::Settling < it)
+            !member.is_wanted || member.absence.is_some_and(|it| it > Absence::Settling)
         });
         let excused: BTreeSet<MemberId> = missing.map(|member| member.id.clone()).collect();
         let services: BTreeSet<&ServiceName> =

@@ -56,7 +56,7 @@ fn separations(store: &Store, parsed: &ParsedProject, mut places: Places) -> Vec
         let mut others = places.clone();
         let (member, from) = others.remove(index);
         let nodes: Vec<NodeId> = others.iter().map(|(_, node)| *node).collect();
-        let zone = table.zone_of(from).filter(|_| 1 < zones.len());
+        let zone = table.zone_of(from).filter(|_| zones.len() > 1);
         let with = others.iter().find(|(_, node)| *node == from).or_else(|| {
             others.iter().find(|(_, node)| zone.is_some() && table.zone_of(*node) == zone)
         });
@@ -101,7 +101,7 @@ fn move_hint(store: &Store, parsed: &ParsedProject, found: &Separation, to: Node
     let colocated = colocation_group_of(store, &key_of(parsed, &found.member), parsed);
     if other.service == *service && has_common_data {
         "give each its own volume with `x-fizz.sharing: per_replica`".to_owned()
-    } else if colocated.contains(&other.service) && 1 < colocated.len() {
+    } else if colocated.contains(&other.service) && colocated.len() > 1 {
         format!(
             "something that they share ties them to one node, which `fizz -p {project} explain {service}` shows"
         )

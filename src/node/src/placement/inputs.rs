@@ -93,7 +93,7 @@ impl PlacementInput {
         self.target_nodes.retain(|slot, _| leaves_no_data(slot));
         self.containers.retain(|container| {
             leaves_no_data(&container.slot)
-                || (1 < self.record.replicas && container.keep_priority != 0)
+                || (self.record.replicas > 1 && container.keep_priority != 0)
         });
         if new == NewReplicas::MayShare {
             bindings.exclusive.clear();
@@ -186,7 +186,7 @@ pub(super) fn placement_inputs(
         let record = store.state.services().get(&key)?.clone();
         let containers = existing_containers(store, &key, &record, now);
         let input = PlacementInput::planned(key, record, containers);
-        Some(input.with_bindings(store, parsed, 1 < group.len(), NewReplicas::Separate))
+        Some(input.with_bindings(store, parsed, group.len() > 1, NewReplicas::Separate))
     });
     let mut inputs: Vec<PlacementInput> = inputs.collect();
     let needs = inputs.iter().filter_map(|input| {

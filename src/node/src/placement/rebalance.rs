@@ -43,7 +43,7 @@ pub(super) fn balancing_moves(
     }
     let groups = inputs_by_project
         .iter()
-        .map(|(parsed, inputs)| placement_group(parsed, inputs, 1 < inputs.len()));
+        .map(|(parsed, inputs)| placement_group(parsed, inputs, inputs.len() > 1));
     let groups: Vec<PlacementGroup<'_>> = groups.collect();
     let mut moves =
         scheduler::rebalance(&groups, store.node_cache.nodes(), store.containers.usage());

@@ -62,7 +62,7 @@ pub(crate) fn place_services(
     let mut has_changed = false;
     for group in groups.iter() {
         let is_requested = match group.first() {
-            Some(first) if GROUP_MAX < group.len() => is_first && services.contains(first),
+            Some(first) if group.len() > GROUP_MAX => is_first && services.contains(first),
             Some(_) | None => group.iter().any(|service| services.contains(service)),
         };
         let is_missing = || {
@@ -114,7 +114,7 @@ fn place_group(
     now: Now,
 ) {
     let inputs = placement_inputs(store, project, group, now);
-    let request_group = placement_group(parsed, &inputs, 1 < group.len());
+    let request_group = placement_group(parsed, &inputs, group.len() > 1);
     let mut placement = schedule(store, parsed, &inputs, &request_group);
     for (service, unplaced) in take_waiting(store, &inputs, &mut placement) {
         placements.add_unplaced(service, unplaced);
@@ -234,7 +234,7 @@ pub(crate) fn simulate_placement_on(
     new: NewReplicas,
     now: Now,
 ) -> Placement {
-    let is_colocated = 1 < services.len();
+    let is_colocated = services.len() > 1;
     let exclusive_resources = |rules: &PlacementRules| {
         (rules.resource_claim().ports.clone(), rules.resource_claim().name.clone())
     };
@@ -254,7 +254,7 @@ pub(crate) fn simulate_placement_on(
         )
     });
     let inputs: Vec<PlacementInput> = inputs.collect();
-    scheduler::place(&placement_group(next, &inputs, 1 < inputs.len()), node_table, usage)
+    scheduler::place(&placement_group(next, &inputs, inputs.len() > 1), node_table, usage)
 }
 
 /// Explains why a service's replicas are assigned to their nodes.
@@ -264,7 +264,7 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
     store.state.services().get(key).ok_or_else(not_found)?;
     let group = colocation_group_of(store, key, parsed);
     let inputs = placement_inputs(store, &key.project, &group, now);
-    let request_group = placement_group(parsed, &inputs, 1 < group.len());
+    let request_group = placement_group(parsed, &inputs, group.len() > 1);
     let mut placement = schedule(store, parsed, &inputs, &request_group);
     let waiting = take_waiting(store, &inputs, &mut placement);
     let finished = inputs

@@ -73,7 +73,7 @@ impl ReplicaSpreader {
             let counts =
                 counts.entry(service.clone()).or_insert_with(|| replicas_by_node(store, &service));
             let is_piled_up =
-                counts.get(&from).is_some_and(|count| 1 < *count) && !counts.contains_key(&to);
+                counts.get(&from).is_some_and(|count| *count > 1) && !counts.contains_key(&to);
             if is_piled_up && moves_unnoticed(store, &service) {
                 counts.entry(from).and_modify(|count| *count -= 1);
                 counts.insert(to, 1);
@@ -86,7 +86,7 @@ impl ReplicaSpreader {
 
     fn survey(&mut self, store: &Store, now: Now) {
         let services = store.state.services().iter();
-        let replicated = services.filter(|(_, it)| 1 < it.replicas && it.target_nodes.is_empty());
+        let replicated = services.filter(|(_, it)| it.replicas > 1 && it.target_nodes.is_empty());
         let on_one_node = replicated
             .map(|(key, _)| key)
             .filter(|key| is_settled(store, key) && replicas_by_node(store, key).len() == 1);

@@ -187,7 +187,7 @@ pub(crate) fn replica_count(mode: DeployMode) -> u32 {
 pub(crate) fn check_scale(spec: &ServiceSpec, replicas: u32) -> Result<(), Refusal> {
     let service = &spec.name;
     let reason = match spec.deploy.mode {
-        DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_) if REPLICAS_MAX < replicas => {
+        DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_) if replicas > REPLICAS_MAX => {
             format!("`{service}` cannot have {replicas} containers: the limit is {REPLICAS_MAX}")
         }
         DeployMode::Global | DeployMode::GlobalJob => format!(
@@ -195,14 +195,14 @@ pub(crate) fn check_scale(spec: &ServiceSpec, replicas: u32) -> Result<(), Refus
              run `fizz up`"
         ),
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_)
-            if 1 < replicas && spec.x_fizz.cron.is_some() =>
+            if replicas > 1 && spec.x_fizz.cron.is_some() =>
         {
             format!(
                 "`{service}` runs one container on a schedule: scale it to 0 to suspend it, or to 1 to resume it"
             )
         }
         DeployMode::Replicated(_) | DeployMode::ReplicatedJob(_)
-            if 1 < replicas && spec.container_name.is_some() =>
+            if replicas > 1 && spec.container_name.is_some() =>
         {
             format!(
                 "`{service}` has a `container_name`, so it cannot have {replicas} containers: remove the name from the \

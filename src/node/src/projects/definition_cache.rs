@@ -160,7 +160,7 @@ impl DefinitionCache {
         let mut unused = std::mem::take(&mut self.services);
         for (key, record) in state.services_of(name) {
             let Some(mut definitions) = unused.remove(&key.service) else { continue };
-            if 1 < definitions.len() {
+            if definitions.len() > 1 {
                 let previous = record.previous.as_ref().map(|template| &template.definition);
                 definitions.retain(|entry| {
                     entry.text == record.template.definition || Some(&entry.text) == previous

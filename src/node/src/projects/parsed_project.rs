@@ -513,7 +513,7 @@ fn services_by_path(
             services_by_path.entry(path.clone()).or_default().push(name.clone());
         }
     }
-    services_by_path.retain(|_, services| 1 < services.len());
+    services_by_path.retain(|_, services| services.len() > 1);
     services_by_path
 }
 

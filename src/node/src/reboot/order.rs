@@ -43,7 +43,7 @@ impl NodeView {
             let progress = self.reboot_progress(reboot, node);
             since = progress.map_or(since, |it| it.since);
             // A node that is reachable reports its own failure.
-            let is_lost = self.unreachable_state(node).is_some() && since + reboot.timeout < now;
+            let is_lost = self.unreachable_state(node).is_some() && now > since + reboot.timeout;
             return match progress {
                 Some(it) if it.stage == RebootStage::Done => continue,
                 Some(it) if !it.stage.has_ended() && !is_lost => RebootState::Turn(node, since),

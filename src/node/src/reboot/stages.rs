@@ -32,7 +32,7 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
         return reboot.into_iter().for_each(|reboot| begin(store, view, &reboot, &report, now));
     };
     let reboot = reboot.filter(|it| it.started == progress.reboot);
-    let is_overdue = reboot.as_ref().is_some_and(|it| progress.since + it.timeout < now.wall);
+    let is_overdue = reboot.as_ref().is_some_and(|it| now.wall > progress.since + it.timeout);
     let next = match (next(store, view, &progress, &report, now), reboot) {
         (Next::Wait(what), Some(reboot)) if is_overdue => {
             Next::Fail(format!("it has waited {} for {what}", reboot.timeout))
@@ -50,7 +50,7 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
     let before = progress.stage;
     match next {
         Next::Wait(what) => progress.detail = what,
-        Next::Extend(what) if progress.since + EXTENSION_INTERVAL < now.wall => {
+        Next::Extend(what) if now.wall > progress.since + EXTENSION_INTERVAL => {
             (progress.detail, progress.since) = (what, now.wall);
         }
         Next::Extend(what) => progress.detail = what,
@@ -79,7 +79,7 @@ fn begin(
         return;
     }
     // A node that has missed its turn must not reboot days later.
-    let (stage, detail) = match since + reboot.timeout < now.wall {
+    let (stage, detail) = match now.wall > since + reboot.timeout {
         true => (RebootStage::Failed, format!("it has not begun within {}", reboot.timeout)),
         false => (RebootStage::Checking, String::new()),
     };

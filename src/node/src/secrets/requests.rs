@@ -34,7 +34,7 @@ pub(crate) fn generate_secret(
     }
     require_secrets_lock_key(store)?;
     let own = external_secrets(&store.state).filter(|(scope, _)| scope.project() == Some(&project));
-    if GENERATED_MAX <= own.count() {
+    if own.count() >= GENERATED_MAX {
         return Err(Refusal::Conflict(format!(
             "`{project}` has {GENERATED_MAX} secrets in the cluster: remove unused ones with `fizz secret rm`"
         )));

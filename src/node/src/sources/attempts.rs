@@ -115,7 +115,7 @@ impl<'a> Source<'a> {
         let is_due = self.current_attempt().is_none_or(|status| match &status.stage {
             SourceStage::Preparing(_) => true,
             // A later time comes from a wrong clock.
-            SourceStage::Retrying(it) => it.retry_at <= now || now + BACKOFF_MAX < it.retry_at,
+            SourceStage::Retrying(it) => it.retry_at <= now || it.retry_at > now + BACKOFF_MAX,
             SourceStage::AwaitingApproval(..) | SourceStage::Failed(_) | SourceStage::Done => false,
         });
         let view = self.view;
@@ -163,7 +163,7 @@ impl<'a> Source<'a> {
     pub fn unchanged_fingerprint(&self) -> Option<ContentHash> {
         self.view.state.deployments().get(self.project)?;
         self.last_deployed()
-            .filter(|(time, _)| self.record.forced <= *time)
+            .filter(|(time, _)| *time >= self.record.forced)
             .map(|(_, fingerprint)| fingerprint)
     }
 

@@ -134,7 +134,7 @@ impl NodeView {
             it.service == *key && it.one_off.is_none() && it.matches_template(&record.template)
         });
         let failing = own.find(|it| {
-            it.state == ContainerState::Unhealthy || RESTARTS_MAX <= it.consecutive_restarts
+            it.state == ContainerState::Unhealthy || it.consecutive_restarts >= RESTARTS_MAX
         })?;
         Some(format!(
             "{}: {}",

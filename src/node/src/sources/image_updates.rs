@@ -129,7 +129,7 @@ impl<'a> FollowedImage<'a> {
         let is_due = match failure {
             Some(failure) => failure.retry_at <= now,
             None => {
-                checked + CHECK_INTERVAL <= now
+                now >= checked + CHECK_INTERVAL
                     || checked < self.deployed().max(self.last_tick(now)).min(now)
             }
         };
@@ -209,7 +209,7 @@ impl<'a> FollowedImage<'a> {
         } else if is_busy {
             Some(Hold::Busy)
         } else {
-            (self.settings.schedule.is_some() && self.last_tick(now) + WINDOW < now)
+            (self.settings.schedule.is_some() && now > self.last_tick(now) + WINDOW)
                 .then_some(Hold::Schedule)
         };
         Some(ImageUpdate { image, hold })

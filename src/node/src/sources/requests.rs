@@ -175,7 +175,7 @@ fn set_variables(
     let paths = store.state.secrets().iter().map(|(path, _)| path);
     let all =
         paths.filter(|path| matches!(path, SecretPath::Source(SourceSecret::Variable(..)))).count();
-    if added != 0 && (VARIABLES_MAX < stored.len() + added || ALL_VARIABLES_MAX < all + added) {
+    if added != 0 && (stored.len() + added > VARIABLES_MAX || all + added > ALL_VARIABLES_MAX) {
         return Err(Refusal::Conflict(format!(
             "a project can have at most {VARIABLES_MAX} variables, and a cluster {ALL_VARIABLES_MAX}: remove some with \
              `fizz env unset`"

@@ -36,7 +36,7 @@ impl Store {
                 self.projects.mark_clean(&name);
             }
             let services = self.projects.get(&name).map_or(0, |parsed| parsed.spec.services.len());
-            if matches!(decoding, Decoding::Changed) && LARGE_PROJECT_SERVICES <= services {
+            if matches!(decoding, Decoding::Changed) && services >= LARGE_PROJECT_SERVICES {
                 self.work_queue.enqueue(&name);
                 return false;
             }

@@ -80,7 +80,7 @@ impl PendingOutput {
 
     /// Whether this step has so many writes that reconciling is left to the next one.
     pub(crate) fn is_full(&self) -> bool {
-        WRITES_MAX < self.write_count
+        self.write_count > WRITES_MAX
     }
 
     /// The number of this step's batch of updates. `None` if it has no updates.

@@ -16,7 +16,7 @@ impl Store {
     pub(crate) fn has_partial_passes(&self, project: &ProjectName) -> bool {
         let Some(parsed) = self.projects.get(project) else { return false };
         let containers = self.containers.of_project(project).take(BATCH_MAX).count();
-        BATCH_MAX < parsed.spec.services.len() + containers
+        parsed.spec.services.len() + containers > BATCH_MAX
             && parsed.groups.is_empty()
             && parsed.renames.is_empty()
             && !self.projects.with_singletons().contains(project)

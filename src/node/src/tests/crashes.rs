@@ -29,7 +29,7 @@ fn a_daemon_killed_at_any_point_starts_nothing_twice_and_loses_nothing() {
     let mut undisturbed = Harness::new();
     scenario(&mut undisturbed);
     let effects = undisturbed.effect_count() - Harness::new().effect_count();
-    assert!(12 < effects, "the scenario has too few effects: {effects}");
+    assert!(effects > 12, "the scenario has too few effects: {effects}");
     for kill_at in 0..effects {
         for is_carried_out in [false, true] {
             let mut harness = Harness::new();

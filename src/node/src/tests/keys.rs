@@ -64,7 +64,7 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
         }
         now.monotonic.0 += 10;
     }
-    assert!(0 < opened, "the other member has only the key with epoch 4");
+    assert!(opened > 0, "the other member has only the key with epoch 4");
 }
 
 /// A node that was removed from the cluster while a member was off still has the old key, which this member uses, too.

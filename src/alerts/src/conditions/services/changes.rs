@@ -89,7 +89,7 @@ impl Service<'_> {
 
     /// Why a container counts as stuck, if one has been starting for too long.
     pub(super) fn slow_start(&self) -> Option<String> {
-        let mut slow = self.unready().filter(|it| STEP_TIME_MAX < self.time_in_state(it));
+        let mut slow = self.unready().filter(|it| self.time_in_state(it) > STEP_TIME_MAX);
         let first = slow.next()?;
         let container = slow.find(|it| it.node == self.view.me).unwrap_or(first);
         Some(format!("for more than {STEP_TIME_MAX}, {}", self.why_unready(container)))

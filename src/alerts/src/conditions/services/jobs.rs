@@ -32,9 +32,9 @@ impl Service<'_> {
             Some(_) => self
                 .live
                 .iter()
-                .filter(|run| run.state.has_ended() || 0 < run.consecutive_restarts)
+                .filter(|run| run.state.has_ended() || run.consecutive_restarts > 0)
                 .max_by_key(|run| run.slot),
-            None => self.live.iter().find(|run| JOB_RETRIES_MAX <= run.consecutive_restarts),
+            None => self.live.iter().find(|run| run.consecutive_restarts >= JOB_RETRIES_MAX),
         };
         let failed_run = failed_run
             .filter(|run| run.state != ContainerState::Stopped && !run.stopped_on_request);
@@ -51,7 +51,7 @@ impl Service<'_> {
     fn endless_run(&self, spec: &ServiceSpec) -> Option<Condition> {
         let has_timeout = spec.x_fizz.job.as_ref().is_some_and(|job| job.timeout.is_some());
         let mut runs = self.live.iter().filter(|run| run.state.is_up() && !has_timeout);
-        let run = runs.find(|run| COPY_TIME_MAX < self.time_in_state(run))?;
+        let run = runs.find(|run| self.time_in_state(run) > COPY_TIME_MAX)?;
         Some(self.hanging_job(self.has_not_ended(run)))
     }
 
@@ -92,7 +92,7 @@ impl Service<'_> {
         let next = |after: &ScheduledTime| cron.schedule.next_after(&cron.time_zone, *after);
         let due = std::iter::successors(next(&since), next).take_while(|it| it.time() <= self.now);
         let due: Vec<ScheduledTime> = due.take(OVERTAKEN_RUNS_MAX).collect();
-        if due.len() == OVERTAKEN_RUNS_MAX || due.first()?.time() + OVERTAKEN_TIME_MAX < self.now {
+        if due.len() == OVERTAKEN_RUNS_MAX || self.now > due.first()?.time() + OVERTAKEN_TIME_MAX {
             return Some(self.hanging_job(cause).into());
         }
         (cron.concurrency == ConcurrencyPolicy::Forbid).then_some(Verdict::Changing(cause, None))

@@ -240,7 +240,7 @@ impl Service<'_> {
             _ if &**reason == ROLLOUT_ABORTED => return None,
             Stage::Paused => "could not be updated, and its rollout is paused",
             Stage::RollingBack | Stage::Done
-                if !is_wanted || newest.created + ROLLBACK_REPORTED < self.now =>
+                if !is_wanted || self.now > newest.created + ROLLBACK_REPORTED =>
             {
                 return None;
             }

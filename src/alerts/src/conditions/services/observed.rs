@@ -60,7 +60,7 @@ impl Service<'_> {
                     LISTEN_TIME_MAX
                 };
                 let text = format!("{} {what}", self.name_and_node(container));
-                if seen.was_open || limit < self.time_in_state(container) {
+                if seen.was_open || self.time_in_state(container) > limit {
                     causes.push(text);
                 } else {
                     found.awaited = Some(text);
@@ -117,7 +117,7 @@ impl Service<'_> {
         );
         let hint = format!("see `{}`, and raise the service's memory limit", self.command("stats"));
         let problem = self.problem(AlertKind::OutOfMemory, "memory", "runs out of memory");
-        (kills.first + EXIT_TIME_MAX <= self.now)
+        (self.now >= kills.first + EXIT_TIME_MAX)
             .then(|| Condition { pending_time: Millis(0), ..problem.because(cause, hint) })
     }
 }

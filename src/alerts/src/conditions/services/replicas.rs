@@ -32,7 +32,7 @@ const UNKNOWN_TIME_MAX: Millis = Millis::from_secs(60);
 impl Service<'_> {
     fn is_failing(&self, container: &ContainerRecord) -> bool {
         let time = self.time_in_state(container);
-        let is_restarting = 0 < container.consecutive_restarts
+        let is_restarting = container.consecutive_restarts > 0
             && match container.state {
                 // It has exited with status 0 right after its start, and waits for its next restart.
                 ContainerState::Stopped => {
@@ -125,7 +125,7 @@ impl Service<'_> {
         let is_stopped = |it: &&ContainerRecord| self.view.is_rebooting(it.node, self.now);
         let container = self.lost.iter().chain(&self.live).copied().find(is_stopped)?;
         let is_harmless = self.lost.iter().all(is_stopped)
-            && 0 < self.working_count()
+            && self.working_count() > 0
             && self.failing_replicas().is_none();
         is_harmless
             .then(|| format!("{} waits for the reboot of its node", self.name_and_node(container)))
@@ -167,7 +167,7 @@ impl Service<'_> {
         }
         let deployment = self.view.state.deployments().get(&self.key.project)?;
         let is_unscheduled =
-            self.live.is_empty() && deployment.updated + SCHEDULING_TIME_MAX < self.now;
+            self.live.is_empty() && self.now > deployment.updated + SCHEDULING_TIME_MAX;
         if !is_unscheduled || self.is_moving() {
             return None;
         }
@@ -186,7 +186,7 @@ impl Service<'_> {
             node.is_some_and(|node| node.settings.availability == Availability::Draining)
         };
         self.stuck_reason().is_some()
-            && self.record.replicas as usize <= self.live.len()
+            && self.live.len() >= self.record.replicas as usize
             && self.live.iter().all(is_current)
             && self.live.iter().any(is_draining)
     }

@@ -45,7 +45,7 @@ fn deployment(model: Value) -> Request {
 /// The names of the containers that have restarted, in the order of their restarts.
 fn restarted(cluster: &Cluster) -> Vec<String> {
     let state = cluster.view(0).state;
-    let mut containers: Vec<_> = state.containers().filter(|it| 0 < it.restart_count).collect();
+    let mut containers: Vec<_> = state.containers().filter(|it| it.restart_count > 0).collect();
     containers.sort_by_key(|it| it.state_since);
     containers.iter().map(|it| it.name.to_string()).collect()
 }
