@@ -232,7 +232,7 @@ impl Drain<'_> {
                     node.name, node.availability
                 )));
             }
-            if !has_started && start_deadline <= Instant::now() {
+            if !has_started && Instant::now() >= start_deadline {
                 return Err(CliError::Failed(format!(
                     "node `{0}` is still {1}: the drain was cancelled immediately, or the node is unreachable\n  hint: \
                      check its state with `fizz nodes`, and retry with `fizz drain {0}`",
@@ -254,7 +254,7 @@ impl Drain<'_> {
                 return Ok(());
             }
             if may_end
-                && self.last_query.is_none_or(|instant| EXPLAIN_INTERVAL <= instant.elapsed())
+                && self.last_query.is_none_or(|instant| instant.elapsed() >= EXPLAIN_INTERVAL)
             {
                 let previous = std::mem::take(&mut self.unmovable);
                 self.unmovable = self.find_unmovable(&remaining).await?;

@@ -345,7 +345,7 @@ pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<()
                 // A daemon that is just restarting does not answer.
                 let node = client.get::<Node>(&Route::new(&["nodes", &old_cluster.node])).await;
                 let Ok(node) = node else { continue };
-                if 0 < node.containers
+                if node.containers > 0
                     && last_count.replace(node.containers) != Some(node.containers)
                 {
                     invocation.output.note(&moving_text(node.containers));

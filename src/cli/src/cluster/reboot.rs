@@ -158,13 +158,13 @@ async fn follow(invocation: &Invocation, mut reboot: Reboot) -> Result<Reboot, C
         match answer
             .unwrap_or_else(|_| Err(CliError::Failed("the node does not answer".to_owned())))
         {
-            Ok(now) if reboot.started_ms < now.started_ms => {
+            Ok(now) if now.started_ms > reboot.started_ms => {
                 return Err(CliError::Failed("somebody has started another reboot".to_owned()));
             }
             Ok(now) if now.started_ms == reboot.started_ms => {
                 (reboot, last_answer) = (now, Instant::now())
             }
-            Err(error) if Duration::from_millis(reboot.timeout_ms) < last_answer.elapsed() => {
+            Err(error) if last_answer.elapsed() > Duration::from_millis(reboot.timeout_ms) => {
                 return Err(error);
             }
             Ok(_) | Err(_) => {}

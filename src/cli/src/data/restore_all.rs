@@ -140,7 +140,7 @@ async fn restore_one(
     let node = node.map(str::to_owned);
     let mut request = VolumeBackupRequest { volume, node, ..VolumeBackupRequest::default() };
     // If several nodes have data of this name, each has its own, and needs its own backup.
-    if 1 < data.lost.len() + data.nodes.len() {
+    if data.lost.len() + data.nodes.len() > 1 {
         let failed =
             |why: &str| CliError::Failed(format!("`{}` of node `{former}` {why}", data.volume));
         if request.node.as_ref() != Some(former) {

@@ -191,7 +191,7 @@ impl MoveWatcher<'_> {
         let mut last_wait = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            let is_stalled = STALL_TIMEOUT <= last_progress.elapsed();
+            let is_stalled = last_progress.elapsed() >= STALL_TIMEOUT;
             let Some(volume_move) = self.poll().await? else {
                 if is_stalled {
                     return Err(CliError::Failed(format!(
@@ -228,7 +228,7 @@ impl MoveWatcher<'_> {
                 Some(_) | None => {}
             }
             let wait = waiting_text(&volume_move);
-            if SILENCE_MAX <= last_output.elapsed() && last_wait.as_ref() != Some(&wait) {
+            if last_output.elapsed() >= SILENCE_MAX && last_wait.as_ref() != Some(&wait) {
                 output.note(last_wait.insert(wait));
                 last_output = Instant::now();
             }

@@ -82,7 +82,7 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
 
 /// Whether data is on the node with this name, or with an id that begins with it.
 fn is_on(data: &Data, node: &str) -> bool {
-    data.node_name == node || (ID_PREFIX_MIN <= node.len() && data.node.starts_with(node))
+    data.node_name == node || (node.len() >= ID_PREFIX_MIN && data.node.starts_with(node))
 }
 
 /// `fizz volume reset`.

@@ -152,7 +152,7 @@ async fn wait_until_done(
         let revert = match invocation.client.get::<VolumeRevert>(&route).await {
             // The queried node may not know of this revert yet.
             Err(error) if error.is_not_found() => None,
-            result => Some(result?).filter(|it| started.requested_ms <= it.requested_ms),
+            result => Some(result?).filter(|it| it.requested_ms >= started.requested_ms),
         };
         let problem = revert.and_then(|revert| match revert.state {
             _ if revert.requested_ms != started.requested_ms => {

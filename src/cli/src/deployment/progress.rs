@@ -36,7 +36,7 @@ pub(crate) fn status(service: &Service) -> (String, Severity) {
 
 fn severity(service: &Service) -> Severity {
     match service.failing {
-        0 if service.replicas <= service.updated => Severity::Done,
+        0 if service.updated >= service.replicas => Severity::Done,
         0 => Severity::Working,
         _ => Severity::Warning,
     }
@@ -64,7 +64,7 @@ pub(crate) fn replicas_text(service: &Service) -> String {
 /// Whether the rollout of a service has its own row: it is in progress and changes several replicas.
 #[must_use]
 pub(crate) fn has_rollout_row(service: &Service) -> bool {
-    let has_several_replicas = 1 < service.replicas || service.mode.is_global();
+    let has_several_replicas = service.replicas > 1 || service.mode.is_global();
     let is_in_progress = match service.stage {
         RolloutStage::Canary | RolloutStage::Paused | RolloutStage::RollingBack => true,
         RolloutStage::Progressing => {
@@ -198,7 +198,7 @@ fn canaries_are_updated(service: &Service) -> bool {
     let canaries = service.canaries.unwrap_or(service.replicas).min(service.replicas);
     service.intent == ServiceIntent::Run
         && service.stage == RolloutStage::Canary
-        && canaries <= service.updated
+        && service.updated >= canaries
 }
 
 /// One text for each service whose canaries wait until the user promotes them.

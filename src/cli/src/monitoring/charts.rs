@@ -97,7 +97,7 @@ fn charts_text(history: &UsageHistory, colour: bool) -> String {
         format!("{since} to {until}; each bar is the mean of {}", Millis(history.step_ms));
     let charts = history.series.iter().map(|series| {
         let has_values =
-            |metric: &Metric| series.points.iter().any(|point| 0 < metric.1(&point.peak));
+            |metric: &Metric| series.points.iter().any(|point| metric.1(&point.peak) > 0);
         let shown =
             METRICS.iter().enumerate().filter(|(index, metric)| *index < 2 || has_values(metric));
         let lines: Vec<String> = shown.map(|(_, metric)| line(history, series, metric)).collect();

@@ -143,7 +143,7 @@ async fn wait_until_held(
         // A failure from before the command may be one that it resolves.
         let has_failed = now.state == AddressState::JobFailed
             && (now.node != before.node || now.state != before.state);
-        if has_failed || deadline <= Instant::now() {
+        if has_failed || Instant::now() >= deadline {
             return Err(CliError::Failed(format!(
                 "{address} has not reached its node: {}\n  hint: Fizz keeps trying; follow it with `fizz address ls`",
                 summary(&now)

@@ -149,7 +149,7 @@ fn certificates_table(certificates: &[Certificate], now: WallTime) -> String {
             certificate.state.to_string(),
             certificate.issuer.clone().unwrap_or_else(|| "-".to_owned()),
             time(certificate.not_after_ms),
-            time(certificate.next_order_ms.filter(|ms| now.0 < *ms)),
+            time(certificate.next_order_ms.filter(|ms| *ms > now.0)),
             certificate.services.join(", "),
         ]
     });
@@ -202,7 +202,7 @@ fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
     let mut bytes = Zeroizing::new(vec![]);
     let read =
         File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if PEM_BYTES_MAX < read.map_err(CliError::io(format!("can't read {}", path.display())))? as u64
+    if read.map_err(CliError::io(format!("can't read {}", path.display())))? as u64 > PEM_BYTES_MAX
     {
         let kib = PEM_BYTES_MAX >> 10;
         return Err(CliError::Usage(format!(

@@ -132,7 +132,7 @@ async fn join(
         if neighbour.as_ref().is_some_and(|neighbour| neighbour.state == LinkState::Up) {
             return invocation.output.line(&format!("Connected to {name}."));
         }
-        if deadline < Instant::now() {
+        if Instant::now() > deadline {
             let error = neighbour
                 .and_then(|it| it.error)
                 .map(|error| format!(" ({error})"))

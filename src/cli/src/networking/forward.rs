@@ -138,7 +138,7 @@ impl Forwarder<'_> {
                 Err(error) => error,
             };
             let is_final = [ProblemKind::Denied, ProblemKind::Unauthenticated];
-            if deadline <= Instant::now() || is_final.iter().any(|kind| error.is_kind(kind)) {
+            if Instant::now() >= deadline || is_final.iter().any(|kind| error.is_kind(kind)) {
                 return Err(error);
             }
             if std::mem::take(&mut is_first) {

@@ -82,7 +82,7 @@ enum BlockEnd {
 
 /// Parses the template that begins at byte `start` of a text. An error has its position, in characters of the text.
 pub(crate) fn parse(text: &str, start: usize) -> Result<Vec<Node>, String> {
-    if TEMPLATE_BYTES_MAX < text.len() {
+    if text.len() > TEMPLATE_BYTES_MAX {
         return Err(format!("the template exceeds {TEMPLATE_BYTES_MAX} bytes"));
     }
     let mut parser = Parser {

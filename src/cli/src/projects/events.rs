@@ -100,7 +100,7 @@ pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<
             () = &mut timer, if until.is_some() => return Ok(()),
         };
         // A gap has the time of its end, so the missing events may be older than `until`.
-        if event.kind != EventKind::Gap && until.is_some_and(|until| until.0 < event.at_ms) {
+        if event.kind != EventKind::Gap && until.is_some_and(|until| event.at_ms > until.0) {
             return Ok(());
         }
         if is_new_enough(&event, since) {
@@ -150,7 +150,7 @@ fn print(invocation: &Invocation, args: &EventsArgs, event: &Event) -> Result<()
 /// Whether an event is not older than a time. A gap from a daemon of an earlier version has no time, and counts as new.
 fn is_new_enough(event: &Event, since: Option<WallTime>) -> bool {
     let is_undated = event.kind == EventKind::Gap && event.at_ms == 0;
-    is_undated || since.is_none_or(|since| since.0 <= event.at_ms)
+    is_undated || since.is_none_or(|since| event.at_ms >= since.0)
 }
 
 /// The message for a gap: that events are missing.

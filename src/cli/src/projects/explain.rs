@@ -90,7 +90,7 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
     for change in status.subjects_in(SubjectState::Changing).filter(|it| it.name == service) {
         output.line(&format!("\n{service}: {}", change.summary.replace(char::is_control, " ")))?;
     }
-    if !exits.is_empty() && 0 < count {
+    if !exits.is_empty() && count > 0 {
         output.line(&format!("\n{}", exits_text(&exits, count, now)))?;
     }
     let conflicts = ingress::service_port_conflicts(invocation, &service).await;

@@ -142,7 +142,7 @@ pub(crate) async fn changes_since(
 }
 
 fn later_versions(revisions: &[Revision], version: u64, now: WallTime) -> Vec<String> {
-    let later_revisions = revisions.iter().rev().filter(|revision| version < revision.version);
+    let later_revisions = revisions.iter().rev().filter(|revision| revision.version > version);
     let line = |revision: &Revision| {
         let name = &revision.name;
         let author = &revision.by_name;

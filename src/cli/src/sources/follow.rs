@@ -71,7 +71,7 @@ pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result
     // It may still be the attempt before the request.
     let earlier = current
         .started_ms
-        .filter(|started| *started < current.updated_ms && current.state == SourceState::Preparing);
+        .filter(|started| current.updated_ms > *started && current.state == SourceState::Preparing);
     let mut cursor = Cursor::default();
     let mut has_announced_rollout = false;
     loop {

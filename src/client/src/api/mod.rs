@@ -376,7 +376,7 @@ impl Client {
             match self.send_once(request).await {
                 // A node that has just started refuses all requests for a moment.
                 Err(Error::Refused(problem))
-                    if 0 < remaining_nodes && problem.kind == ProblemKind::NotReady =>
+                    if remaining_nodes > 0 && problem.kind == ProblemKind::NotReady =>
                 {
                     remaining_nodes -= 1;
                     self.daemon.switch_node(&problem.detail);

@@ -38,7 +38,7 @@ pub(crate) const CACHE_KEY: &str = "cache_to";
 /// The key of a build that needs buildx, if it has one. `has_platform`: the service selects one of the platforms.
 #[must_use]
 pub(crate) fn key_requiring_buildx(build: &Value, has_platform: bool) -> Option<&'static str> {
-    let is_multi_platform = !has_platform && 1 < string_list(build, "platforms").len();
+    let is_multi_platform = !has_platform && string_list(build, "platforms").len() > 1;
     let keys = BUILDX_ONLY_KEYS.into_iter().filter(|key| is_set(build.get(*key)));
     let cache = is_set(build.get(CACHE_KEY)).then_some(CACHE_KEY);
     keys.chain(is_multi_platform.then_some("platforms")).chain(cache).next()
@@ -83,7 +83,7 @@ impl Builder {
         // An attestation has the time of the build, so an unchanged image would get a new digest.
         command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
         add_secrets(&mut command, build, project)?;
-        let writes_archive = self == Self::Standalone || 1 < platforms.len();
+        let writes_archive = self == Self::Standalone || platforms.len() > 1;
         command.arg(if writes_archive { "--output=type=oci,dest=-" } else { "--load" });
         command.arg(if quiet { "--progress=quiet" } else { "--progress=plain" });
         command.arg("--").arg(&plan.context);

@@ -77,7 +77,7 @@ impl ImageCatalog {
         let (image, named_ms) = self.latest_with_name(reference)?;
         let is_newer = |local: &Image| {
             !has_id(image, &local.id)
-                && named_ms < local.created_ms.max(local.pulled_ms.unwrap_or(0))
+                && local.created_ms.max(local.pulled_ms.unwrap_or(0)) > named_ms
         };
         let is_replaced = local.is_some_and(|local| self.is_lost(image) || is_newer(local));
         (!is_replaced).then_some((image, named_ms))

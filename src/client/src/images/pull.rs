@@ -93,7 +93,7 @@ pub fn select_action(
         PullPolicy::OlderThanSeconds(seconds) => {
             let pulled_ms = present.and_then(|image| image.pulled_ms);
             pulled_ms.is_none_or(|pulled_ms| {
-                pulled_ms.saturating_add(seconds.saturating_mul(1000)) < now.0
+                now.0 > pulled_ms.saturating_add(seconds.saturating_mul(1000))
             })
         }
     };

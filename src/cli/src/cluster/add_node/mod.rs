@@ -373,7 +373,7 @@ impl Adder<'_> {
         loop {
             match mesh_problem(machine).await? {
                 None => return Ok(()),
-                Some(problem) if deadline <= Instant::now() => {
+                Some(problem) if Instant::now() >= deadline => {
                     return Err(CliError::Failed(problem));
                 }
                 Some(_) => sleep(POLL_INTERVAL).await,

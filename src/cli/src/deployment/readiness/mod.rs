@@ -159,7 +159,7 @@ pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
             let container = snapshot.containers_of(&service.name).find(|container| {
                 is_current(service, container)
                     && !containers::is_running(container)
-                    && ADOPTION_RESTARTS_MAX <= container.restarts
+                    && container.restarts >= ADOPTION_RESTARTS_MAX
             })?;
             let Container { name, restarts, .. } = container;
             let reason = format!("{name} keeps exiting, and was restarted {restarts} times");

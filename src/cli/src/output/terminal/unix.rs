@@ -56,7 +56,7 @@ fn discard_input(input: BorrowedFd<'_>, pause: Duration) -> bool {
     while poll(&mut [PollFd::new(input, PollFlags::POLLIN)], pause) == Ok(1)
         && let Ok(bytes @ 1..) = nix::unistd::read(input, buffer.as_mut_slice())
     {
-        has_text |= buffer.iter().take(bytes).any(|byte| b' ' < *byte);
+        has_text |= buffer.iter().take(bytes).any(|byte| *byte > b' ');
     }
     has_text
 }

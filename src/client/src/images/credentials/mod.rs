@@ -160,7 +160,7 @@ pub(crate) async fn warn_of_expiry(
         return Ok(());
     }
     let nodes: Vec<Node> = client.get(&Route::new(&["nodes"])).await?;
-    if 1 < nodes.len() {
+    if nodes.len() > 1 {
         warnings.iter().for_each(|warning| client.warn(warning));
     }
     Ok(())
