@@ -110,10 +110,10 @@ pub(super) async fn names(
     let client = cursor.globals.client(None);
     let names = tokio::time::timeout(NAMES_TIMEOUT, cursor.names(&client)).await;
     let names = names.unwrap_or_default();
-    names
-        .iter()
-        .filter(|name| is_shell_safe(name))
-        .try_for_each(|name| invocation.output.line(name))
+    for name in names.iter().filter(|name| is_shell_safe(name)) {
+        invocation.output.line(name)?;
+    }
+    Ok(())
 }
 
 /// Whether a name has only characters that no shell expands. Bash expands the words that it completes, and must not run

@@ -252,7 +252,9 @@ async fn update(
             return Err("`--at` needs an access token; add `--token-file FILE`".to_owned());
         }
         contexts.replace(&name, &new)?;
-        saved_token.iter().try_for_each(|(file, token)| save_token(file, token))?;
+        for (file, token) in saved_token.iter() {
+            save_token(file, token)?;
+        }
         Ok((old, new))
     })?;
     if let Some(cluster) = cluster {
@@ -368,7 +370,10 @@ fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(),
     let current = choice.context_name(contexts.current());
     let mut names = [DEFAULT_CONTEXT].into_iter().chain(contexts.names());
     if args.quiet {
-        return names.try_for_each(|name| output.line(name));
+        for name in names {
+            output.line(name)?;
+        }
+        return Ok(());
     }
     match args.listing.format {
         ListFormat::Json => {
@@ -440,7 +445,10 @@ async fn rm(invocation: &Invocation, store: &ContextStore, args: &RmArgs) -> Res
     for (name, context) in removed {
         SshEndpoint::new(name, context, None)?.close(&invocation.output.notifier()).await?;
     }
-    args.names.iter().try_for_each(|name| invocation.output.line(name))
+    for name in args.names.iter() {
+        invocation.output.line(name)?;
+    }
+    Ok(())
 }
 
 /// The description of a context as JSON. `--host` may have replaced the default context's socket.

@@ -130,7 +130,9 @@ fn run(definition: Definition, cli: Cli, examination: LocalExamination<'_>) -> E
     let globals = &cli.globals;
     let output =
         Output::new(globals.ansi.unwrap_or_default(), globals.progress.unwrap_or_default());
-    cli.compose.warnings().for_each(|warning| output.warn(warning));
+    for warning in cli.compose.warnings() {
+        output.warn(warning);
+    }
     let status = match run_command(definition, cli, output, examination) {
         Ok(()) => 0,
         Err(error) => {

@@ -259,7 +259,9 @@ async fn deployed_inactive(client: &Client, project: &Project) -> Result<Vec<Str
 #[must_use]
 pub fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
     if !client.is_local() {
-        plan.tied.iter_mut().for_each(|service| service.here = false);
+        for service in plan.tied.iter_mut() {
+            service.here = false;
+        }
     }
     plan
 }
@@ -269,6 +271,8 @@ pub fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
 pub fn forget_images(plan: &mut Plan, is_built: impl Fn(&str) -> bool) {
     for service in plan.services.iter_mut().filter(|service| is_built(&service.service)) {
         service.rolled_back = None;
-        service.reasons.iter_mut().for_each(|reason| reason.after = None);
+        for reason in service.reasons.iter_mut() {
+            reason.after = None;
+        }
     }
 }

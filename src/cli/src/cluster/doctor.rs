@@ -87,7 +87,9 @@ pub(crate) async fn doctor(
             output.line(&texts.collect::<Vec<_>>().join("\n\n"))?;
         }
     }
-    warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in warnings.iter() {
+        output.warn(warning);
+    }
     let is_bad_check = |check: &Check| {
         check.state == CheckState::Failed || options.strict && check.state == CheckState::Warning
     };

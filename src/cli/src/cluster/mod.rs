@@ -182,7 +182,9 @@ async fn warn_of_bypassed_rules(invocation: &Invocation) {
             // The command's own request reports that the daemon can't be reached.
             Err(_) => return,
         };
-    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter() {
+        invocation.output.warn(warning);
+    }
     let rules: Vec<String> = rules.into_iter().map(|bypassed| bypassed.rule).collect();
     if !rules.is_empty() {
         invocation.output.warn(&format!(

@@ -108,13 +108,18 @@ pub(crate) async fn nodes(invocation: &Invocation, args: NodesArgs) -> Result<()
     let nodes: Vec<Node> = invocation.client.get(&route).await?;
     let output = &invocation.output;
     if args.quiet {
-        return nodes.iter().try_for_each(|node| output.line(&node.id));
+        for node in nodes.iter() {
+            output.line(&node.id)?;
+        }
+        return Ok(());
     }
     match args.listing.format {
         ListFormat::Json => output.json(&nodes),
         ListFormat::Table => {
             output.line(&nodes_table(&nodes, now()))?;
-            overused_token_warnings(&nodes).iter().for_each(|text| output.warn(text));
+            for text in overused_token_warnings(&nodes).iter() {
+                output.warn(text);
+            }
             Ok(())
         }
     }

@@ -32,7 +32,9 @@ pub(crate) async fn rebalance(
         output.note("Nothing to move: no move would improve the balance.");
         return Ok(());
     }
-    moves.iter().try_for_each(|replica_move| output.line(&move_text(replica_move)))?;
+    for replica_move in moves.iter() {
+        output.line(&move_text(replica_move))?;
+    }
     if !invocation.is_dry_run() {
         output.note("Replicas move one at a time; `fizz ps` shows the progress.");
     }

@@ -103,7 +103,9 @@ async fn confirm(invocation: &Invocation, planned: &Reboot, yes: bool) -> Result
         risks.push("the secrets are locked, and no other node keeps their key: services with secrets stay down until three \
                     people run `fizz secret unlock`".to_owned());
     }
-    risks.iter().for_each(|risk| invocation.output.warn(risk));
+    for risk in risks.iter() {
+        invocation.output.warn(risk);
+    }
     if yes
         || risks.is_empty()
         || (io::stdin().is_terminal() && invocation.output.confirm("Reboot anyway?")?)

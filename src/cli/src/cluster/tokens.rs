@@ -84,7 +84,10 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let tokens: Vec<Token> = invocation.client.get(&Route::new(&["tokens"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        return tokens.iter().try_for_each(|token| output.line(&token.id));
+        for token in tokens.iter() {
+            output.line(&token.id)?;
+        }
+        return Ok(());
     }
     output.listing(args.listing.format, &tokens, || tokens_table(&tokens, now()))
 }

@@ -114,10 +114,16 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     if args.only_services {
         let mut names: Vec<_> = containers.into_iter().map(|container| container.service).collect();
         names.dedup();
-        return names.iter().try_for_each(|name| output.line(name));
+        for name in names.iter() {
+            output.line(name)?;
+        }
+        return Ok(());
     }
     if args.quiet {
-        return containers.iter().try_for_each(|container| output.line(engine_id(container)));
+        for container in containers.iter() {
+            output.line(engine_id(container))?;
+        }
+        return Ok(());
     }
     // A standby copy is a copy of a volume on another node. It is used when the volume's own node is dead.
     for container in &containers {

@@ -101,9 +101,9 @@ pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<()
     let no_trunc = args.no_trunc;
     let mut rows: Vec<StatsRow> = Vec::new();
     if args.all {
-        containers.into_iter().for_each(|container| {
-            insert_or_replace(&mut rows, StatsRow { name: container.name, stats: None, no_trunc })
-        });
+        for container in containers {
+            insert_or_replace(&mut rows, StatsRow { name: container.name, stats: None, no_trunc });
+        }
     }
     let route = Route::new(&["stats"])
         .with_param("project", &project)

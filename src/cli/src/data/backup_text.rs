@@ -21,7 +21,9 @@ pub(crate) fn new_repository_text(repository: &str, node: &str) -> String {
 /// Tells what was restored.
 pub(crate) fn note_restored(output: &Output, volume: &str, restored: &VolumeRestored) {
     let VolumeRestored { snapshot, node_name, previous, warnings } = restored;
-    warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in warnings.iter() {
+        output.warn(warning);
+    }
     output.note(&format!("Restored {volume} on {node_name} from {}.", snapshot_text(snapshot)));
     if let Some(previous) = previous {
         output.note(&format!("The previous data is kept in {previous} until you remove it."));

@@ -193,11 +193,9 @@ pub(crate) async fn backup(
     let Some(backup) = invocation.post_change::<VolumeBackedUp>(&route, &request).await? else {
         return Ok(());
     };
-    backup
-        .repository_warning
-        .iter()
-        .chain(&backup.warnings)
-        .for_each(|warning| output.warn(warning));
+    for warning in backup.repository_warning.iter().chain(&backup.warnings) {
+        output.warn(warning);
+    }
     if common.listing.format == ListFormat::Json {
         return output.json(&backup);
     }
@@ -270,7 +268,9 @@ pub(crate) async fn remove(
     else {
         return Ok(());
     };
-    removed.warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in removed.warnings.iter() {
+        output.warn(warning);
+    }
     if common.listing.format == ListFormat::Json {
         return output.json(&removed);
     }
@@ -291,7 +291,9 @@ pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Resul
         return Ok(());
     };
     if common.listing.format == ListFormat::Json {
-        restored.warnings.iter().for_each(|warning| output.warn(warning));
+        for warning in restored.warnings.iter() {
+            output.warn(warning);
+        }
         return output.json(&restored);
     }
     note_restored(output, &volume, &restored);

@@ -70,7 +70,9 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
     let Some(started) = invocation.post_change::<VolumeRevert>(&route, &request).await? else {
         return Ok(());
     };
-    started.warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in started.warnings.iter() {
+        output.warn(warning);
+    }
     if !started.services.is_empty() {
         output.note(&format!("Stopping {} to swap the data", started.services.join(", ")));
     }

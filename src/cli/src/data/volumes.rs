@@ -173,7 +173,9 @@ async fn list_volumes(
     let route = Route::new(&["volumes"]).with_optional("project", project);
     let (mut volumes, warnings): (Vec<Volume>, _) =
         invocation.client.get_with_warnings(&route).await?;
-    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter() {
+        invocation.output.warn(warning);
+    }
     let mut unlisted = data_plan::list_data(invocation, project).await?;
     unlisted.retain(|data| {
         needs_row(data)
@@ -211,7 +213,10 @@ fn print(invocation: &Invocation, volumes: &[Volume], args: &LsArgs) -> Result<(
     if args.quiet {
         // Scripts pass these names to `fizz volume rm`.
         let mut existing = volumes.iter().filter(|volume| !volume.driver.is_empty());
-        return existing.try_for_each(|volume| output.line(&volume.name));
+        for volume in existing {
+            output.line(&volume.name)?;
+        }
+        return Ok(());
     }
     args.rows.format.print(output, &FIELDS, volumes, volumes_table)
 }
@@ -285,7 +290,9 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
         if !matches!(error, CliError::Refused(_)) {
             return Err(error);
         }
-        failure.replace(error).iter().for_each(|earlier| invocation.output.error(earlier));
+        for earlier in failure.replace(error).iter() {
+            invocation.output.error(earlier);
+        }
         Ok(())
     };
     let mut volumes: Vec<Volume> = vec![];

@@ -131,7 +131,9 @@ impl<'a> Adoption<'a> {
 
     async fn remove(&self, display: &ProgressDisplay) -> Result<(), CliError> {
         self.invocation.client.delete::<Value>(&self.route(&[])).await?;
-        self.containers.iter().for_each(|old| display.show(&row(old, "Removed", Severity::Done)));
+        for old in self.containers.iter() {
+            display.show(&row(old, "Removed", Severity::Done));
+        }
         display.finish();
         Ok(())
     }

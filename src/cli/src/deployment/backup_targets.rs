@@ -88,7 +88,9 @@ async fn check_one(invocation: &Invocation, volume: &str, node: &str) {
             }
             output
                 .note(&format!("Node {node_name} can back up {} to {repository}.", request.volume));
-            repository_warning.iter().for_each(|warning| output.warn(warning));
+            for warning in repository_warning.iter() {
+                output.warn(warning);
+            }
         }
         Err(error) => output.warn(&first_line(&error)),
     }

@@ -181,7 +181,9 @@ pub(crate) fn show_and_confirm(
         return Ok(());
     }
     let output = &invocation.output;
-    lines(changes, output.colour_err).iter().for_each(|line| output.note(line));
+    for line in lines(changes, output.colour_err).iter() {
+        output.note(line);
+    }
     confirm(invocation, changes, yes)
 }
 

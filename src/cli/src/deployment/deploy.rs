@@ -160,7 +160,9 @@ pub(crate) async fn report(
     result: Result<Deployed, CliError>,
 ) -> Result<Deployed, CliError> {
     let deployed = explain_conflict(invocation, &plan.project, plan, result).await?;
-    differences(plan, &deployed.plan).iter().for_each(|text| invocation.output.note(text));
+    for text in differences(plan, &deployed.plan).iter() {
+        invocation.output.note(text);
+    }
     Ok(deployed)
 }
 

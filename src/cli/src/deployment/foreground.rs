@@ -125,7 +125,9 @@ impl Foreground<'_> {
         }
         let snapshot = start_result?;
         let output = &self.invocation.output;
-        progress::canary_hints(&snapshot, filter).iter().for_each(|hint| output.note(hint));
+        for hint in progress::canary_hints(&snapshot, filter).iter() {
+            output.note(hint);
+        }
         image_volumes::warn(self.invocation, project, &deployed.plan).await;
         ingress::warn_of_port_conflicts(self.invocation, &deployed.plan).await?;
         let route = Route::new(&["logs"])

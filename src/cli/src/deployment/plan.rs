@@ -83,7 +83,9 @@ pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -
 /// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
 pub(crate) fn note(output: &Output, plan: &Plan, to_build: &[String]) {
     if output.progress == ProgressMode::Quiet {
-        data_plan::lines(&plan.data, output.colour_err).iter().for_each(|line| output.note(line))
+        for line in data_plan::lines(&plan.data, output.colour_err).iter() {
+            output.note(line);
+        }
     } else {
         output.note(&text_with_builds(plan, to_build, output.colour_err))
     }

@@ -151,9 +151,9 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
             watch.set_continues_after_interrupt();
             let snapshot =
                 wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
-            progress::canary_hints(&snapshot, &filter)
-                .iter()
-                .for_each(|text| invocation.output.note(text));
+            for text in progress::canary_hints(&snapshot, &filter).iter() {
+                invocation.output.note(text);
+            }
             progress::warn_of_pauses(invocation, &snapshot, &filter);
         }
         image_volumes::warn(invocation, &project, &deployed.plan).await;

@@ -116,10 +116,15 @@ pub(crate) async fn image(invocation: &Invocation, command: ImageCommand) -> Res
 async fn list(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let (mut images, warnings): (Vec<ClusterImage>, _) =
         invocation.client.get_with_warnings(&Route::new(&["cluster", "images"])).await?;
-    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter() {
+        invocation.output.warn(warning);
+    }
     images.sort_by_cached_key(|image| (image.names.is_empty(), names(image).join(",")));
     if args.quiet {
-        return images.iter().try_for_each(|image| invocation.output.line(&image.digest));
+        for image in images.iter() {
+            invocation.output.line(&image.digest)?;
+        }
+        return Ok(());
     }
     args.rows.format.print(&invocation.output, &FIELDS, &images, images_table)
 }
@@ -230,7 +235,9 @@ async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError
     }
     let route = Route::new(&["cluster", "images", "prune"]);
     let (pruned, warnings): (Vec<PrunedImages>, _) = client.post_with_warnings(&route).await?;
-    warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in warnings.iter() {
+        output.warn(warning);
+    }
     for node in &pruned {
         for digest in &node.digests {
             output.line(&format!("Deleted: {} on {}", short_digest(digest), node.node))?;

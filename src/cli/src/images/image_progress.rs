@@ -83,7 +83,9 @@ pub(crate) fn show(
                 display.show(&row("Failed", Severity::Failed));
                 display.finish();
                 if !prints_builds {
-                    lines.iter().for_each(|line| output.note(line));
+                    for line in lines.iter() {
+                        output.note(line);
+                    }
                 }
             }
         }

@@ -69,7 +69,9 @@ pub(crate) async fn images(invocation: &Invocation, args: ImagesArgs) -> Result<
     let route = Route::new(&["images"]).with_param("project", &project);
     let (mut images, warnings): (Vec<Image>, _) =
         invocation.client.get_with_warnings(&route).await?;
-    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter() {
+        invocation.output.warn(warning);
+    }
     if !args.services.is_empty() {
         let container_names: BTreeSet<&str> =
             containers.iter().map(|container| container.name.as_str()).collect();
@@ -81,7 +83,10 @@ pub(crate) async fn images(invocation: &Invocation, args: ImagesArgs) -> Result<
     let output = &invocation.output;
     if args.quiet {
         let ids: BTreeSet<&str> = images.iter().map(hex_id).collect();
-        return ids.iter().try_for_each(|id| output.line(id));
+        for id in ids.iter() {
+            output.line(id)?;
+        }
+        return Ok(());
     }
     let is_by_container = args.format.is_some();
     let format = args.format.unwrap_or(args.output);

@@ -69,7 +69,9 @@ fn built_images(
             }
             definition => {
                 let message = skip_message(service, definition.is_some());
-                message.iter().for_each(|message| invocation.output.note(message));
+                for message in message.iter() {
+                    invocation.output.note(message);
+                }
             }
         }
     }
@@ -86,7 +88,9 @@ pub(crate) async fn push_all(
     let images = built_images(invocation, project, services);
     let references: Vec<&str> = images.iter().map(String::as_str).collect();
     let (credentials, warnings) = credentials::collect(&references).await?;
-    warnings.iter().for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter() {
+        invocation.output.warn(warning);
+    }
     let display = ProgressDisplay::new(invocation.output);
     let on_event = image_progress::show(&display, invocation.output, Quiet::transfers(flags.quiet));
     let transfers = ImageTransfers { client: &invocation.client, on_event: &on_event };

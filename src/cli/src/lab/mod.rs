@@ -183,7 +183,9 @@ fn kill(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError> {
     let (paths, record, _lock) = lock_lab(&invocation.output, args.lab)?;
     let nodes = check_nodes(record, args.nodes)?;
     boot::power_off(&paths, &nodes)?;
-    nodes.iter().for_each(|node| note(&invocation.output, &format!(" Node {node}  Off")));
+    for node in nodes.iter() {
+        note(&invocation.output, &format!(" Node {node}  Off"));
+    }
     Ok(())
 }
 

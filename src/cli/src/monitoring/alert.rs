@@ -91,7 +91,9 @@ async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError>
     let output = &invocation.output;
     let status: Status = client.get(&Route::new(&["status"])).await?;
     let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
-    status.warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in status.warnings.iter() {
+        output.warn(warning);
+    }
     output.listing(format, &json!({"alerts": status.problems, "silences": silences}), || {
         tables(&status.problems, &silences, now())
     })

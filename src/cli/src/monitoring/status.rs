@@ -46,7 +46,9 @@ pub(crate) async fn status(invocation: &Invocation, args: StatusArgs) -> Result<
         ListFormat::Json => output.json(&status)?,
         ListFormat::Table => {
             output.line(&status_text(&status, output.colour, now()))?;
-            status.warnings.iter().for_each(|warning| output.warn(warning));
+            for warning in status.warnings.iter() {
+                output.warn(warning);
+            }
         }
     }
     exit_status(&status).map_or(Ok(()), |status| Err(CliError::Exit(status)))

@@ -137,7 +137,10 @@ async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
     invocation.output.line(&certificates_table(&certificates, now()))?;
     let mut problems =
         certificates.iter().filter_map(|certificate| problem_text(certificate, now()));
-    problems.try_for_each(|problem| invocation.output.line(&format!("\n{problem}")))
+    for problem in problems {
+        invocation.output.line(&format!("\n{problem}"))?;
+    }
+    Ok(())
 }
 
 fn certificates_table(certificates: &[Certificate], now: WallTime) -> String {

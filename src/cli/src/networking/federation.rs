@@ -78,7 +78,9 @@ pub(crate) async fn run(
         FederationCommand::Join(args) => join(invocation, args).await,
         FederationCommand::Ls(listing) => {
             let federation: Federation = client.get(&Route::new(&["federation"])).await?;
-            federation.warnings.iter().for_each(|warning| output.warn(warning));
+            for warning in federation.warnings.iter() {
+                output.warn(warning);
+            }
             output.listing(listing.format, &federation, || tables(&federation, now()))
         }
         FederationCommand::Rm { names } => {
@@ -100,7 +102,9 @@ async fn invite(
     let request = CreateInvitation { name, addresses: at };
     let route = Route::new(&["federation", "invitations"]);
     let invitation: NewInvitation = invocation.client.post(&route, &request).await?;
-    invitation.warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in invitation.warnings.iter() {
+        output.warn(warning);
+    }
     output.note(&format!(
         "The token is valid once, for an hour. In the other cluster, run `fizz federation join NAME` and paste it.\n\
          That cluster must reach the gateways ({}) by TCP at {}.",

@@ -57,10 +57,9 @@ async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
     let (proxies, warnings): (Vec<HttpProxy>, _) =
         client.get_with_warnings(&Route::new(&["http", "proxies"])).await?;
     output.listing(listing.format, &routes, || routes_table(&routes, &proxies))?;
-    warnings
-        .into_iter()
-        .chain(problems(&routes, &proxies))
-        .for_each(|warning| output.warn(&warning));
+    for warning in warnings.into_iter().chain(problems(&routes, &proxies)) {
+        output.warn(&warning);
+    }
     Ok(())
 }
 
@@ -155,7 +154,9 @@ async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
         .with_param("tail", args.tail);
     let mut entries = invocation.client.get_lines::<HttpLogEntry>(&route).await?;
     while let Some(entry) = entries.next().await? {
-        entry.warning.iter().for_each(|warning| invocation.output.warn(warning));
+        for warning in entry.warning.iter() {
+            invocation.output.warn(warning);
+        }
         let Some(request) = &entry.request else { continue };
         invocation.output.line(&match args.listing.format {
             ListFormat::Json => serde_json::to_string(&entry)

@@ -50,12 +50,16 @@ pub(crate) async fn ingress(
     let IngressCommand::Ls(args) = &command;
     let output = &invocation.output;
     let (first, warnings) = collect_ingress(invocation, args).await?;
-    warnings.iter().for_each(|warning| output.warn(warning));
+    for warning in warnings.iter() {
+        output.warn(warning);
+    }
     if !args.watch {
         return match args.listing.format {
             ListFormat::Json => output.json(&first),
             ListFormat::Table => {
-                port_warnings(&first).iter().for_each(|warning| output.warn(warning));
+                for warning in port_warnings(&first).iter() {
+                    output.warn(warning);
+                }
                 output.line(&ports_table(&rows(&first), None))
             }
         };
@@ -101,7 +105,9 @@ async fn collect_ingress(
         }
     }
     if let Some(project) = invocation.globals.project_name.as_deref() {
-        nodes.iter_mut().for_each(|ingress| ingress.ports.retain(|port| belongs_to(port, project)));
+        for ingress in nodes.iter_mut() {
+            ingress.ports.retain(|port| belongs_to(port, project));
+        }
     }
     Ok((nodes, warnings))
 }
@@ -148,10 +154,12 @@ pub(crate) async fn warn_of_port_conflicts(
     let route = Route::new(&["ingress"]);
     let (mut nodes, unanswered): (Vec<NodeIngress>, Vec<String>) =
         invocation.client.get_with_warnings(&route).await?;
-    nodes
-        .iter_mut()
-        .for_each(|ingress| ingress.ports.retain(|port| belongs_to(port, &plan.project)));
-    port_conflicts(&nodes).for_each(|text| invocation.output.warn(&text));
+    for ingress in nodes.iter_mut() {
+        ingress.ports.retain(|port| belongs_to(port, &plan.project));
+    }
+    for text in port_conflicts(&nodes) {
+        invocation.output.warn(&text);
+    }
     if nodes.iter().any(|ingress| !ingress.ports.is_empty()) {
         for text in unanswered {
             invocation
@@ -166,9 +174,9 @@ pub(crate) async fn warn_of_port_conflicts(
 pub(crate) async fn service_port_conflicts(invocation: &Invocation, service: &str) -> Vec<String> {
     let answer = invocation.client.get_with_warnings(&Route::new(&["ingress"])).await;
     let (mut nodes, _): (Vec<NodeIngress>, Vec<String>) = answer.unwrap_or_default();
-    nodes.iter_mut().for_each(|ingress| {
-        ingress.ports.retain(|port| port.services.iter().any(|name| name == service))
-    });
+    for ingress in nodes.iter_mut() {
+        ingress.ports.retain(|port| port.services.iter().any(|name| name == service));
+    }
     port_conflicts(&nodes).collect()
 }
 

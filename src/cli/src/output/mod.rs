@@ -213,10 +213,14 @@ impl Output {
     ) -> Result<(), CliError> {
         let mut errors: Vec<CliError> = errors.collect();
         if are_ignored {
-            errors.drain(..).for_each(|error| self.warn(&error.to_string()));
+            for error in errors.drain(..) {
+                self.warn(&error.to_string());
+            }
         }
         let last = errors.pop();
-        errors.iter().for_each(|error| self.error(error));
+        for error in errors.iter() {
+            self.error(error);
+        }
         last.map_or(Ok(()), Err)
     }
 

@@ -77,7 +77,9 @@ impl ProgressDisplay {
             let mut lines = lock(&display.lines);
             let Lines { by_resource, summary } = std::mem::take(&mut *lines);
             let shown = by_resource.into_values().filter(|line| line.is_shown).map(|line| line.bar);
-            shown.chain(summary).for_each(|bar| bar.abandon());
+            for bar in shown.chain(summary) {
+                bar.abandon();
+            }
         }
     }
 }

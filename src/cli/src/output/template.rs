@@ -157,7 +157,11 @@ impl<'a> Printer<'a> {
                     self.set(index_name, index, list.declares);
                     self.set(item_name, item.clone(), list.declares);
                 }
-                names => names.iter().for_each(|name| self.set(name, item.clone(), list.declares)),
+                names => {
+                    for name in names.iter() {
+                        self.set(name, item.clone(), list.declares);
+                    }
+                }
             }
             let flow = self.print(body, &item)?;
             self.variables.truncate(variable_count);

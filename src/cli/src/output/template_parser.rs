@@ -318,7 +318,9 @@ impl<'a> Parser<'a> {
                 return Ok((names, true));
             }
             if let Some(after) = after.strip_prefix('=') {
-                names.iter().try_for_each(|name| self.check_variable(name, self.position()))?;
+                for name in names.iter() {
+                    self.check_variable(name, self.position())?;
+                }
                 self.rest = after;
                 return Ok((names, false));
             }

@@ -99,7 +99,10 @@ pub(crate) async fn ls(invocation: &Invocation, args: LsArgs) -> Result<(), CliE
     deployments.retain(|deployment| args.all || is_active(deployment));
     let output = &invocation.output;
     if args.quiet {
-        return deployments.iter().try_for_each(|deployment| output.line(&deployment.name));
+        for deployment in deployments.iter() {
+            output.line(&deployment.name)?;
+        }
+        return Ok(());
     }
     args.rows.format.print(output, &FIELDS, &deployments, deployments_table)
 }

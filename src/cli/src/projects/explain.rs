@@ -94,7 +94,9 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         output.line(&format!("\n{}", exits_text(&exits, count, now)))?;
     }
     let conflicts = ingress::service_port_conflicts(invocation, &service).await;
-    conflicts.iter().for_each(|warning| output.warn(warning));
+    for warning in conflicts.iter() {
+        output.warn(warning);
+    }
     Ok(())
 }
 

@@ -86,9 +86,9 @@ impl Selected {
                     outline.services.keys().map(String::as_str).chain(deployed()),
                 ));
             }
-            missing.iter().for_each(|name| {
-                invocation.output.warn(&format!("service {name} is not deployed"))
-            });
+            for name in missing.iter() {
+                invocation.output.warn(&format!("service {name} is not deployed"));
+            }
         }
         Ok(deployment
             .filter(|_| !services.is_empty())

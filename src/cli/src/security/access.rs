@@ -120,7 +120,10 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let grants: Vec<Grant> = invocation.client.get(&Route::new(&["grants"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        return grants.iter().try_for_each(|grant| output.line(&grant.name));
+        for grant in grants.iter() {
+            output.line(&grant.name)?;
+        }
+        return Ok(());
     }
     output.listing(args.listing.format, &grants, || grants_table(&grants, now()))
 }

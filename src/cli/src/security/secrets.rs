@@ -199,7 +199,10 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let list: Vec<Secret> = invocation.client.get(&Route::new(&["secrets"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        return list.iter().try_for_each(|secret| output.line(&secret.name));
+        for secret in list.iter() {
+            output.line(&secret.name)?;
+        }
+        return Ok(());
     }
     output.listing(args.listing.format, &list, || secrets_table(&list, now()))
 }

@@ -74,7 +74,9 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
     if invocation.post_change::<serde_json::Value>(&route, &request).await?.is_none() {
         return Ok(());
     }
-    request.variables.keys().try_for_each(|name| output.line(name))?;
+    for name in request.variables.keys() {
+        output.line(name)?;
+    }
     output.note(&match client.get::<Source>(&Route::new(&["sources", &project])).await {
         Ok(source) if source.state == SourceState::Paused => {
             format!("They apply after `fizz git resume {project}`.")

@@ -52,11 +52,9 @@ pub(super) async fn logs(
     let mut cursor = Cursor::default();
     loop {
         let source = source(invocation, project).await?;
-        cursor
-            .read(invocation, project)
-            .await?
-            .iter()
-            .try_for_each(|line| invocation.output.line(line))?;
+        for line in cursor.read(invocation, project).await?.iter() {
+            invocation.output.line(line)?;
+        }
         if !(follows && is_changing(&source)) {
             return Ok(());
         }
@@ -78,10 +76,9 @@ pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result
         if current.started_ms != earlier || !is_changing(&current) {
             // The error below has the reason.
             let lines = cursor.read(invocation, project).await?;
-            lines
-                .iter()
-                .take_while(|line| !line.starts_with("Failed: "))
-                .for_each(|line| output.note(line));
+            for line in lines.iter().take_while(|line| !line.starts_with("Failed: ")) {
+                output.note(line);
+            }
         }
         if !is_changing(&current) {
             break;

@@ -203,7 +203,9 @@ impl ClusterCheck {
     }
 
     fn warn(&self, text: &str) {
-        self.notifier.iter().for_each(|notifier| notifier.notify(Notice::Warning(text)));
+        for notifier in self.notifier.iter() {
+            notifier.notify(Notice::Warning(text));
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

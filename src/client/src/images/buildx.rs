@@ -144,19 +144,32 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         Dockerfile::Inline(_) => option("file", "-"),
     }
     option("platform", &platforms.join(","));
-    request.tags.iter().for_each(|tag| option("tag", tag));
-    for (name, value) in &request.args {
-        value.iter().for_each(|value| option("build-arg", &format!("{name}={value}")));
+    for tag in request.tags.iter() {
+        option("tag", tag);
     }
-    request.labels.iter().for_each(|(name, value)| option("label", &format!("{name}={value}")));
-    request.target.iter().for_each(|target| option("target", target));
-    request.network.iter().for_each(|network| option("network", network));
-    request.shm_bytes.iter().for_each(|bytes| option("shm-size", &bytes.to_string()));
-    request.extra_hosts.iter().for_each(|(name, ip)| option("add-host", &format!("{name}:{ip}")));
-    request
-        .ulimits
-        .iter()
-        .for_each(|(name, (soft, hard))| option("ulimit", &format!("{name}={soft}:{hard}")));
+    for (name, value) in &request.args {
+        for value in value.iter() {
+            option("build-arg", &format!("{name}={value}"));
+        }
+    }
+    for (name, value) in request.labels.iter() {
+        option("label", &format!("{name}={value}"));
+    }
+    for target in request.target.iter() {
+        option("target", target);
+    }
+    for network in request.network.iter() {
+        option("network", network);
+    }
+    for bytes in request.shm_bytes.iter() {
+        option("shm-size", &bytes.to_string());
+    }
+    for (name, ip) in request.extra_hosts.iter() {
+        option("add-host", &format!("{name}:{ip}"));
+    }
+    for (name, (soft, hard)) in request.ulimits.iter() {
+        option("ulimit", &format!("{name}={soft}:{hard}"));
+    }
     request.privileged.then(|| option("allow", "security.insecure"));
     request.no_cache.then(|| option("no-cache", "true"));
     request.pull.then(|| option("pull", "true"));
@@ -166,7 +179,9 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         ("entitlements", "allow"),
         ("ssh", "ssh"),
     ] {
-        string_list(build, key).iter().for_each(|value| option(name, value));
+        for value in string_list(build, key).iter() {
+            option(name, value);
+        }
     }
     command
 }

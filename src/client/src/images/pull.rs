@@ -148,7 +148,9 @@ pub async fn credentials_for(
     let images: Vec<&str> =
         services.iter().map(|service| service.container.image.as_str()).collect();
     let (credentials, warnings) = credentials::collect(&images).await?;
-    warnings.iter().for_each(|warning| client.warn(warning));
+    for warning in warnings.iter() {
+        client.warn(warning);
+    }
     Ok(credentials)
 }
 

@@ -262,9 +262,10 @@ fn collect_files(
             .collect::<Result<Vec<_>, _>>();
         let mut names = names.map_err(unreadable)?;
         names.sort();
-        return names.iter().try_for_each(|name| {
-            collect_files((mount_path, &relative_path.join(name)), depth + 1, ownership, found)
-        });
+        for name in names.iter() {
+            collect_files((mount_path, &relative_path.join(name)), depth + 1, ownership, found)?;
+        }
+        return Ok(());
     }
     if !metadata.is_file() {
         return Err("it contains something other than regular files");

@@ -297,7 +297,9 @@ impl Adder<'_> {
                 problems.join("\n")
             )));
         }
-        problems.iter().for_each(|text| self.invocation.output.note(text));
+        for text in problems.iter() {
+            self.invocation.output.note(text);
+        }
         Ok(())
     }
 

@@ -132,7 +132,9 @@ async fn take_inventory(
             Err(error) => (vec![], vec![format!("can't list the volumes: {error}")]),
             Ok(listed) => listed,
         };
-    warnings.iter().filter(|_| args.volumes).for_each(|warning| invocation.output.warn(warning));
+    for warning in warnings.iter().filter(|_| args.volumes) {
+        invocation.output.warn(warning);
+    }
     let unlisted = recorded.iter().filter(|data| {
         data.kind == DataKind::Volume
             && data.state != DataState::Released

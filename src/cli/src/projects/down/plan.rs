@@ -381,7 +381,9 @@ mod tests {
     #[test]
     fn the_volumes_of_inactive_profiles_stay_when_the_project_is_down_already() {
         let mut inventory = Inventory { is_deployed: false, services: vec![], ..deployed() };
-        inventory.volumes.iter_mut().for_each(|volume| volume.used_by.clear());
+        for volume in inventory.volumes.iter_mut() {
+            volume.used_by.clear();
+        }
         let plan = plan(&file(&[], &[]), &inventory, &with_volumes(&[], false));
         assert_eq!(left(&inventory, &plan), " | dbg rows");
     }

@@ -161,7 +161,9 @@ pub(crate) async fn warn_of_expiry(
     }
     let nodes: Vec<Node> = client.get(&Route::new(&["nodes"])).await?;
     if nodes.len() > 1 {
-        warnings.iter().for_each(|warning| client.warn(warning));
+        for warning in warnings.iter() {
+            client.warn(warning);
+        }
     }
     Ok(())
 }
