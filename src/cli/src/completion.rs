@@ -173,7 +173,8 @@ impl Cursor {
         let mut command = clap_command;
         let mut globals = globals_after_command(command_matches);
         while let Some((name, inner_matches)) = command_matches.subcommand() {
-            (command_matches, command) = (inner_matches, command.find_subcommand(name)?);
+            command = command.find_subcommand(name)?;
+            command_matches = inner_matches;
             globals.merge(globals_after_command(command_matches));
         }
         let kind = command

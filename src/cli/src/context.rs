@@ -224,7 +224,10 @@ fn create(invocation: &Invocation, store: &ContextStore, args: CreateArgs) -> Re
     store.update(|contexts| {
         check_options(&context, cluster.as_ref())?;
         contexts.add(&name, &context)?;
-        saved_token.iter().try_for_each(|(file, token)| save_token(file, token))
+        if let Some((file, token)) = &saved_token {
+            save_token(file, token)?;
+        }
+        Ok(())
     })?;
     store.set_cluster(&name, &cluster.unwrap_or_default())?;
     invocation.output.line(&name)?;
@@ -252,7 +255,7 @@ async fn update(
             return Err("`--at` needs an access token; add `--token-file FILE`".to_owned());
         }
         contexts.replace(&name, &new)?;
-        for (file, token) in saved_token.iter() {
+        if let Some((file, token)) = &saved_token {
             save_token(file, token)?;
         }
         Ok((old, new))
@@ -368,7 +371,7 @@ fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(),
     let choice = invocation.globals.daemon_choice()?;
     let output = &invocation.output;
     let current = choice.context_name(contexts.current());
-    let mut names = [DEFAULT_CONTEXT].into_iter().chain(contexts.names());
+    let names = [DEFAULT_CONTEXT].into_iter().chain(contexts.names());
     if args.quiet {
         for name in names {
             output.line(name)?;

@@ -16,20 +16,23 @@ pub(crate) struct ShutdownSignals(CtrlC, CtrlBreak, CtrlClose);
 impl ShutdownSignals {
     /// Listens for the signals from now on, in place of their default action.
     pub(crate) fn new() -> Result<Self, CliError> {
-        #[cfg(unix)]
+        Self::listen().map_err(CliError::io("can't listen for signals"))
+    }
+
+    #[cfg(unix)]
+    fn listen() -> std::io::Result<Self> {
         let interrupt = signal(SignalKind::interrupt());
-        #[cfg(unix)]
         let terminate = signal(SignalKind::terminate());
-        #[cfg(unix)]
         let hang_up = signal(SignalKind::hangup());
-        #[cfg(windows)]
+        Ok(Self(interrupt?, terminate?, hang_up?))
+    }
+
+    #[cfg(windows)]
+    fn listen() -> std::io::Result<Self> {
         let interrupt = ctrl_c();
-        #[cfg(windows)]
         let terminate = ctrl_break();
-        #[cfg(windows)]
         let hang_up = ctrl_close();
-        let signals = interrupt.and_then(|interrupt| Ok(Self(interrupt, terminate?, hang_up?)));
-        signals.map_err(CliError::io("can't listen for signals"))
+        Ok(Self(interrupt?, terminate?, hang_up?))
     }
 
     /// Waits for the next signal, and returns the exit status of a command that it ends.

@@ -164,7 +164,8 @@ async fn follow(invocation: &Invocation, mut reboot: Reboot) -> Result<Reboot, C
                 return Err(CliError::Failed("somebody has started another reboot".to_owned()));
             }
             Ok(now) if now.started_ms == reboot.started_ms => {
-                (reboot, last_answer) = (now, Instant::now())
+                reboot = now;
+                last_answer = Instant::now();
             }
             Err(error) if last_answer.elapsed() > Duration::from_millis(reboot.timeout_ms) => {
                 return Err(error);

@@ -371,7 +371,8 @@ async fn deploy_missing(
     if services.contains(&args.service) {
         request.scale.insert(args.service.clone(), 0);
     }
-    (request.images, request.credentials) = (images, credentials);
+    request.images = images;
+    request.credentials = credentials;
     let plan = deploy::plan_with_files(client, project, &mut request).await?;
     project.check_errors(&plan.errors)?;
     if let Some(rehearsal) = &invocation.rehearsal {

@@ -31,7 +31,12 @@ pub(crate) async fn top(invocation: &Invocation, args: TopArgs) -> Result<(), Cl
     }
     match args.listing.format {
         ListFormat::Json => invocation.output.json(&tops),
-        ListFormat::Table => tops.iter().try_for_each(|top| invocation.output.line(&top_text(top))),
+        ListFormat::Table => {
+            for top in &tops {
+                invocation.output.line(&top_text(top))?;
+            }
+            Ok(())
+        }
     }
 }
 

@@ -290,15 +290,18 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
         if !matches!(error, CliError::Refused(_)) {
             return Err(error);
         }
-        for earlier in failure.replace(error).iter() {
-            invocation.output.error(earlier);
+        if let Some(earlier) = failure.replace(error) {
+            invocation.output.error(&earlier);
         }
         Ok(())
     };
     let mut volumes: Vec<Volume> = vec![];
     for name in &args.names {
         let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
-        client.get(&route).await.map(|volume| volumes.push(volume)).or_else(&mut note_refusal)?;
+        match client.get(&route).await {
+            Ok(volume) => volumes.push(volume),
+            Err(error) => note_refusal(error)?,
+        }
     }
     confirm_removal(invocation, &volumes, args.yes).await?;
     for volume in &volumes {

@@ -88,7 +88,7 @@ async fn check_one(invocation: &Invocation, volume: &str, node: &str) {
             }
             output
                 .note(&format!("Node {node_name} can back up {} to {repository}.", request.volume));
-            for warning in repository_warning.iter() {
+            if let Some(warning) = &repository_warning {
                 output.warn(warning);
             }
         }

@@ -110,15 +110,8 @@ pub(crate) async fn confirm_departure(
         let is_member = |service: &String| members.contains(&(data.project.clone(), service.clone()));
         let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
         let waits = "waits until you restore, adopt or reset it";
-        let consequence = match has_others || data.kind == DataKind::AnonymousVolume {
-            _ if !data.services.is_empty() && data.services.iter().all(is_member) => format!(
-                "its member of {} starts empty once the others are healthy and a node is free for it",
-                users(data)
-            ),
-            true if data.replicas.is_empty() => format!("{} continues without it", users(data)),
-            true => format!("{} {waits}", data.replicas.join(", ")),
-            false => format!("{} {waits}", users(data)),
-        };
+        let consequence = if !data.services.is_empty() && data.services.iter().all(is_member) { format!("its member of {} starts empty once the others are healthy and a node is free for it",
+                users(data)) } else if !has_others && data.kind != DataKind::AnonymousVolume { format!("{} {waits}", users(data)) } else if data.replicas.is_empty() { format!("{} continues without it", users(data)) } else { format!("{} {waits}", data.replicas.join(", ")) };
         change(data, DataEffect::LeftBehind, format!("stays on {}; {consequence}", data.node_name))
     });
     show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)

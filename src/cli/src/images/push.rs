@@ -68,9 +68,8 @@ fn built_images(
                 images.extend(build_request::tags(service, definition));
             }
             definition => {
-                let message = skip_message(service, definition.is_some());
-                for message in message.iter() {
-                    invocation.output.note(message);
+                if let Some(message) = skip_message(service, definition.is_some()) {
+                    invocation.output.note(&message);
                 }
             }
         }

@@ -61,10 +61,10 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
             let route = Route::new(&["acknowledgements"]);
             let notices: Option<Vec<Alert>> =
                 invocation.post_change(&route, &Acknowledge { subject }).await?;
-            notices
-                .iter()
-                .flatten()
-                .try_for_each(|it| output.line(&format!("Acknowledged: {}.", it.title)))
+            for notice in notices.iter().flatten() {
+                output.line(&format!("Acknowledged: {}.", notice.title))?;
+            }
+            Ok(())
         }
         AlertCommand::Silence(SilenceArgs { subject, ttl, comment }) => {
             let request =

@@ -160,7 +160,10 @@ fn link_requests() -> mpsc::Receiver<()> {
         // In a background job, a read from the terminal then fails instead of stopping the process.
         #[cfg(unix)]
         nix::sys::signal::SigSet::from(nix::sys::signal::SIGTTIN).thread_block().ok()?;
-        io::stdin().lines().map_while(Result::ok).try_for_each(|_| sender.blocking_send(()).ok())
+        for _line in io::stdin().lines().map_while(Result::ok) {
+            sender.blocking_send(()).ok()?;
+        }
+        Some(())
     });
     receiver
 }

@@ -205,8 +205,8 @@ fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
     let mut bytes = Zeroizing::new(vec![]);
     let read =
         File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(CliError::io(format!("can't read {}", path.display())))? as u64 > PEM_BYTES_MAX
-    {
+    let length = read.map_err(CliError::io(format!("can't read {}", path.display())))?;
+    if length as u64 > PEM_BYTES_MAX {
         let kib = PEM_BYTES_MAX >> 10;
         return Err(CliError::Usage(format!(
             "{} is over {kib} KiB, which is too large for a certificate chain",

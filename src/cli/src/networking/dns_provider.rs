@@ -107,11 +107,14 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
         return Err(CliError::Usage(message.to_owned()));
     }
     let credentials = read_value(invocation, "Token or key: ", args.file.as_deref()).await?;
-    let targets = match args.addresses.is_empty() {
-        true if args.no_records => DnsTargets::None,
-        true if args.private => DnsTargets::Private,
-        true => DnsTargets::Public,
-        false => DnsTargets::Fixed,
+    let targets = if !args.addresses.is_empty() {
+        DnsTargets::Fixed
+    } else if args.no_records {
+        DnsTargets::None
+    } else if args.private {
+        DnsTargets::Private
+    } else {
+        DnsTargets::Public
     };
     let addresses = args.addresses.iter().map(ToString::to_string).collect();
     let settings = DnsSettings {

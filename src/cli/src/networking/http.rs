@@ -154,7 +154,7 @@ async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
         .with_param("tail", args.tail);
     let mut entries = invocation.client.get_lines::<HttpLogEntry>(&route).await?;
     while let Some(entry) = entries.next().await? {
-        for warning in entry.warning.iter() {
+        if let Some(warning) = &entry.warning {
             invocation.output.warn(warning);
         }
         let Some(request) = &entry.request else { continue };

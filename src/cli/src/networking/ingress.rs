@@ -261,7 +261,8 @@ impl Row {
     /// those that it did not answer.
     fn add(&mut self, node: &str, port: &IngressPort, replica: &IngressReplica) {
         self.services.extend(port.services.iter().cloned());
-        (self.node, self.address) = (replica.node_name.clone(), replica.address.clone());
+        self.node = replica.node_name.clone();
+        self.address = replica.address.clone();
         self.states.entry(replica.state.clone()).or_default().push(node.to_owned());
         self.open += replica.open;
         self.routed += replica.taken;

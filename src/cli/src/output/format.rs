@@ -41,7 +41,8 @@ fn scale_bytes(bytes: u64, base: u64, units: &[&str]) -> String {
         else {
             break;
         };
-        (scale, unit) = (next_scale, next_unit);
+        scale = next_scale;
+        unit = next_unit;
     }
     let whole = bytes / scale;
     let hundredths = u128::from(bytes % scale) * 100 / u128::from(scale);

@@ -106,11 +106,14 @@ impl<'a> Directive<'a> {
 
     /// Digits with their sign, and with leading zeros up to the width if the flags ask for them.
     fn with_sign(&self, is_negative: bool, digits: &str) -> String {
-        let sign = match is_negative {
-            true => "-",
-            false if self.flags.contains('+') => "+",
-            false if self.flags.contains(' ') => " ",
-            false => "",
+        let sign = if is_negative {
+            "-"
+        } else if self.flags.contains('+') {
+            "+"
+        } else if self.flags.contains(' ') {
+            " "
+        } else {
+            ""
         };
         let has_zeros = self.flags.contains('0') && !self.flags.contains('-');
         let width = if has_zeros { self.width.saturating_sub(sign.len()) } else { 0 };

@@ -136,7 +136,9 @@ impl Daemon {
 
     /// Records that a request failed, so that the next connection first checks that the daemon answers.
     pub(super) fn probe_before_next_use(&self) {
-        self.cluster_check().into_iter().for_each(ClusterCheck::expire);
+        if let Some(check) = self.cluster_check() {
+            check.expire();
+        }
     }
 
     /// The check of the node's cluster, if the daemon is that of a context with nodes.

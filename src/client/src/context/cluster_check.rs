@@ -203,7 +203,7 @@ impl ClusterCheck {
     }
 
     fn warn(&self, text: &str) {
-        for notifier in self.notifier.iter() {
+        if let Some(notifier) = &self.notifier {
             notifier.notify(Notice::Warning(text));
         }
     }

@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn other_commands_use_the_control_master_and_never_log_in() {
-        let (files, socket) = (files(), path_text(&files().socket));
+        let files = files();
+        let socket = path_text(&files.socket);
         let forward_end = format!("-O forward -L {socket}:/run/fizz/fizz.sock control-master");
         for (args, end) in [
             (files.forward_args("/run/fizz/fizz.sock"), forward_end.as_str()),

@@ -148,20 +148,20 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         option("tag", tag);
     }
     for (name, value) in &request.args {
-        for value in value.iter() {
+        if let Some(value) = value {
             option("build-arg", &format!("{name}={value}"));
         }
     }
     for (name, value) in request.labels.iter() {
         option("label", &format!("{name}={value}"));
     }
-    for target in request.target.iter() {
+    if let Some(target) = &request.target {
         option("target", target);
     }
-    for network in request.network.iter() {
+    if let Some(network) = &request.network {
         option("network", network);
     }
-    for bytes in request.shm_bytes.iter() {
+    if let Some(bytes) = request.shm_bytes {
         option("shm-size", &bytes.to_string());
     }
     for (name, ip) in request.extra_hosts.iter() {
@@ -170,9 +170,15 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
     for (name, (soft, hard)) in request.ulimits.iter() {
         option("ulimit", &format!("{name}={soft}:{hard}"));
     }
-    request.privileged.then(|| option("allow", "security.insecure"));
-    request.no_cache.then(|| option("no-cache", "true"));
-    request.pull.then(|| option("pull", "true"));
+    if request.privileged {
+        option("allow", "security.insecure");
+    }
+    if request.no_cache {
+        option("no-cache", "true");
+    }
+    if request.pull {
+        option("pull", "true");
+    }
     for (key, name) in [
         ("cache_from", "cache-from"),
         (CACHE_KEY, "cache-to"),

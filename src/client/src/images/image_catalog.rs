@@ -40,8 +40,9 @@ impl ImageCatalog {
             catalog.sharing_node = cluster.id.map(|_| cluster.node);
         }
         if services.iter().any(|service| catalog.has(&service.container.image)) {
-            let warn = |warning| client.warn(&format!("{warning}; it may have newer images"));
-            warnings.into_iter().for_each(warn);
+            for warning in warnings {
+                client.warn(&format!("{warning}; it may have newer images"));
+            }
         }
         Ok(catalog)
     }
@@ -150,7 +151,8 @@ impl ImageCatalog {
                 pins.insert(service.name.to_string(), reference.clone());
                 continue;
             }
-            let (Some(node), Some(id)) = (self.sharing_node(), id) else { continue };
+            let Some(node) = self.sharing_node() else { continue };
+            let Some(id) = id else { continue };
             let pin = match shared.get(&(name, id.as_str())) {
                 Some(pin) => pin.clone(),
                 None => {

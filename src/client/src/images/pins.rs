@@ -86,7 +86,8 @@ mod tests {
             let present = BTreeMap::from([(reference.to_owned(), present)]);
             pin_images(&[&service("web", reference, has_build)], &present)["web"].clone()
         };
-        let (app, hosted) = ("app", "r.example:5000/team/app:1");
+        let app = "app";
+        let hosted = "r.example:5000/team/app:1";
         assert_eq!(pinned(app, false, &[]), "app@sha256:1");
         assert_eq!(pinned(app, true, &[]), "sha256:1");
         assert_eq!(pinned(app, true, &["docker.io/library/app"]), "app@sha256:1");

@@ -72,7 +72,9 @@ impl Project {
         }
         let devices = entries(&mut self.model, "volumes")
             .filter_map(|(_, it)| it.pointer_mut("/driver_opts/device"));
-        devices.for_each(relocate);
+        for device in devices {
+            relocate(device);
+        }
         if let Some(model) = tracked.attach_to(&self.model, &export.root)? {
             self.model = model;
         }

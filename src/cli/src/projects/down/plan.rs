@@ -204,10 +204,12 @@ impl<'a> Planner<'a> {
         let users = &self.users(name) | &self.users(&volume.name);
         let staying = users.into_iter().filter(|user| !self.is_removed(user));
         let staying = Vec::from_iter(staying).join(", ");
-        match staying.is_empty() {
-            false => Some(format!("it is used by {staying}")),
-            true if self.is_selected(name) => None,
-            true => Some("no selected service of the Compose file mounts it".to_owned()),
+        if !staying.is_empty() {
+            Some(format!("it is used by {staying}"))
+        } else if self.is_selected(name) {
+            None
+        } else {
+            Some("no selected service of the Compose file mounts it".to_owned())
         }
     }
 

@@ -140,7 +140,8 @@ fn from_auth(registry: &str, auth: &Auth) -> Result<Option<RegistryCredentials>,
             STANDARD.decode(&auth.auth).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let pair = decoded.as_deref().and_then(|decoded| decoded.split_once(':'));
         let (user, secret) = pair.ok_or("its `auth` is not a base64-encoded user:password")?;
-        (username, password) = (user.into(), secret.trim_end_matches('\0').into());
+        username = user.into();
+        password = secret.trim_end_matches('\0').into();
     }
     let identity_token = auth.identity_token.clone();
     if username.is_empty() && identity_token.is_empty() {
