@@ -140,12 +140,16 @@ impl Assessment {
             ]
             .contains(&alert.kind)
             {
-                alert.project.iter().for_each(|project| edit(project, &mut alert.cause));
+                if let Some(project) = &alert.project {
+                    edit(project, &mut alert.cause);
+                }
             }
             shorten(&mut alert.cause);
         }
         for subject in self.subjects.values_mut().filter(|it| it.state == SubjectState::Changing) {
-            subject.project.iter().for_each(|project| edit(project, &mut subject.summary));
+            if let Some(project) = &subject.project {
+                edit(project, &mut subject.summary);
+            }
             shorten(&mut subject.summary);
         }
     }

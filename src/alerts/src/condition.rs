@@ -61,7 +61,8 @@ impl Condition {
     }
 
     pub(crate) fn because(mut self, cause: impl Into<String>, hint: impl Into<String>) -> Self {
-        (self.alert.cause, self.alert.hint) = (cause.into(), hint.into());
+        self.alert.cause = cause.into();
+        self.alert.hint = hint.into();
         self
     }
 

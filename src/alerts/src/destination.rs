@@ -76,12 +76,13 @@ impl Destination {
         }
         // Some editors begin a file with a byte order mark.
         let url = url.strip_prefix("\u{feff}".as_bytes()).unwrap_or(url).trim_ascii();
-        let (schemes, form) = match kind == ChannelKind::Email {
-            true => (
+        let (schemes, form) = if kind == ChannelKind::Email {
+            (
                 ["smtp", "smtps"],
                 format!("of the form {}, with special characters percent-encoded", email::FORM),
-            ),
-            false => (["http", "https"], "that begins with `https://` or `http://`".to_owned()),
+            )
+        } else {
+            (["http", "https"], "that begins with `https://` or `http://`".to_owned())
         };
         let uri = Uri::try_from(url).ok().filter(|uri| {
             let has_host = uri.host().is_some_and(|host| !host.is_empty());
@@ -100,7 +101,8 @@ impl Destination {
     }
 
     fn check_form(&self) -> Result<(), String> {
-        let (host, path) = (self.uri.host().unwrap_or_default(), self.uri.path());
+        let host = self.uri.host().unwrap_or_default();
+        let path = self.uri.path();
         let port = self.host().strip_prefix(host).unwrap_or_default();
         let problem = match self.kind {
             _ if !port.is_empty() && self.uri.port_u16().is_none() => {
@@ -308,9 +310,11 @@ impl Destination {
             header.or(json["retry_after"].as_f64()).or(json["parameters"]["retry_after"].as_f64());
         let asks_to_wait =
             [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
-        let retry_after = seconds
-            .filter(|_| asks_to_wait)
-            .map(|seconds| Millis((seconds * 1000.0).ceil() as u64));
+        let retry_after = if asks_to_wait {
+            seconds.map(|seconds| Millis((seconds * 1000.0).ceil() as u64))
+        } else {
+            None
+        };
         // Discord restricts clients that keep using a deleted webhook. Other receivers answer 404 while they restart.
         let is_gone = status == StatusCode::GONE
             || (self.kind == ChannelKind::Discord && [401, 403, 404].contains(&status.as_u16()));

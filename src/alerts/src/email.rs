@@ -67,8 +67,9 @@ impl MailRoute {
                 }
             }
         }
-        let Some(from) = from.filter(|_| !to.is_empty() && uri.path().len() <= 1) else {
-            return Err(format!("an email URL has the form {FORM}"));
+        let from = match from {
+            Some(from) if !to.is_empty() && uri.path().len() <= 1 => from,
+            _ => return Err(format!("an email URL has the form {FORM}")),
         };
         let login = credentials.map(|text| text.split_once(':').unwrap_or((text, "")));
         let port = match security {

@@ -217,12 +217,12 @@ impl Evidence {
             let is_serving =
                 serving.get_or_insert_with(|| serving_services(view)).contains(&service);
             let key = (service, route);
-            let last =
-                before.get(&key).and_then(VecDeque::back).filter(|_| should_answer(view, &key.0));
-            let streak = last.and_then(|(_, last)| {
-                FailureStreak::after(streaks.remove(&key), *last, counts, now)
-            });
-            self.failure_streaks.extend(streak.map(|streak| (key.clone(), streak)));
+            if let Some((_, last)) = before.get(&key).and_then(VecDeque::back)
+                && should_answer(view, &key.0)
+                && let Some(streak) = FailureStreak::after(streaks.remove(&key), *last, counts, now)
+            {
+                self.failure_streaks.insert(key.clone(), streak);
+            }
             let zero = || VecDeque::from([(now, RequestCounts::default())]);
             let mut samples = match before.remove(&key) {
                 // Without a replica, the service's own state explains the failures.

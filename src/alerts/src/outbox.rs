@@ -194,7 +194,8 @@ impl Outbox {
     /// Records that the channel has accepted a message.
     pub fn delivered(&mut self, message: &Message, now: Now) {
         self.unlogged.extend(message.entries.iter().cloned());
-        (self.not_before, self.failures) = (now.monotonic + MESSAGE_INTERVAL, 0);
+        self.not_before = now.monotonic + MESSAGE_INTERVAL;
+        self.failures = 0;
     }
 
     /// Records a failed attempt, and returns what the other nodes must know about it.

@@ -28,9 +28,10 @@ pub(crate) fn paragraphs(notification: &Notification) -> Vec<String> {
         .iter()
         .map(|alert: &Alert| format!("RESOLVED: {}", one_line(&alert.title)));
     let all: Vec<String> = firing.chain(resolved).collect();
-    match all.is_empty() {
-        true => vec![format!("Node {} can send notifications to this channel.", notification.node)],
-        false => all,
+    if all.is_empty() {
+        vec![format!("Node {} can send notifications to this channel.", notification.node)]
+    } else {
+        all
     }
 }
 

@@ -142,7 +142,8 @@ impl Episode {
         let present_for = time - *self.present_since.get_or_insert(time);
         self.is_firing |= present_for >= condition.pending_time
             || (condition.failing_version.is_some() && self.flaps());
-        (self.condition, self.last_seen) = (condition, time);
+        self.condition = condition;
+        self.last_seen = time;
     }
 
     fn missed(&mut self, state: &ClusterState, now: MonotonicTime) {
@@ -179,7 +180,8 @@ impl Episode {
             .present_since
             .is_some_and(|since| now.monotonic - since >= self.condition.pending_time);
         if self.is_firing && self.flaps() && !has_lasted {
-            (alert.kind, alert.severity) = (AlertKind::ServiceRestarting, AlertSeverity::Warning);
+            alert.kind = AlertKind::ServiceRestarting;
+            alert.severity = AlertSeverity::Warning;
             alert.title = format!("{} keeps restarting or failing", alert.subject);
         }
         alert.silenced_until_ms = silenced_until(state, &alert, now.wall).map(|end| end.0);

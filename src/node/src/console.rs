@@ -83,5 +83,7 @@ pub(crate) fn delete_expired_logins(store: &mut Store, now: Now) {
     let time = store.cluster.skew_corrected_time(now);
     let expired = store.state.logins().iter().filter(|(_, login)| login.grant.expires <= time);
     let changes: Vec<_> = expired.map(|(name, _)| Change::Login(name.clone(), None)).collect();
-    changes.into_iter().for_each(|change| store.write_low_priority(change, now));
+    for change in changes {
+        store.write_low_priority(change, now);
+    }
 }

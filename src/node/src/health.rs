@@ -211,7 +211,7 @@ impl Monitor {
     /// When the next check is due; `None` while one runs, and if no more are needed.
     #[must_use]
     pub fn due(&self) -> Option<MonotonicTime> {
-        self.due.filter(|_| !self.is_finished)
+        if self.is_finished { None } else { self.due }
     }
 
     /// Whether the check that is due or runs is an [early one](Self::with_early_checks).
@@ -243,7 +243,9 @@ impl Monitor {
         let passed =
             passed || (self.check.purpose == Purpose::ReadinessHint && !is_in_start_period);
         let verdict = if passed {
-            (self.is_starting, self.failures, self.early_checks) = (false, 0, None);
+            self.is_starting = false;
+            self.failures = 0;
+            self.early_checks = None;
             Verdict::Passed
         } else if is_in_start_period || self.is_early() {
             Verdict::Undecided
@@ -309,7 +311,8 @@ mod tests {
         let verdicts: Vec<Verdict> = (1..=4)
             .map(|number| monitor.record_result(false, MonotonicTime(number * 100)))
             .collect();
-        let (undecided, unhealthy) = (Verdict::Undecided, Verdict::BecameUnhealthy);
+        let undecided = Verdict::Undecided;
+        let unhealthy = Verdict::BecameUnhealthy;
         assert_eq!(verdicts, [undecided, unhealthy, unhealthy, Verdict::LivenessFailed]);
     }
 

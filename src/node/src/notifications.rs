@@ -116,7 +116,8 @@ fn check_silence(state: &ClusterState, change: &Change, now: WallTime) -> Result
 
 /// Deletes expired silences, and the entries of the log that no node will need again.
 pub(crate) fn delete_expired_notifications(store: &mut Store, now: Now) {
-    let (state, time) = (&store.state, store.cluster.skew_corrected_time(now));
+    let state = &store.state;
+    let time = store.cluster.skew_corrected_time(now);
     let is_obsolete = |key: &DeliveryKey, entry: &DeliveryRecord| {
         let has_left = |node| state.nodes().get(&node).is_none() || state.has_left(node);
         let is_over = entry.news == AlertNews::Resolved
@@ -130,5 +131,7 @@ pub(crate) fn delete_expired_notifications(store: &mut Store, now: Now) {
         .map(|(key, _)| Change::Delivery(key.clone(), None))
         .chain(silences.map(|(subject, _)| Change::Silence(subject.clone(), None)))
         .collect();
-    changes.into_iter().for_each(|change| store.write_low_priority(change, now));
+    for change in changes {
+        store.write_low_priority(change, now);
+    }
 }

@@ -11,7 +11,15 @@ use fizz_scheduler::local_image_key;
 
 use super::{Launch, NodeView, projects::parsed_project::local_image_services};
 
-/// When a node pulls a service's image, and whether it needs exactly the pinned `image`. `project` and `service` are the
+/// How a node gets a service's image.
+pub(super) struct ImagePolicy {
+    /// When the node pulls the image.
+    pub(super) pull: PullPolicy,
+    /// Whether the node needs exactly the pinned image.
+    pub(super) requires_exact_image: bool,
+}
+
+/// How a node gets the pinned `image` of a service. `project` and `service` are the
 /// version from which the container is made, which during a rollout may be the previous one.
 ///
 /// `fizz up` has already asked the registry if the policy requires that, so a node pulls only a missing image. It never
@@ -20,16 +28,18 @@ pub(super) fn image_policy(
     project: &ProjectSpec,
     service: &ServiceSpec,
     image: Option<&ImageId>,
-) -> (PullPolicy, bool) {
+) -> ImagePolicy {
     let is_built = image.and_then(local_image_key).is_some()
         && local_image_services(project, |_| image).contains(&service.name);
     let is_never_pulled = service.pull == PullPolicy::Never;
-    let pull = match (is_never_pulled, is_built) {
-        (true, _) => PullPolicy::Never,
-        (false, true) => PullPolicy::Build,
-        (false, false) => PullPolicy::Missing,
+    let pull = if is_never_pulled {
+        PullPolicy::Never
+    } else if is_built {
+        PullPolicy::Build
+    } else {
+        PullPolicy::Missing
     };
-    (pull, is_built && (service.has_build || !is_never_pulled))
+    ImagePolicy { pull, requires_exact_image: is_built && (service.has_build || !is_never_pulled) }
 }
 
 impl NodeView {
@@ -41,7 +51,7 @@ impl NodeView {
         let project = self.projects.get(&key.project)?;
         let service = project.services.get(&key.service)?;
         let image = template.image.as_ref();
-        let (pull, requires_exact_image) = image_policy(project, service, image);
+        let ImagePolicy { pull, requires_exact_image } = image_policy(project, service, image);
         let container = ContainerId(self.me.0);
         Some(Launch {
             container,

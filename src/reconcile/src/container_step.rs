@@ -116,7 +116,8 @@ pub(super) fn next_step(
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
-    let (record, id) = (container.record, container.record.id);
+    let record = container.record;
+    let id = container.record.id;
     if container.operation_pending {
         return None;
     }
@@ -159,8 +160,10 @@ pub(super) fn new_container_step(
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
     if container.record.runtime_id.is_some() {
-        let waiting = ctx.blocked.filter(|_| container.record.state == ContainerState::Pending);
-        return waiting.map(|blocked| Step::Wait(container.record.id, blocked.clone()));
+        if container.record.state != ContainerState::Pending {
+            return None;
+        }
+        return ctx.blocked.map(|blocked| Step::Wait(container.record.id, blocked.clone()));
     }
     let cause = match container.record.state {
         ContainerState::Pending => StartReason::Wanted,

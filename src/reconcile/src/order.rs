@@ -57,9 +57,8 @@ pub(super) fn blocked(
     for (name, dependency) in &spec.depends_on {
         let is_job = spec.pre_rollout_jobs().any(|service| service == name);
         let runs_on_each_node = || {
-            let init_container =
-                project.services.get(name).filter(|_| spec.init_containers.contains(name));
-            init_container.is_some_and(|init_container| init_container.is_global)
+            spec.init_containers.contains(name)
+                && project.services.get(name).is_some_and(|init_container| init_container.is_global)
         };
         let required_node = match jobs {
             JobRequirement::InitOnNode if is_job && runs_on_each_node() => Some(project.me),
@@ -267,7 +266,8 @@ fn dependency_status(
             && container.has_handled_start_and_restart_requests(view.record)
     });
     for container in current_containers {
-        let (state, exit_code) = (container.record.state, container.record.exit_code);
+        let state = container.record.state;
+        let exit_code = container.record.exit_code;
         let holds = match condition {
             DependencyCondition::Started => container.is_up() || container.is_completed(),
             DependencyCondition::Healthy
@@ -401,7 +401,9 @@ fn depends_on(project: &Project<'_>, from: &ServiceName, to: &ServiceName) -> bo
         if name == *to {
             return true;
         }
-        if let Some(view) = project.services.get(&name).filter(|_| visited.insert(name)) {
+        if let Some(view) = project.services.get(&name)
+            && visited.insert(name)
+        {
             stack.extend(dependencies_of(view.spec));
         }
     }

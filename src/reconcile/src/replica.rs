@@ -169,9 +169,10 @@ fn steps_to_run(
         .surplus
         .iter()
         .filter_map(|container| remove_step(container, volumes, ctx.has_running_dependents));
-    let replaced = sets.replaced.iter().filter_map(|container| {
-        old_container_step(container, (current, all_stopped), service, ctx)
-    });
+    let replaced = sets
+        .replaced
+        .iter()
+        .filter_map(|container| old_container_step(container, current, all_stopped, service, ctx));
     let current_step = current_step(current, &sets, service, ctx);
     current_step.into_iter().chain(surplus).chain(replaced).collect()
 }
@@ -225,7 +226,8 @@ fn current_step(
 /// running.
 fn old_container_step(
     container: &ContainerView<'_>,
-    (current, all_stopped): (&ContainerView<'_>, bool),
+    current: &ContainerView<'_>,
+    all_stopped: bool,
     service: &ServiceRecord,
     ctx: ReplicaContext<'_>,
 ) -> Option<Step> {
@@ -236,9 +238,10 @@ fn old_container_step(
     let is_interrupted = container.record.state == ContainerState::Failed
         || container.has_handled_start_and_restart_requests(service);
     // Its node withdraws a container that it stops for the update, and one that has failed in an outage.
-    let restarts = match container.record.is_withdrawn() {
-        true => container.record.state == ContainerState::Failed,
-        false => restarts_by_policy(container.record, ctx.restart),
+    let restarts = if container.record.is_withdrawn() {
+        container.record.state == ContainerState::Failed
+    } else {
+        restarts_by_policy(container.record, ctx.restart)
     };
     let may_continue = container.record.state.has_ended()
         && is_interrupted

@@ -45,9 +45,11 @@ pub fn plan_restarts<'a>(
             continue;
         }
         let is_rolling = requests.restarts.get(&container.record.run()) == Some(&true);
-        let wait = blocked
-            .clone()
-            .or_else(|| rolling_wait(view, &pending, position).filter(|_| is_rolling));
+        let wait = if is_rolling && blocked.is_none() {
+            rolling_wait(view, &pending, position)
+        } else {
+            blocked.clone()
+        };
         plan.steps.push((name.clone(), wait.map_or(Step::Stop(id), |it| Step::Wait(id, it))));
     }
     let monitor = view.spec.deploy.update.monitor;
@@ -100,7 +102,9 @@ fn rolling_wait(
     let away = replicas(view).filter(|it| !is_back(it)).map(|it| (it, "be healthy"));
     let earlier = pending[..position].iter().filter(|it| is_back(it)).map(|it| (*it, "restart"));
     let awaited: Vec<_> = away.chain(earlier).collect();
-    let (first, event) =
-        awaited.first().filter(|_| awaited.len() >= update.parallelism as usize)?;
+    if awaited.len() < update.parallelism as usize {
+        return None;
+    }
+    let (first, event) = awaited.first()?;
     Some(format!("{} to {event}", first.record.name).into())
 }

@@ -218,7 +218,7 @@ fn replicas(
     let mut replicas: Vec<ReplicaProgress> = assignments
         .map(|(position, assignment)| {
             let eligible = is_eligible(view, position, jobs_completed);
-            replica_progress(view, containers_by_replica, *assignment, (monitor, eligible), &ports)
+            replica_progress(view, containers_by_replica, *assignment, monitor, eligible, &ports)
         })
         .collect();
     if view.spec.x_fizz.primary.is_some() {
@@ -254,7 +254,8 @@ fn replica_progress(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
     assignment: Assignment,
-    (monitor, eligible): (Millis, bool),
+    monitor: Millis,
+    eligible: bool,
     ports: &PortUsers,
 ) -> ReplicaProgress {
     let replica = view.replica(assignment.slot, assignment.node);
@@ -502,7 +503,8 @@ pub(super) fn outcome(
     view: &ServiceView<'_>,
     containers_by_replica: &ContainersByReplica<'_>,
 ) -> Option<RolloutOutcome> {
-    let (record, stage) = (view.record, view.record.rollout.stage);
+    let record = view.record;
+    let stage = view.record.rollout.stage;
     match stage {
         Stage::Done | Stage::Paused => return None,
         Stage::Progressing | Stage::Canary | Stage::RollingBack

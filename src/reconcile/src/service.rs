@@ -61,9 +61,10 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
         // The service's rollout waits for its `pre_deploy` job and its init containers.
         let jobs_completed =
             view.spec.pre_rollout_jobs().all(|service| order::has_completed(project, service));
-        let progress = match view.spec.deploy.mode.is_job() {
-            true => job::progress(view, &containers_by_replica),
-            false => rollout::progress(view, &containers_by_replica, jobs_completed),
+        let progress = if view.spec.deploy.mode.is_job() {
+            job::progress(view, &containers_by_replica)
+        } else {
+            rollout::progress(view, &containers_by_replica, jobs_completed)
         };
         let mut steps = steps(project.me, view, &context, &containers_by_replica, &progress);
         create_pruned_container(project, view, &context, &mut steps);
@@ -176,9 +177,10 @@ fn steps(
             restart: view.spec.deploy.restart,
             singleton_gate: view.singleton_gate.as_ref(),
         };
-        steps.extend(match view.spec.deploy.mode.is_job() {
-            true => job::job_steps(assignment, view, containers, replica_context),
-            false => replica::steps(assignment, view.record, containers, replica_context),
+        steps.extend(if view.spec.deploy.mode.is_job() {
+            job::job_steps(assignment, view, containers, replica_context)
+        } else {
+            replica::steps(assignment, view.record, containers, replica_context)
         });
     }
     let volumes = match view.record.desired_state {
@@ -284,8 +286,11 @@ fn one_off_step(
                 container.record.state == ContainerState::Pending && !container.backing_off;
             let waits_for_attach =
                 container.waits_for_attach && container.record.runtime_id.is_some();
-            let blocked =
-                context.blocked.filter(|_| !one_off.no_deps).map(|blocked| &blocked.waiting);
+            let blocked = if one_off.no_deps {
+                None
+            } else {
+                context.blocked.map(|blocked| &blocked.waiting)
+            };
             (is_pending && !waits_for_attach).then(|| {
                 container_step::first_step(container, blocked, context.missing_container.as_ref())
             })
@@ -383,8 +388,12 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
     let ended = replica_containers(view, |it| is_wanted(it) && has_failed_for_good(it));
     // A replica that a user has killed must not hide what is wrong with the others.
     if let Some(record) = ended.iter().map(|it| it.record).min_by_key(|it| it.stopped_on_request) {
-        let other = unplaced_reason(view).filter(|_| record.stopped_on_request);
-        return other.or_else(|| Some(record.describe_end().into()));
+        if record.stopped_on_request
+            && let Some(reason) = unplaced_reason(view)
+        {
+            return Some(reason);
+        }
+        return Some(record.describe_end().into());
     }
     if let Some(reason) = view
         .singleton_gate

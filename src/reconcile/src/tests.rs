@@ -131,7 +131,8 @@ fn service_view<'a>(
 
 #[test]
 fn a_completed_slot_needs_no_placement_and_keeps_its_node() {
-    let (record, spec) = (service(3), job());
+    let record = service(3);
+    let spec = job();
     let mut stopped_by_request = container(4, 3, OTHER, S::Stopped, Some(0));
     stopped_by_request.stopped_on_request = true;
     let mut outdated = container(5, 2, OTHER, S::Stopped, Some(0));
@@ -171,7 +172,8 @@ fn a_global_job_completes_on_each_node_separately() {
 
 #[test]
 fn a_job_restarted_before_its_completion_was_received_is_stopped_and_removed() {
-    let (record, spec) = (service(1), job());
+    let record = service(1);
+    let spec = job();
     let completed = container(9, 1, OTHER, S::Stopped, Some(0));
     let restarted = [container(2, 1, ME, S::Running, None), completed.clone()];
     let stop_steps = steps(service_view(&record, &spec, assignments(&[(1, OTHER)]), &restarted));
@@ -183,7 +185,8 @@ fn a_job_restarted_before_its_completion_was_received_is_stopped_and_removed() {
 
 #[test]
 fn a_moved_job_starts_after_it_has_stopped_on_the_old_node() {
-    let (record, spec) = (service(1), job());
+    let record = service(1);
+    let spec = job();
     let running = [container(2, 1, OTHER, S::Running, None)];
     assert!(steps(service_view(&record, &spec, assignments(&[(1, ME)]), &running)).is_empty());
     let stopped = [container(2, 1, OTHER, S::Stopped, Some(143))];
@@ -196,7 +199,8 @@ fn a_dependent_starts_although_the_node_of_its_completed_job_died() {
     let depends_on =
         json!({"job": {"condition": "service_completed_successfully", "required": true}});
     let dependent = spec("app", json!({"image": "app", "depends_on": depends_on}));
-    let (record, spec) = (service(1), job());
+    let record = service(1);
+    let spec = job();
     let app_container = ContainerRecord {
         service: ServiceKey { project: "shop".parse().unwrap(), service: "app".parse().unwrap() },
         ..container(3, 1, ME, S::Pending, None)
@@ -228,7 +232,8 @@ fn a_dependent_starts_although_the_node_of_its_completed_job_died() {
 
 #[test]
 fn a_container_is_not_created_while_the_owner_of_its_namespace_is_being_removed() {
-    let (record, owner) = (service(1), job());
+    let record = service(1);
+    let owner = job();
     let joining = spec("app", json!({"image": "app", "network_mode": "service:job"}));
     let containers = [container(2, 1, ME, S::Running, None)];
     let missing = |is_being_removed| {
@@ -478,8 +483,8 @@ fn a_service_that_exits_at_once_does_not_count_as_ready() {
 
 #[test]
 fn a_failing_node_does_not_block_the_removal_of_a_global_service_elsewhere() {
-    let (record, spec) =
-        (service(1), spec("job", json!({"image": "job", "deploy": {"mode": "global"}})));
+    let record = service(1);
+    let spec = spec("job", json!({"image": "job", "deploy": {"mode": "global"}}));
     let containers = [container(1, 1, ME, S::Running, None)];
     let unplaced_on = |node| Unplaced { node: Some(node), ..unplaced(1, false) };
     let steps_with_unplaced = |node| {
@@ -494,7 +499,8 @@ fn a_failing_node_does_not_block_the_removal_of_a_global_service_elsewhere() {
 
 #[test]
 fn a_restart_stops_no_container_that_could_not_start_again() {
-    let (mut record, spec) = (service(1), spec("job", json!({"image": "job"})));
+    let mut record = service(1);
+    let spec = spec("job", json!({"image": "job"}));
     record.restart_requests = 1;
     let containers = [container(1, 1, ME, S::Running, None)];
     let steps_when_placed =
@@ -537,7 +543,8 @@ fn in_a_chain_of_moves_the_last_replica_releases_its_port_first() {
 fn two_replicas_that_swap_nodes_do_not_wait_for_a_third_that_moves_elsewhere() {
     let port = json!([{"target": 80, "published": "80", "mode": "host"}]);
     let web = updating_service(3, &json!({"image": "web", "ports": port}));
-    let (third, fourth) = (NodeId(3), NodeId(4));
+    let third = NodeId(3);
+    let fourth = NodeId(4);
     let containers = [
         container(1, 1, ME, S::Running, None),
         container(2, 2, OTHER, S::Running, None),
@@ -612,7 +619,8 @@ fn a_dependent_starts_although_the_rollout_of_its_dependency_is_paused() {
 
 #[test]
 fn an_unplaceable_service_is_stuck_unless_the_reason_is_temporary() {
-    let (record, spec) = (service(2), job());
+    let record = service(2);
+    let spec = job();
     let containers = [container(1, 1, ME, S::Running, None)];
     let stuck_reason = |is_temporary| {
         let job = service_view(&record, &spec, assignments(&[(1, ME)]), &containers);
@@ -662,14 +670,18 @@ fn the_failure_of_a_surplus_replica_does_not_count() {
 
 #[test]
 fn a_killed_replica_does_not_hide_why_another_one_is_stuck() {
-    let (record, spec) = (service(2), spec("job", json!({"image": "web", "restart": "no"})));
+    let record = service(2);
+    let spec = spec("job", json!({"image": "web", "restart": "no"}));
     let mut records =
         [container(1, 1, ME, S::Stopped, Some(137)), container(2, 2, OTHER, S::Failed, Some(1))];
-    (records[0].stopped_on_request, records[1].reason) = (true, Some("it crashed".into()));
+    records[0].stopped_on_request = true;
+    records[1].reason = Some("it crashed".into());
     let stuck_reason = |count: usize, unplaced| {
         let placed = assignments(&[(1, ME), (2, OTHER)][..count]);
         let mut view = service_view(&record, &spec, placed, &records[..count]);
-        view.containers.iter_mut().for_each(|it| it.is_job = false);
+        for it in &mut view.containers {
+            it.is_job = false;
+        }
         let services = [("job".parse().unwrap(), ServiceView { unplaced, ..view })].into();
         plan(&Project { me: ME, services }, |_| true).stuck.into_values().next().unwrap()
     };

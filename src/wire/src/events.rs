@@ -191,6 +191,6 @@ impl Event {
 
     /// The state, if the event has one of these kinds.
     fn state_of<'a, T: From<&'a str>>(&'a self, kinds: &[EventKind]) -> Option<T> {
-        self.state.as_deref().filter(|_| kinds.contains(&self.kind)).map(T::from)
+        if kinds.contains(&self.kind) { self.state.as_deref().map(T::from) } else { None }
     }
 }

@@ -132,8 +132,8 @@ impl HttpListener {
     /// The address, and what keeps the proxy from it, for people: `[::]:80: the port is in use by nginx (process 7)`.
     #[must_use]
     pub fn summary(&self) -> String {
-        let (address, reason) =
-            (&self.address, self.reason.as_deref().unwrap_or("another project"));
+        let address = &self.address;
+        let reason = self.reason.as_deref().unwrap_or("another project");
         match self.state {
             HttpListenerState::Listening => address.clone(),
             HttpListenerState::Published => {

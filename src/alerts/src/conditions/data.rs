@@ -115,7 +115,8 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
         .values()
         .flat_map(|project| project.volumes.values().map(move |volume| (project, volume)));
     volumes.filter_map(move |(project, volume)| {
-        let (spec, name) = (volume.x_fizz.standby?, &volume.name);
+        let spec = volume.x_fizz.standby?;
+        let name = &volume.name;
         let record = view.state.volume(name).filter(|record| !view.is_dead(record.owner))?;
         let age_max = Millis(spec.every.0.saturating_mul(MISSED_COPIES_MAX)).max(COPY_TIME_MAX);
         let is_current = |time: WallTime| now < time + age_max;

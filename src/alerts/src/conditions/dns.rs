@@ -18,14 +18,16 @@ const UPDATE_TIME_MAX: Millis = Millis::from_secs(120);
 
 pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment) {
     for zone in view.dns_zones() {
-        let (name, desired) = (zone.name, zone.desired(now));
+        let name = zone.name;
+        let desired = zone.desired(now);
         let subject = format!("dns:{name}");
         let state = zone.state(&desired);
         let names_dead_node = zone.published_nodes().any(|node| view.is_dead(node));
         let problem = |hint: String| {
-            let title = match names_dead_node {
-                true => format!("the DNS records of {name} still name a dead node"),
-                false => format!("the DNS records of {name} can't be updated"),
+            let title = if names_dead_node {
+                format!("the DNS records of {name} still name a dead node")
+            } else {
+                format!("the DNS records of {name} can't be updated")
             };
             let condition =
                 Condition::new(AlertKind::DnsFailing, subject.clone(), "records", title);

@@ -108,10 +108,12 @@ impl Member<'_> {
         let Some(first) = running.first() else { return Verdict::Ok };
         let is_moving = running.iter().any(|it| moving.contains(&it.service));
         let obstacles: Option<Vec<String>> = running.iter().map(|it| self.obstacle(it)).collect();
-        let (limit, cause) = match obstacles.filter(|_| !is_moving) {
-            Some(obstacles) => (BLOCKED_TIME_MAX, obstacles.join("; ")),
-            None if is_moving => (COPY_TIME_MAX, "its data is still being moved".to_owned()),
-            None => (MAINTENANCE_TIME_MAX, format!("{} has not left", first.name)),
+        let (limit, cause) = if is_moving {
+            (COPY_TIME_MAX, "its data is still being moved".to_owned())
+        } else if let Some(obstacles) = obstacles {
+            (BLOCKED_TIME_MAX, obstacles.join("; "))
+        } else {
+            (MAINTENANCE_TIME_MAX, format!("{} has not left", first.name))
         };
         let hint = format!(
             "`fizz drain --stop {0}` stops what is left, and `fizz uncordon {0}` ends the drain",

@@ -27,9 +27,10 @@ pub fn notices(view: &NodeView) -> impl Iterator<Item = Condition> {
                 let cause = format!("a deployment at {} took {data} away from {target}, and left that data on {node}", notice.at.utc());
                 // After another deployment, a rollback would undo that one, which may be the repair.
                 let deployment = view.state.deployments().get(project);
-                let hint = match deployment.is_some_and(|it| it.updated == notice.at) {
-                    true => format!("if that was a mistake, undo the change with `fizz rollback {project}`; {acknowledge}"),
-                    false => format!("the project has changed since; check its data with `fizz volume ls`, {acknowledge}"),
+                let hint = if deployment.is_some_and(|it| it.updated == notice.at) {
+                    format!("if that was a mistake, undo the change with `fizz rollback {project}`; {acknowledge}")
+                } else {
+                    format!("the project has changed since; check its data with `fizz volume ls`, {acknowledge}")
                 };
                 Condition::new(AlertKind::StartedEmpty, subject, "", title).because(cause, hint)
             }

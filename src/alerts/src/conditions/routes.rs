@@ -24,7 +24,10 @@ pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Asse
         let is_used = deployed.shadowed_by.is_none()
             && deployed.route.forwards()
             && is_wanted(view, key) != Some(false);
-        let login = login_service(&key.project, deployed.route).filter(|_| is_used);
+        if !is_used {
+            continue;
+        }
+        let login = login_service(&key.project, deployed.route);
         let Some((cause, hint)) = login.and_then(|login| missing_login(view, &login)) else {
             continue;
         };

@@ -31,7 +31,10 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
         let is_reported = view
             .source(project)
             .is_some_and(|it| matches!(it.state(), SourceState::RolloutFailed(_)));
-        Some(failed_rollout(project, view.failed_rollout(project).filter(|_| !is_reported)?))
+        if is_reported {
+            return None;
+        }
+        Some(failed_rollout(project, view.failed_rollout(project)?))
     });
     assessment.problems(failed);
     assessment

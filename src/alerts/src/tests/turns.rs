@@ -81,7 +81,8 @@ fn service(version: u128) -> Change {
 impl Cluster {
     fn new() -> Self {
         let node = |id| (NodeId(id), Tracker::default(), Outbox::new(channel(), NodeId(id)));
-        let (state, nodes) = (ClusterState::new(WriterId(1)), [1, 2, 3].map(node).into());
+        let state = ClusterState::new(WriterId(1));
+        let nodes = [1, 2, 3].map(node).into();
         let mut cluster = Self {
             state,
             nodes,
@@ -117,7 +118,8 @@ impl Cluster {
     /// Lets time pass while these conditions exist. A node's writes reach the others after all have decided.
     fn run(&mut self, seconds: u64, conditions: &[Condition]) {
         for _ in 0..seconds / 2 {
-            let (now, mut changes) = (self.now(), Vec::new());
+            let now = self.now();
+            let mut changes = Vec::new();
             for (turn, (id, tracker, outbox)) in self.nodes.iter_mut().enumerate() {
                 let visible =
                     conditions.iter().filter(|it| it.observer.is_none_or(|node| node == *id));
@@ -133,7 +135,8 @@ impl Cluster {
                         Some(outbox.failed(Rejection { reason: "no".into(), retry_after }, now));
                 } else {
                     outbox.delivered(&message, now);
-                    (record.failure, record.last_delivery) = (None, Some(now.wall));
+                    record.failure = None;
+                    record.last_delivery = Some(now.wall);
                     let entry = |(alert, entry)| {
                         Change::Delivery(
                             DeliveryKey { channel: channel(), alert },
@@ -146,7 +149,9 @@ impl Cluster {
                 changes.push(Change::Channel(channel(), Some(Arc::new(record))));
             }
             if self.is_log_writable {
-                changes.into_iter().for_each(|change| self.write(change));
+                for change in changes {
+                    self.write(change);
+                }
             }
             self.seconds += 2;
         }

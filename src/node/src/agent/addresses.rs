@@ -55,7 +55,7 @@ impl ContainerAgent {
     ) {
         let address = self.containers.get(&id).and_then(|container| container.address);
         let may_write = store.cluster.may_write() && !store.state.has_left(store.me);
-        if let Some(address) = address.filter(|_| may_write) {
+        if may_write && let Some(address) = address {
             set_ipv6_allocation(store, address, id, answers, now);
         }
     }
@@ -247,7 +247,7 @@ impl ContainerAgent {
                 .state
                 .container(allocation.container)
                 .is_some_and(|container| container.node == store.me);
-            if let Some(address) = allocation.v4().filter(|_| is_own) {
+            if is_own && let Some(address) = allocation.v4() {
                 let known = self.containers.entry(allocation.container).address.replace(address);
                 has_changed |= known != Some(address);
             }
@@ -322,8 +322,9 @@ pub(crate) fn underlay_changed(store: &mut Store, underlay: Underlay) {
 /// Handles a running container without a known address. If it uses the overlay, it gets a new address: the old one
 /// was recorded in a data directory that is gone.
 pub(super) fn note_missing_overlay_address(store: &mut Store, id: ContainerId) {
-    let has_lost_address = has_lost_address(store, id);
-    if let Some(allocator) = store.host.address_allocator.as_mut().filter(|_| has_lost_address) {
+    if has_lost_address(store, id)
+        && let Some(allocator) = &mut store.host.address_allocator
+    {
         allocator.set_needs_reassignment(true);
     }
 }

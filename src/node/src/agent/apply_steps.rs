@@ -65,7 +65,8 @@ impl ContainerAgent {
             .map(|container| container.consecutive_restarts.saturating_add(1))
             .max()
             .unwrap_or(0);
-        (record.slot, record.name) = (slot, name);
+        record.slot = slot;
+        record.name = name;
         store.write(Change::Container(record.id, Some(Arc::new(record))), now);
         store.notify_container_state(id, ContainerState::Pending, None);
         if store.projects.is_singleton(key) {

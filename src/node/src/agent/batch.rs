@@ -55,11 +55,12 @@ impl ContainerAgent {
         store: &mut Store,
         name: &ProjectName,
         batch: &Batch,
-        (pass, is_first): (&mut Pass, bool),
+        pass: &mut Pass,
+        is_first: bool,
         now: Now,
     ) -> BatchPlan {
         let BatchPlan { mut plan, mut holds } =
-            self.place_and_plan(store, name, batch, (pass, is_first), now);
+            self.place_and_plan(store, name, batch, pass, is_first, now);
         holds.extend(self.apply_gates(store, name, &batch.services, &mut plan, now));
         BatchPlan { plan, holds }
     }
@@ -70,7 +71,8 @@ impl ContainerAgent {
         store: &mut Store,
         name: &ProjectName,
         batch: &Batch,
-        (pass, is_first): (&mut Pass, bool),
+        pass: &mut Pass,
+        is_first: bool,
         now: Now,
     ) -> BatchPlan {
         if batch.is_whole {
@@ -93,7 +95,8 @@ impl ContainerAgent {
         pass.must_repeat |= place_services(
             store,
             name,
-            (&batch.services, is_first),
+            &batch.services,
+            is_first,
             &batch.services_needed_to_plan,
             &mut placements,
             now,
@@ -174,7 +177,7 @@ impl ContainerAgent {
     ) -> ContainerView<'a> {
         let time_in_state = store.containers.time_in_state(record.id, now.monotonic);
         let is_own = record.node == store.me;
-        let local_container = self.containers.get(&record.id).filter(|_| is_own);
+        let local_container = if is_own { self.containers.get(&record.id) } else { None };
         ContainerView {
             record,
             time_in_state,
@@ -214,7 +217,9 @@ fn holds_of_jobs(project: &Project<'_>, services: &BTreeSet<ServiceName>) -> Vec
 
 /// The next services of a pass, until they and their containers number `BATCH_MAX`.
 pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> Batch {
-    let (mut services, mut size, mut is_last) = (BTreeSet::new(), 0, true);
+    let mut services = BTreeSet::new();
+    let mut size = 0;
+    let mut is_last = true;
     let specs = store.projects.get(project).map(|parsed| &parsed.spec.services);
     let start = pass.last_service.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
     let remaining = specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded)));
@@ -229,9 +234,11 @@ pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> B
     }
     let size = size.max(1);
     let is_whole = is_last && pass.last_service.is_none() && pass.only.is_none();
-    let parsed = store.projects.get(project).filter(|_| !is_whole);
-    let services_needed_to_plan =
-        parsed.map(|parsed| parsed.with_related_services(&services)).unwrap_or_default();
+    let services_needed_to_plan = if !is_whole && let Some(parsed) = store.projects.get(project) {
+        parsed.with_related_services(&services)
+    } else {
+        BTreeSet::new()
+    };
     Batch { services, services_needed_to_plan, size, is_whole, is_last }
 }
 

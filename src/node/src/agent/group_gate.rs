@@ -148,11 +148,10 @@ impl GroupGate {
             let step =
                 plan.steps.iter().map(|(_, step)| step).find(|it| it.container() == Some(id));
             let pause = self.pauses.get(&id);
-            let is_stopped = match services.contains(&container.service.service) {
-                true => matches!(step, Some(Step::Stop(_))) && !must_stop_now(store, container),
-                false => {
-                    before.and_then(|it| it.get(&id)).is_some_and(|it| *it != Disruption::Pause)
-                }
+            let is_stopped = if services.contains(&container.service.service) {
+                matches!(step, Some(Step::Stop(_))) && !must_stop_now(store, container)
+            } else {
+                before.and_then(|it| it.get(&id)).is_some_and(|it| *it != Disruption::Pause)
             };
             let stop = is_stopped.then(|| cause_of(store, container));
             let causes = stop.into_iter().chain(pause.map(|_| Disruption::Pause));
@@ -266,9 +265,10 @@ fn own_members<'a>(
 
 /// The group of which a container is a member.
 fn group_name<'a>(store: &'a Store, container: &ContainerRecord) -> Option<&'a GroupName> {
-    let spec =
-        store.projects.spec_of(&container.service).filter(|_| container.one_off.is_none())?;
-    spec.x_fizz.group.as_ref()
+    if container.one_off.is_some() {
+        return None;
+    }
+    store.projects.spec_of(&container.service)?.x_fizz.group.as_ref()
 }
 
 fn exists(store: &Store, status: &GroupStatus) -> bool {

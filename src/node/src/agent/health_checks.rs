@@ -26,10 +26,13 @@ impl ContainerAgent {
         let own = spec.container.health.as_ref();
         HealthCheck::new(own, image, spec.x_fizz.failed_after).or_else(|| {
             let is_disabled = own.is_some_and(|health| health.test == Some(HealthTest::Disabled));
+            if is_disabled || record.one_off.is_some() {
+                return None;
+            }
             // A route with redirects may answer all its requests itself, and then its port means nothing.
             let route =
                 spec.x_fizz.forwarding_routes().find(|route| route.filters.redirects.is_empty());
-            route.filter(|_| !is_disabled && record.one_off.is_none()).map(HealthCheck::of_route)
+            route.map(HealthCheck::of_route)
         })
     }
 
@@ -38,9 +41,10 @@ impl ContainerAgent {
         let check = self.health_check_of(store, id);
         let Some(local_container) = self.containers.get_mut(&id) else { return };
         let monitor = check.map(|check| Monitor::new(check, now.monotonic));
-        local_container.health_monitor = match replaces_lost_replica(store, id) {
-            true => monitor.map(|monitor| monitor.with_early_checks(now.monotonic)),
-            false => monitor,
+        local_container.health_monitor = if replaces_lost_replica(store, id) {
+            monitor.map(|monitor| monitor.with_early_checks(now.monotonic))
+        } else {
+            monitor
         };
         local_container.primary_monitor = None;
         store.update_container_record(id, now, |record| record.passes_primary_check = false);

@@ -25,7 +25,8 @@ impl ContainerAgent {
         let timeout = spec.and_then(|service| service.x_fizz.job?.timeout);
         if let Some(local_container) = self.containers.get_mut(&id) {
             let deadline = timeout.map(|timeout| (now.monotonic + (timeout - run_time), timeout));
-            (local_container.run_deadline, local_container.exceeded_timeout) = (deadline, None);
+            local_container.run_deadline = deadline;
+            local_container.exceeded_timeout = None;
         }
     }
 
@@ -50,7 +51,9 @@ impl ContainerAgent {
             .map(|container| container.id)
             .filter(|container| self.containers.get(container).is_some_and(must_stop));
         let timed_out: Vec<ContainerId> = timed_out.collect();
-        timed_out.into_iter().for_each(|container| self.stop_container(store, container));
+        for container in timed_out {
+            self.stop_container(store, container);
+        }
     }
 }
 

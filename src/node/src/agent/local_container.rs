@@ -180,14 +180,14 @@ impl LocalContainer {
     /// When the next primary check is due.
     pub(super) fn primary_check_due(&self) -> Option<MonotonicTime> {
         let may_check = self.alive && !self.paused && !self.is_probing_primary;
-        self.primary_monitor.as_ref().filter(|_| may_check)?.due
+        if may_check { self.primary_monitor.as_ref()?.due } else { None }
     }
 
     /// When the next health check, retry or deadline is due.
     pub(super) fn due(&self) -> Option<MonotonicTime> {
-        let monitor =
-            self.health_monitor.as_ref().filter(|_| self.is_checkable() && !self.is_probing);
-        let check = monitor.and_then(Monitor::due);
+        let may_check = self.is_checkable() && !self.is_probing;
+        let check =
+            if may_check { self.health_monitor.as_ref().and_then(Monitor::due) } else { None };
         check.into_iter().chain(self.next_timeout()).min()
     }
 
@@ -209,7 +209,8 @@ impl LocalContainer {
             self.operation_backoff_until = None;
         }
         if let Some((_, timeout)) = self.run_deadline.filter(|(deadline, _)| *deadline <= now) {
-            (self.run_deadline, self.exceeded_timeout) = (None, Some(timeout));
+            self.run_deadline = None;
+            self.exceeded_timeout = Some(timeout);
         }
     }
 }

@@ -113,7 +113,8 @@ impl LocalContainers {
             };
             monitor.start_check();
             local_container.is_probing = true;
-            let (test, timeout) = (monitor.check().test.clone(), monitor.timeout(now));
+            let test = monitor.check().test.clone();
+            let timeout = monitor.timeout(now);
             let address = local_container.address;
             checks.push(Effect::Probe { container, runtime_id, address, test, timeout });
         }
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_container_without_a_record_is_adopted_from_the_first_list_or_when_seen_twice() {
-        let (listed, late) = (ContainerId(1), ContainerId(2));
+        let listed = ContainerId(1);
+        let late = ContainerId(2);
         let mut containers = LocalContainers::default();
         assert!(containers.begin_listing(&[listed].into()));
         assert!(containers.may_adopt(listed));

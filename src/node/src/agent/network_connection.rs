@@ -71,11 +71,13 @@ impl ContainerAgent {
 }
 
 fn is_detached(store: &Store, id: ContainerId, observed: &ObservedContainer) -> bool {
-    let record = store.state.container(id).filter(|_| observed.networks.is_some());
-    let Some(record) = record else { return false };
-    let specs = store
-        .projects
-        .specs_of(record, &store.state)
-        .filter(|_| !uses_overlay_networks(store, record));
+    if observed.networks.is_none() {
+        return false;
+    }
+    let Some(record) = store.state.container(id) else { return false };
+    if uses_overlay_networks(store, record) {
+        return false;
+    }
+    let specs = store.projects.specs_of(record, &store.state);
     specs.is_some_and(|(project, _, spec)| observed.lacks_network(project, &spec))
 }

@@ -147,13 +147,11 @@ impl ContainerAgent {
                 .filter(|container| container.node == store.me && container.id != id);
             removal_of(store, project).is_some() && others.next().is_none()
         });
-        let local_container = self.containers.get_mut(&id).filter(|_| is_last);
-        match local_container {
-            Some(local_container) => {
-                (local_container.operation, local_container.is_removed) =
-                    (Some(Operation::Remove), true)
-            }
-            None => self.delete_container_record(store, id, now),
+        if is_last && let Some(local_container) = self.containers.get_mut(&id) {
+            local_container.operation = Some(Operation::Remove);
+            local_container.is_removed = true;
+        } else {
+            self.delete_container_record(store, id, now);
         }
     }
 
@@ -276,9 +274,11 @@ impl ContainerAgent {
             let inspect = |runtime_id| Effect::Inspect(id, runtime_id);
             return store.pending_output.extend(record.runtime_id.clone().map(inspect));
         }
-        (container.paused, container.contradicting_report) = (paused, None);
-        if let Some(monitor) =
-            container.health_monitor.as_mut().filter(|_| paused && container.is_probing)
+        container.paused = paused;
+        container.contradicting_report = None;
+        if paused
+            && container.is_probing
+            && let Some(monitor) = &mut container.health_monitor
         {
             // The check in progress may time out because of the pause, even after its end.
             monitor.skip_check(now.monotonic);
@@ -291,7 +291,8 @@ impl ContainerAgent {
         let was_running = !container.alive && record.state.is_up();
         let running_for = if was_running { now.wall.0.saturating_sub(started_at.0) } else { 0 };
         let running_for = Millis(running_for);
-        (container.alive, container.alive_since) = (true, now.monotonic);
+        container.alive = true;
+        container.alive_since = now.monotonic;
         container.started_at = started_at;
         self.set_run_deadline(store, id, running_for, now);
         if !was_running {
@@ -360,7 +361,9 @@ impl ContainerAgent {
         // All attempts of a job count, however long each of them ran.
         let ran_for = now.monotonic - container.alive_since;
         let was_stable = container.alive && ran_for >= BACKOFF_RESET_TIME && !is_job;
-        (container.alive, container.health_monitor, container.run_deadline) = (false, None, None);
+        container.alive = false;
+        container.health_monitor = None;
+        container.run_deadline = None;
         container.ended_at = exit.at;
         let exceeded_timeout = container.exceeded_timeout.take();
         // An exit before the start of this run belongs to the previous run.
@@ -376,9 +379,10 @@ impl ContainerAgent {
             || desired_state.is_none_or(|desired_state| desired_state != DesiredState::Run);
         let is_expected = is_expected && exceeded_timeout.is_none();
         let is_unexplained = !is_expected && record.state.is_up();
-        let outage =
-            self.outage.filter(|_| is_unexplained && is_interrupted(store, &record, exit.code));
-        if let Some(outage) = outage {
+        if is_unexplained
+            && let Some(outage) = self.outage
+            && is_interrupted(store, &record, exit.code)
+        {
             return record_interruption(store, id, outage, exit.code, now);
         }
         let attempts = if was_stable { 0 } else { record.consecutive_restarts };
@@ -405,7 +409,8 @@ impl ContainerAgent {
         let is_cut_short =
             is_expected && (is_job || (may_be_job && desired_state == Some(DesiredState::Stop)));
         store.update_container_record(id, now, |record| {
-            (record.exit_code, record.consecutive_restarts) = (Some(exit.code), attempts);
+            record.exit_code = Some(exit.code);
+            record.consecutive_restarts = attempts;
             record.stopped_on_request |= is_cut_short && exit.code == 0;
             if must_withdraw {
                 record.withdraw();

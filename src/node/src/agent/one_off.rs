@@ -101,8 +101,11 @@ fn start_dependencies(store: &mut Store, key: &ServiceKey, now: Now) -> Result<(
     let mut dependencies = BTreeSet::new();
     while let Some(service) = pending.pop() {
         let Some(spec) = store.projects.spec_of(&service_key(service)) else { continue };
-        let names = spec.depends_on.keys().cloned();
-        pending.extend(names.filter(|name| dependencies.insert(name.clone())));
+        for name in spec.depends_on.keys() {
+            if dependencies.insert(name.clone()) {
+                pending.push(name.clone());
+            }
+        }
     }
     let dependencies: Vec<ServiceKey> = dependencies.into_iter().map(service_key).collect();
     refuse_to_start(store, &key.project, &dependencies)?;

@@ -19,7 +19,7 @@ use crate::{
     data::replica_volumes::project_for_replica,
     deployments::{lookup::removal_of, replica_requests::is_restart_requested},
     store::{RESTARTED, Store},
-    trial_launch::image_policy,
+    trial_launch::{ImagePolicy, image_policy},
 };
 
 /// The time for connection draining if the Compose file does not set one.
@@ -44,7 +44,7 @@ impl ContainerAgent {
             | ContainerState::Unhealthy => None,
         };
         let reason: Option<Arc<str>> =
-            last_end.filter(|_| by_policy).map(|end| format!("{end}{RESTARTED}").into());
+            if by_policy { last_end.map(|end| format!("{end}{RESTARTED}").into()) } else { None };
         let service = store.state.services().get(&record.service);
         let (restarts, starts) =
             service.map_or((0, 0), |service| (service.restart_requests, service.start_requests));
@@ -57,12 +57,14 @@ impl ContainerAgent {
             record.restart_count = record.restart_count.saturating_add(1);
             record.consecutive_restarts =
                 if by_policy { record.consecutive_restarts.saturating_add(1) } else { 0 };
-            (record.handled_restart_requests, record.handled_start_requests) =
-                (restarts, starts.into());
-            (record.liveness_failed, record.stopped_on_request) = (false, false);
+            record.handled_restart_requests = restarts;
+            record.handled_start_requests = starts.into();
+            record.liveness_failed = false;
+            record.stopped_on_request = false;
         });
         if let Some(local_container) = self.containers.get_mut(&id) {
-            (local_container.backoff_until, local_container.health_monitor) = (None, None);
+            local_container.backoff_until = None;
+            local_container.health_monitor = None;
             local_container.restart_reason = reason;
         }
         store.notify_container_state(id, ContainerState::Pending, None);
@@ -84,7 +86,8 @@ impl ContainerAgent {
             .map(|service| &service.container);
         let is_requested =
             is_of_stopped_replica(store, record) || is_restart_requested(store, record);
-        let requests = store.state.replica_requests().get(&record.service).filter(|_| is_requested);
+        let requests =
+            if is_requested { store.state.replica_requests().get(&record.service) } else { None };
         let grace = requests
             .and_then(|requests| requests.grace)
             .or(service_grace)
@@ -132,7 +135,7 @@ impl ContainerAgent {
             })
             .collect();
         let replaced = same_name_containers.iter().find(|other| other.runtime_id.is_some());
-        let (pull, requires_exact_image) =
+        let ImagePolicy { pull, requires_exact_image } =
             image_policy(project, service, record.desired_image.as_ref());
         Some(Launch {
             container: id,

@@ -43,6 +43,14 @@ const ITEMS_PER_MILLI: usize = 20;
 /// The longest pause that follows from the duration of a pass.
 const PAUSE_MAX: Millis = Millis::from_secs(2);
 
+/// The result of planning and applying the steps for a batch.
+struct AppliedSteps {
+    /// The last plan.
+    batch_plan: BatchPlan,
+    /// Whether all steps were applied, so that none is left for the next pass.
+    all_applied: bool,
+}
+
 /// How much later than a partial pass the full one follows, for each of the project's services and containers and at
 /// most. It finds the effects of a change on services that are not its neighbours.
 const FULL_PASS_DELAY_PER_ITEM: Millis = Millis(5);
@@ -53,7 +61,8 @@ impl ContainerAgent {
     pub(crate) fn reconcile_projects(&mut self, store: &mut Store, now: Now) {
         store.refresh_node_cache();
         store.enqueue_projects_waiting_for_resources();
-        let (state, containers) = (&store.state, &store.containers);
+        let state = &store.state;
+        let containers = &store.containers;
         let mut budget = BATCH_MAX;
         for project in store.work_queue.take_due(now.monotonic, || all_projects(state, containers))
         {
@@ -80,7 +89,7 @@ impl ContainerAgent {
             RuntimeStatus::Unknown => return 0,
             // No step can be applied, but the desired state may have changed.
             RuntimeStatus::Down(_) => {
-                let plan = self.plan_batch(store, project, &batch, (&mut pass, true), now);
+                let plan = self.plan_batch(store, project, &batch, &mut pass, true, now);
                 report_services(store, project, &batch, &plan);
             }
             RuntimeStatus::Up => self.reconcile_batch(store, project, &batch, &mut pass, now),
@@ -101,9 +110,10 @@ impl ContainerAgent {
             let delay = Millis(FULL_PASS_DELAY_PER_ITEM.0 * size as u64).min(FULL_PASS_DELAY_MAX);
             store.work_queue.schedule_by(project, now.monotonic + delay);
         }
-        let pause = match store.projects.with_singletons().contains(project) {
-            true => Millis(0),
-            false => pause_after_pass(size, now.monotonic - started),
+        let pause = if store.projects.with_singletons().contains(project) {
+            Millis(0)
+        } else {
+            pause_after_pass(size, now.monotonic - started)
         };
         if pause != Millis(0) {
             store.work_queue.rate_limit_until(project, now.monotonic + pause);
@@ -137,7 +147,8 @@ impl ContainerAgent {
         withdraw_for_restart(store, project, &batch.services, now);
         self.stop_timed_out_jobs(store, project, &batch.services, now);
         self.reconnect_networks(store, project, &batch.services, now);
-        let (batch_plan, all_applied) = self.apply_steps(store, project, batch, pass, now);
+        let AppliedSteps { batch_plan, all_applied } =
+            self.apply_steps(store, project, batch, pass, now);
         report_services(store, project, batch, &batch_plan);
         let plan = batch_plan.plan;
         match plan.wake.map(|millis| now.monotonic + millis.max(Millis(1))) {
@@ -175,7 +186,7 @@ impl ContainerAgent {
         }
     }
 
-    /// Plans and applies the steps for a batch. Returns the last plan, and whether all steps were applied.
+    /// Plans and applies the steps for a batch.
     fn apply_steps(
         &mut self,
         store: &mut Store,
@@ -183,8 +194,8 @@ impl ContainerAgent {
         batch: &Batch,
         pass: &mut Pass,
         now: Now,
-    ) -> (BatchPlan, bool) {
-        let mut batch_plan = self.plan_batch(store, project, batch, (&mut *pass, true), now);
+    ) -> AppliedSteps {
+        let mut batch_plan = self.plan_batch(store, project, batch, pass, true, now);
         let mut budget = STEPS_MAX;
         for _ in 0..ROUNDS_MAX {
             let steps = std::mem::take(&mut batch_plan.plan.steps);
@@ -192,7 +203,8 @@ impl ContainerAgent {
             if steps.is_empty() {
                 break;
             }
-            let (mut has_recorded, mut has_applied) = (false, false);
+            let mut has_recorded = false;
+            let mut has_applied = false;
             for (service, step) in steps {
                 let key = ServiceKey { project: project.clone(), service };
                 let is_new = matches!(step, Step::CreateRecord(..));
@@ -211,12 +223,12 @@ impl ContainerAgent {
                 break;
             }
             // The batch is planned again, as a restarted container no longer counts as failed.
-            batch_plan = self.plan_batch(store, project, batch, (&mut *pass, false), now);
+            batch_plan = self.plan_batch(store, project, batch, pass, false, now);
             if !has_recorded || budget == 0 {
                 break;
             }
         }
-        (batch_plan, budget != 0)
+        AppliedSteps { batch_plan, all_applied: budget != 0 }
     }
 
     /// Marks all start requests (`fizz start`, `fizz up`) so far as applied for running containers, as an old request
@@ -391,7 +403,8 @@ fn write_rollout_outcome(store: &mut Store, key: &ServiceKey, outcome: RolloutOu
     store.update_service_status(key, now, |record| match outcome {
         RolloutOutcome::Succeeded => {
             // A container that is replaced later, as after a failure, keeps its anonymous volumes.
-            (record.previous, record.renew_volumes) = (None, false);
+            record.previous = None;
+            record.renew_volumes = false;
             record.rollout.stage = Stage::Done;
         }
         RolloutOutcome::Pause(reason) => {

@@ -21,9 +21,9 @@ impl ContainerAgent {
         };
         let removed = self.containers.iter().filter(|(_, container)| container.is_removed);
         let removed: Vec<ContainerId> = removed.map(|(id, _)| *id).filter(is_of_project).collect();
-        removed
-            .into_iter()
-            .for_each(|container| self.delete_container_record(store, container, now));
+        for container in removed {
+            self.delete_container_record(store, container, now);
+        }
     }
 
     /// Deletes the record of a removed container.
@@ -72,8 +72,8 @@ impl ContainerAgent {
     ) {
         save_completed_job_slots(store, containers, now);
         release_addresses_of(store, containers, now);
-        containers
-            .iter()
-            .for_each(|container| self.delete_container_record(store, *container, now));
+        for container in containers {
+            self.delete_container_record(store, *container, now);
+        }
     }
 }

@@ -43,8 +43,11 @@ impl ContainerAgent {
             if container.state.is_up() && store.is_alive(container.node) {
                 plan.ready.retain(|ready| ready != service);
             }
-            let local = self.containers.get(&container.id).filter(|_| container.node == store.me);
-            if local.is_some_and(|local| local.alive && !local.is_busy(now.monotonic)) {
+            if container.node == store.me
+                && let Some(local) = self.containers.get(&container.id)
+                && local.alive
+                && !local.is_busy(now.monotonic)
+            {
                 plan.steps.push((service.clone(), Step::Stop(container.id)));
             }
         }

@@ -60,11 +60,9 @@ impl ContainerAgent {
             }
         }
         if change != QuorumChange::Unchanged {
-            store
-                .projects
-                .with_singletons()
-                .iter()
-                .for_each(|project| store.work_queue.enqueue(project));
+            for project in store.projects.with_singletons() {
+                store.work_queue.enqueue(project);
+            }
         }
         match change {
             QuorumChange::Unchanged => {}
@@ -121,13 +119,15 @@ impl ContainerAgent {
         let startup_delay = (started_at + LEASE) - now.monotonic;
         if startup_delay != Millis(0) {
             let reason = "this node to learn which members are alive";
-            (gate.first_start_waits_for, gate.wake) = (Some(reason.into()), Some(startup_delay));
+            gate.first_start_waits_for = Some(reason.into());
+            gate.wake = Some(startup_delay);
             return Some(gate);
         }
         let mut blockers =
             other_members(store).filter_map(|node| self.replacement_blocker(store, node, now));
         if let Some((reason, wake)) = blockers.next() {
-            (gate.first_start_waits_for, gate.wake) = (Some(reason), wake);
+            gate.first_start_waits_for = Some(reason);
+            gate.wake = wake;
         }
         Some(gate)
     }

@@ -196,7 +196,8 @@ impl NodeView {
     /// host and another valid certificate covers that host, as it is not renewed then.
     #[must_use]
     pub fn served_certificates(&self, now: WallTime) -> Vec<CertificateId> {
-        let (needs, records) = (self.certificate_needs(now), self.state.certificates());
+        let needs = self.certificate_needs(now);
+        let records = self.state.certificates();
         let is_valid = |key: &CertificateId| {
             let issued = records.get(key).and_then(|record| record.issued.as_ref());
             issued.is_some_and(|issued| now < issued.not_after)

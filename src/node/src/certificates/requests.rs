@@ -131,7 +131,7 @@ fn renewals(
         records.filter(|(key, _)| key.kind == CertificateKind::Managed && is_selected(&key.name));
     let changes = selected.filter_map(|(key, current)| {
         let mut record = CertificateRecord { failure: None, ..CertificateRecord::clone(current) };
-        if let Some(issued) = record.issued.as_mut().filter(|_| replaces_valid) {
+        if replaces_valid && let Some(issued) = &mut record.issued {
             issued.renew_at = issued.renew_at.min(now);
         }
         (record != **current).then(|| Change::Certificate(key.clone(), Some(Arc::new(record))))

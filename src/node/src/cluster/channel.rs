@@ -124,7 +124,9 @@ impl Channel {
     /// random.
     fn epoch_for(&mut self, receiver: NodeId) -> Epoch {
         let shared = self.shared_epoch(receiver);
-        if let Some(shared) = shared.filter(|_| self.opener.epoch_of(receiver).is_some()) {
+        if let Some(shared) = shared
+            && self.opener.epoch_of(receiver).is_some()
+        {
             return shared;
         }
         let candidates =
@@ -211,7 +213,9 @@ impl Channel {
         sources.insert(from, now);
         if sources.len() > REPLAY_SOURCES_MAX {
             let oldest = sources.iter().min_by_key(|(_, at)| **at).map(|(address, _)| *address);
-            oldest.map(|address| sources.remove(&address));
+            if let Some(address) = oldest {
+                sources.remove(&address);
+            }
         }
     }
 }
@@ -231,7 +235,9 @@ mod tests {
     #[test]
     fn each_key_is_tried_once_for_each_member_before_any_is_tried_again() {
         let mut keys = Keyring::new(Epoch(0), Key::new([0; 32]));
-        (1..4).for_each(|epoch| keys.add(Epoch(epoch), Key::new([1; 32])));
+        for epoch in 1..4 {
+            keys.add(Epoch(epoch), Key::new([1; 32]));
+        }
         let mut channel = Channel::new(NodeId(1), 1, keys);
         for expected in [3, 2, 1, 0, 3] {
             assert_eq!([2, 3].map(|id| channel.epoch_for(NodeId(id))), [Epoch(expected); 2]);

@@ -85,7 +85,10 @@ impl Cluster {
         let secret_epochs =
             state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
         let oldest = member_epochs.first().copied().into_iter().chain(secret_epochs).min();
-        if let Some(oldest) = oldest.filter(|_| all_known && members().all(is_complete)) {
+        if all_known
+            && let Some(oldest) = oldest
+            && members().all(is_complete)
+        {
             keys.forget_before(oldest);
         }
     }

@@ -63,6 +63,16 @@ pub struct MeshConfig {
     pub degraded: bool,
 }
 
+/// A batch of updates that is not durable yet.
+#[derive(Clone, Copy, Debug)]
+struct PendingBatch {
+    number: u64,
+    /// The digest of the version vector after the batch.
+    digest: Digest,
+    /// Whether the state is safe for garbage collection.
+    allows_tombstone_gc: bool,
+}
+
 /// The cluster that a node is a member of, if any. A node without a cluster may always write.
 #[derive(Debug, Default)]
 pub(super) struct Cluster(Option<Box<Member>>);
@@ -75,9 +85,7 @@ struct Member {
     channel: Channel,
     /// The states of the other members, with the times of the last changes.
     member_states: BTreeMap<NodeId, (NodeState, WallTime)>,
-    /// The batches of updates that are not durable yet. For each: its number, the digest of the version vector after
-    /// it, and whether the state is safe for garbage collection.
-    pending_batches: VecDeque<(u64, Digest, bool)>,
+    pending_batches: VecDeque<PendingBatch>,
     /// The events that wait until the node may write.
     deferred_events: Vec<Event>,
     /// The epochs of the cluster's key that the daemon is decrypting.
@@ -266,19 +274,22 @@ impl Cluster {
     /// Adds a batch of updates that is about to be made durable. `state` includes it.
     pub(super) fn add_pending_batch(&mut self, batch: u64, state: &ClusterState) {
         if let Some(member) = &mut self.0 {
-            member.pending_batches.push_back((batch, state.digest(), state.allows_tombstone_gc()));
+            member.pending_batches.push_back(PendingBatch {
+                number: batch,
+                digest: state.digest(),
+                allows_tombstone_gc: state.allows_tombstone_gc(),
+            });
         }
     }
 
     /// Notes that the write batches up to the sequence number `durable_seq` are durable.
     pub(super) fn mark_durable(&mut self, durable_seq: u64) {
         let Some(member) = &mut self.0 else { return };
-        while let Some((batch, digest, allows_tombstone_gc)) =
-            member.pending_batches.front().copied()
-            && batch <= durable_seq
+        while let Some(batch) = member.pending_batches.front().copied()
+            && batch.number <= durable_seq
         {
             member.pending_batches.pop_front();
-            member.gossip.set_durable_digest(digest, allows_tombstone_gc);
+            member.gossip.set_durable_digest(batch.digest, batch.allows_tombstone_gc);
         }
     }
 
@@ -404,7 +415,9 @@ impl Cluster {
         if member.revived_members.get(&id).is_none_or(|until| *until <= settled_at) {
             return false;
         }
-        member.revived_members.values_mut().for_each(|until| *until = settled_at.min(*until));
+        for until in member.revived_members.values_mut() {
+            *until = settled_at.min(*until);
+        }
         true
     }
 

@@ -89,12 +89,14 @@ impl Quorum {
         let lease = self.0.get_or_insert_with(new);
         let has_expired = lease.expires_at <= now && !lease.is_lost;
         if lease.expires_at <= now {
-            (lease.held_since, lease.is_lost) = (None, true);
+            lease.held_since = None;
+            lease.is_lost = true;
         }
         let was_held = lease.held_since.is_some();
         match lease_end(other_count, acked_pings) {
             Some(end) if now < end => {
-                (lease.expires_at, lease.is_lost) = (end, false);
+                lease.expires_at = end;
+                lease.is_lost = false;
                 lease.held_since.get_or_insert(now);
             }
             // New members have joined. They get time to acknowledge a ping before they count against the quorum.

@@ -65,7 +65,8 @@ impl Takeovers {
             *pending = new;
         }
         if last_heard.is_some_and(|time| pending.probed_at < time) {
-            (pending.probed_at, pending.has_answered) = (now, true);
+            pending.probed_at = now;
+            pending.has_answered = true;
             return Verdict::Duplicate;
         }
         let limit = if pending.has_answered { SILENCE_MAX } else { ANSWER_TIME_MAX };

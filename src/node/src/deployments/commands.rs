@@ -56,7 +56,8 @@ pub(crate) fn down(
     }
     changes.extend(keys.into_iter().filter_map(|key| {
         let record = store.changed_service_record(&key, |record| {
-            (record.desired_state, record.grace) = (desired_state, request.grace);
+            record.desired_state = desired_state;
+            record.grace = request.grace;
         });
         Some(Change::Service(key, Some(record?)))
     }));
@@ -214,7 +215,8 @@ fn change_service(store: &mut Store, key: &ServiceKey, verb: &ServiceVerb, pace:
         ServiceVerb::Stop(_)
             if matches!(desired_state, Some(DesiredState::RemoveContainers { .. })) => {}
         ServiceVerb::Stop(grace) => store.update_service(key, now, |record| {
-            (record.desired_state, record.grace) = (DesiredState::Stop, *grace);
+            record.desired_state = DesiredState::Stop;
+            record.grace = *grace;
         }),
         ServiceVerb::Restart { grace, .. } if restarts_each(store, key, pace) => {
             store.update_service(key, now, start);
@@ -222,7 +224,8 @@ fn change_service(store: &mut Store, key: &ServiceKey, verb: &ServiceVerb, pace:
         }
         ServiceVerb::Restart { grace, .. } => store.update_service(key, now, |record| {
             resume_cron_schedule(time, record);
-            (record.desired_state, record.grace) = (DesiredState::Run, *grace);
+            record.desired_state = DesiredState::Run;
+            record.grace = *grace;
             record.restart_requests += 1;
             record.completed_job_slots.clear();
         }),
@@ -321,7 +324,8 @@ fn scale_services(
             }
             record.start_requests += 1;
             resume_cron_schedule(time, record);
-            (record.replicas, record.desired_state) = (replicas, DesiredState::Run);
+            record.replicas = replicas;
+            record.desired_state = DesiredState::Run;
         });
     }
     Ok(Response::Done)

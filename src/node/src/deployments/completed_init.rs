@@ -19,7 +19,8 @@ pub(super) fn skip_completed_init_containers(
         spec.is_some_and(|spec| spec.deploy.mode.is_global())
     };
     let is_up_to_date = |decision: &&ServiceDecision| {
-        let (record, service) = (&decision.record, decision.plan.service.clone());
+        let record = &decision.record;
+        let service = decision.plan.service.clone();
         let key = ServiceKey { project: project.name.clone(), service };
         let (up_to_date, others): (Vec<_>, Vec<_>) = store
             .containers
@@ -29,12 +30,10 @@ pub(super) fn skip_completed_init_containers(
                 container.state.is_up() && container.matches_template(&record.template)
             });
         let slots: BTreeSet<Slot> = up_to_date.iter().map(|container| container.slot).collect();
-        match is_global(&decision.plan.service) {
-            true => others.is_empty() && !up_to_date.is_empty(),
-            false => {
-                record.replicas != 0
-                    && (1..=record.replicas).all(|slot| slots.contains(&Slot(slot)))
-            }
+        if is_global(&decision.plan.service) {
+            others.is_empty() && !up_to_date.is_empty()
+        } else {
+            record.replicas != 0 && (1..=record.replicas).all(|slot| slots.contains(&Slot(slot)))
         }
     };
     let services = decisions.iter().filter(|decision| {

@@ -21,10 +21,10 @@ pub(crate) fn next_cron_check(
     let delays = store.state.services_of(project).filter_map(|(key, record)| {
         let cron = parsed.spec.services.get(&key.service)?.x_fizz.cron.as_ref()?;
         let is_enabled = record.desired_state == DesiredState::Run && record.replicas != 0;
-        let next_run = cron
-            .schedule
-            .next_after(&cron.time_zone, ScheduledTime::from_time(time))
-            .filter(|_| is_enabled)?;
+        if !is_enabled {
+            return None;
+        }
+        let next_run = cron.schedule.next_after(&cron.time_zone, ScheduledTime::from_time(time))?;
         Some(Millis(next_run.time().0.saturating_sub(time.0)))
     });
     Some(now.monotonic + delays.min()?.clamp(Millis(1), CHECK_INTERVAL))
@@ -45,7 +45,7 @@ pub(crate) fn cron_start_time(
     let is_same_schedule =
         store.projects.spec_of(key).and_then(|service| service.x_fizz.cron.as_ref()) == Some(cron);
     let unchanged =
-        enabled.and_then(|service| service.cron_start_time).filter(|_| is_same_schedule);
+        if is_same_schedule { enabled.and_then(|service| service.cron_start_time) } else { None };
     Some(
         unchanged
             .unwrap_or_else(|| ScheduledTime::from_time(store.cluster.skew_corrected_time(now))),

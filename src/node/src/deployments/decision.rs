@@ -77,7 +77,8 @@ pub(super) fn next_rollout(
     // they were created from.
     let is_scheduled = spec.x_fizz.cron.is_some();
     let rollout = if is_scheduled { Rollout::default() } else { rollout };
-    (previous.filter(|_| !is_job), rollout)
+    let previous = if is_job { None } else { previous };
+    (previous, rollout)
 }
 
 /// The deployed services that the new model lacks: first those that stay, then those that are removed.
@@ -140,8 +141,8 @@ pub(crate) fn apply(
             ..(**service).clone()
         };
         if removed.contains(key) {
-            (record.desired_state, record.grace) =
-                (DesiredState::DeleteService { volumes: false }, deployment.grace);
+            record.desired_state = DesiredState::DeleteService { volumes: false };
+            record.grace = deployment.grace;
         }
         (record != **service).then(|| Change::Service(key.clone(), Some(Arc::new(record))))
     });
@@ -188,9 +189,10 @@ pub(crate) fn apply(
 /// it is done. `spec` is the new project, which may not be decoded yet.
 fn pace_of_dependents(spec: Option<&ProjectSpec>, replaced: &BTreeSet<ServiceName>) -> Pace {
     let groups = spec.map(ProjectSpec::groups).unwrap_or_default();
-    match groups.values().all(|services| services.is_disjoint(replaced)) {
-        true => Pace::AtOnce,
-        false => Pace::AfterDependencies,
+    if groups.values().all(|services| services.is_disjoint(replaced)) {
+        Pace::AtOnce
+    } else {
+        Pace::AfterDependencies
     }
 }
 

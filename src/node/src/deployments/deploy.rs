@@ -141,7 +141,7 @@ pub(crate) fn deploy(
         let deployment = NewDeployment {
             model: &model,
             spec: Some(project),
-            parsed: Some(parsed).filter(|_| applies_all),
+            parsed: applies_all.then_some(parsed),
             working_dir: &request.working_dir,
             files: &compose_files(store, project, request, &planned.orphans),
             version: version + 1,
@@ -244,8 +244,8 @@ fn compose_files(
     orphans: &[ServiceName],
 ) -> Vec<String> {
     let mut files = request.files.clone();
-    if let Some(current) =
-        store.state.deployments().get(&project.name).filter(|_| !orphans.is_empty())
+    if !orphans.is_empty()
+        && let Some(current) = store.state.deployments().get(&project.name)
     {
         let earlier = current.files.iter().filter(|file| {
             let path = Path::new(file.as_str());
@@ -340,9 +340,13 @@ fn decide(
     let base = if overlay { definition::overlay_template_hash(base, spec) } else { base };
     let replicas_in_file = definition::replica_count(spec.deploy.mode);
     // The rotation of a secret deploys the project again, and must not undo `fizz scale`.
-    let default_replicas = current
-        .filter(|_| request.only_secrets)
-        .map_or(replicas_in_file, |service| service.replicas);
+    let default_replicas = if request.only_secrets
+        && let Some(current) = current
+    {
+        current.replicas
+    } else {
+        replicas_in_file
+    };
     let replicas = request.scale.get(service).copied().unwrap_or(default_replicas);
     if request.scale.contains_key(service) {
         definition::check_scale(spec, replicas)?;
@@ -417,7 +421,8 @@ fn pinned_image(
         .projects
         .spec_of(key)
         .is_some_and(|service| service.container.image == spec.container.image);
-    request.images.get(&key.service).cloned().or(current_image.filter(|_| is_same_name))
+    let current_image = if is_same_name { current_image } else { None };
+    request.images.get(&key.service).cloned().or(current_image)
 }
 
 /// A hash of a service's definition, configs and secrets. It is the template hash, unless `--force-recreate` changes
@@ -489,7 +494,9 @@ fn desired_state_of(
     current: Option<&Arc<ServiceRecord>>,
     template: &Template,
 ) -> DesiredState {
-    if let Some(current) = current.filter(|_| request.only_secrets) {
+    if request.only_secrets
+        && let Some(current) = current
+    {
         return current.desired_state;
     }
     if init::is_unneeded_init_container(project, spec, request, current) {

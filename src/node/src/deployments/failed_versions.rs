@@ -48,7 +48,7 @@ pub(super) fn rolled_back(
         |revision: &RevisionRecord| revision.services.get(&key.service).is_some_and(is_same);
     let last = revisions.iter().rposition(|(_, revision)| has_template(revision))?;
     let has_failed = failed_template(state, key).is_some_and(|failed| is_same(&failed));
-    let failure = current.rollout.last_failure.as_ref().filter(|_| has_failed);
+    let failure = if has_failed { current.rollout.last_failure.as_ref() } else { None };
     let is_undone = revisions.get(last + 1).is_some_and(|(_, next)| next.returns_to.is_some());
     let version = revisions.get(last)?.0.version;
     (has_failed || is_undone)

@@ -36,25 +36,36 @@ pub(super) fn identity_errors(
     for (name, spec) in &project.services {
         let error =
             |key, message| FieldError::new(&["services", name.as_str(), "x-fizz", key], message);
-        let unsupported = too_old.clone().filter(|_| spec.x_fizz.placeholders);
-        errors.extend(unsupported.map(|message| error("placeholders", message)));
+        if spec.x_fizz.placeholders
+            && let Some(message) = &too_old
+        {
+            errors.push(error("placeholders", message.clone()));
+        }
         errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
         errors.extend(reference_errors(store, project, spec));
-        let too_old =
-            store.state.supports(IMAGE_UPDATES).err().filter(|_| spec.x_fizz.auto_update.is_some());
-        errors.extend(too_old.map(|it| error("auto_update", it.to_string())));
+        if spec.x_fizz.auto_update.is_some()
+            && let Err(unsupported) = store.state.supports(IMAGE_UPDATES)
+        {
+            errors.push(error("auto_update", unsupported.to_string()));
+        }
     }
     for (key, volume) in &project.volumes {
-        let unsupported = too_old.clone().filter(|_| volume.name.contains(Placeholder::SLOT));
-        errors.extend(unsupported.map(|it| FieldError::new(&["volumes", key, "name"], it)));
+        if volume.name.contains(Placeholder::SLOT)
+            && let Some(message) = &too_old
+        {
+            errors.push(FieldError::new(&["volumes", key, "name"], message.clone()));
+        }
     }
     errors
 }
 
 /// References to secrets that no node could fill in.
 fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) -> Vec<FieldError> {
+    if !spec.x_fizz.placeholders {
+        return vec![];
+    }
     let is_granted = |key: &str| spec.container.secrets.iter().any(|mount| mount.source == key);
-    let variables = spec.container.environment.iter().filter(|_| spec.x_fizz.placeholders);
+    let variables = spec.container.environment.iter();
     let errors = variables.filter_map(|(name, value)| {
         let text = value.as_deref()?;
         let references = SecretReference::all_in(text);

@@ -72,10 +72,10 @@ pub(super) fn obsolete_init_containers(
 /// removed. The others do not run again, as they have completed for that version before.
 pub(crate) fn roll_back_init_containers(store: &mut Store, key: &ServiceKey, now: Now) {
     let Some(record) = store.state.services().get(key).cloned() else { return };
-    let spec = store.projects.spec_of_template(key, record.template.hash);
-    let Some(spec) = spec.filter(|_| record.rollout.stage == Stage::RollingBack) else {
+    if record.rollout.stage != Stage::RollingBack {
         return;
-    };
+    }
+    let Some(spec) = store.projects.spec_of_template(key, record.template.hash) else { return };
     let init_containers = spec.init_containers.clone();
     let is_global = spec.deploy.mode.is_global();
     let has_template = |revision: &&Arc<RevisionRecord>| {

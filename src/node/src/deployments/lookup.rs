@@ -56,24 +56,38 @@ pub(super) fn dependents_by_job(
     dependents
 }
 
+/// A step of the depth-first search in [`in_dependency_order`].
+enum Visit {
+    /// The service's dependencies are still to be sorted.
+    Enter(ServiceKey),
+    /// The service's dependencies are sorted, so it comes next.
+    Leave(ServiceKey),
+}
+
 /// Sorts services so that each follows its dependencies. Other nodes apply writes in their order, and would start a service
 /// at once if they still saw its dependency as stopped.
 pub(crate) fn in_dependency_order(store: &Store, keys: Vec<ServiceKey>) -> Vec<ServiceKey> {
     let wanted: BTreeSet<ServiceKey> = keys.iter().cloned().collect();
-    let mut pending: Vec<(ServiceKey, bool)> =
-        keys.into_iter().rev().map(|key| (key, false)).collect();
+    let mut pending: Vec<Visit> = keys.into_iter().rev().map(Visit::Enter).collect();
     let mut visited = BTreeSet::new();
     let mut sorted = vec![];
-    while let Some((key, has_dependencies_sorted)) = pending.pop() {
-        if has_dependencies_sorted {
-            sorted.push(key);
-        } else if wanted.contains(&key) && visited.insert(key.clone()) {
-            let names =
-                store.projects.spec_of(&key).into_iter().flat_map(|spec| spec.depends_on.keys());
-            let dependencies = names
-                .map(|name| ServiceKey { project: key.project.clone(), service: name.clone() });
-            pending.push((key.clone(), true));
-            pending.extend(dependencies.map(|dependency| (dependency, false)));
+    while let Some(visit) = pending.pop() {
+        match visit {
+            Visit::Leave(key) => sorted.push(key),
+            Visit::Enter(key) => {
+                if !wanted.contains(&key) || !visited.insert(key.clone()) {
+                    continue;
+                }
+                let names = store
+                    .projects
+                    .spec_of(&key)
+                    .into_iter()
+                    .flat_map(|spec| spec.depends_on.keys());
+                let dependencies = names
+                    .map(|name| ServiceKey { project: key.project.clone(), service: name.clone() });
+                pending.push(Visit::Leave(key.clone()));
+                pending.extend(dependencies.map(Visit::Enter));
+            }
         }
     }
     sorted

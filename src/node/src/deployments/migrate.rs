@@ -91,10 +91,8 @@ fn decide_migration(
 ) -> ServiceDecision {
     let is_job = spec.deploy.mode.is_job();
     let template = &current.template;
-    let hash = match is_job {
-        true => template.hash,
-        false => definition::overlay_template_hash(template.hash, spec),
-    };
+    let hash =
+        if is_job { template.hash } else { definition::overlay_template_hash(template.hash, spec) };
     let template = Template { hash, ..template.clone() };
     let mut decision = decide_rollback(store, key, &template, spec, now);
     decision.record.desired_state = current.desired_state;

@@ -35,7 +35,10 @@ pub(super) fn hash_for_rollback(
     spec: &ServiceSpec,
 ) -> TemplateHash {
     let may_have_moved = store.state.uses_overlay(&key.project) && !spec.deploy.mode.is_job();
-    let Some(allocator) = store.host.address_allocator.as_ref().filter(|_| may_have_moved) else {
+    if !may_have_moved {
+        return template.hash;
+    }
+    let Some(allocator) = &store.host.address_allocator else {
         return template.hash;
     };
     let moved = overlay_template_hash(template.hash, spec);

@@ -29,8 +29,8 @@ pub(super) fn check_placement(
     plan.errors.extend(replica_name_conflicts(store, next, decisions));
     let mut node_table = store.node_cache.nodes().clone();
     let local_node = node_table.get(store.me).cloned();
-    if let Some(mut node) =
-        local_node.filter(|_| store.host.advertised_inventory.has_runtime_report())
+    if store.host.advertised_inventory.has_runtime_report()
+        && let Some(mut node) = local_node
     {
         // The node's record may be older than the last listing of its resources.
         let taken =
@@ -64,7 +64,8 @@ pub(super) fn check_placement(
             if is_reported || !action.is_some_and(|action| needs_placement(action, is_job)) {
                 continue;
             }
-            let (service, slot) = (unplaced.service.as_str(), unplaced.slot);
+            let service = unplaced.service.as_str();
+            let slot = unplaced.slot;
             let message = format!(
                 "{service}-{slot} can't be placed: {}",
                 describe_unplaced(store, project, unplaced)
@@ -75,11 +76,10 @@ pub(super) fn check_placement(
                 .any(|assignment| assignment.service == unplaced.service);
             let key =
                 unplaced.rejections.iter().find_map(|(_, rejection)| conflicting_key(rejection));
-            match key.filter(|_| !is_placed) {
-                Some(key) => {
-                    plan.errors.push(FieldError::new(&["services", service, key], message));
-                }
-                None => plan.unplaced.push(FieldError::new(&["services", service], message)),
+            if !is_placed && let Some(key) = key {
+                plan.errors.push(FieldError::new(&["services", service, key], message));
+            } else {
+                plan.unplaced.push(FieldError::new(&["services", service], message));
             }
         }
     }

@@ -37,7 +37,7 @@ pub(super) fn choose_nodes_for_members(
             let current = store.state.services().get(&key);
             let is_new = current.is_none_or(|it| !it.wants_containers() || it.replicas < slot.0);
             let decision = decisions.iter_mut().find(|it| it.plan.service == key.service);
-            if let Some(decision) = decision.filter(|_| is_new) {
+            if is_new && let Some(decision) = decision {
                 decision.record.target_nodes.entry(slot).or_insert(node);
             }
         }
@@ -159,7 +159,10 @@ fn planned_places(
             let unplaced =
                 store.projects.placements(project).map(|it| it.unplaced(&replica.service));
             let waits = unplaced.into_iter().flatten().any(|it| it.slot == slot);
-            let Some(name) = group_name(&replica.service).filter(|_| !waits) else { continue };
+            if waits {
+                continue;
+            }
+            let Some(name) = group_name(&replica.service) else { continue };
             let service = &key(&replica.service);
             let resource_claim = &Default::default();
             usage.add(
@@ -170,6 +173,8 @@ fn planned_places(
             places.entry(name.clone()).or_default().push((member, replica.node));
         }
     }
-    places.values_mut().for_each(|places| places.sort_unstable());
+    for places in places.values_mut() {
+        places.sort_unstable();
+    }
     places
 }

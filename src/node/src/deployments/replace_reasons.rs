@@ -35,12 +35,10 @@ pub(super) fn explain_replacements(
         decisions.iter_mut().filter(|decision| decision.plan.action == PlannedAction::Replace);
     for ServiceDecision { plan, record } in replaced {
         let key = ServiceKey { project: project.name.clone(), service: plan.service.clone() };
-        let (Some(current), Some(spec)) =
-            (store.state.services().get(&key), project.services.get(&key.service))
-        else {
-            continue;
-        };
-        let (before, after) = (&current.template, &record.template);
+        let Some(current) = store.state.services().get(&key) else { continue };
+        let Some(spec) = project.services.get(&key.service) else { continue };
+        let before = &current.template;
+        let after = &record.template;
         let images = replaced_image(store, &key, current, record).zip(after.image.clone());
         let mut reasons =
             Vec::from_iter(images.map(|(before, after)| ReplaceReason::Image { before, after }));

@@ -98,9 +98,8 @@ pub(crate) fn control_rollout(
 /// Whether a service's rollout has updated only its canaries.
 fn has_only_canaries(store: &Store, key: &ServiceKey) -> bool {
     let canaries = store.projects.spec_of(key).and_then(|service| service.x_fizz.canary);
-    let (Some(canaries), Some(record)) = (canaries, store.state.services().get(key)) else {
-        return false;
-    };
+    let Some(canaries) = canaries else { return false };
+    let Some(record) = store.state.services().get(key) else { return false };
     let containers = store.containers.of_service(key);
     let updated =
         containers.filter(|container| container.matches_template(&record.template)).count();
@@ -173,7 +172,9 @@ pub(crate) fn roll_back(
         abandon_later_versions(&mut decisions);
     }
     // They come first, so that no node starts the earlier version with the current data.
-    reverts.into_iter().for_each(|revert| write_revert(store, revert, now));
+    for revert in reverts {
+        write_revert(store, revert, now);
+    }
     let next = NewDeployment {
         model: &model,
         spec: Some(&target_spec),
@@ -214,7 +215,7 @@ fn selected_spec<'a>(
         let spec = target.services.get(name);
         name == service || spec.is_some_and(|spec| spec.init_containers.contains(service))
     });
-    target.services.get(service).filter(|_| is_selected).map(AsRef::as_ref)
+    if is_selected { target.services.get(service).map(AsRef::as_ref) } else { None }
 }
 
 /// Refuses a rollback whose services could not run in the cluster as it is now.
@@ -315,9 +316,10 @@ pub(super) fn decide_rollback(
         None => new_record,
         Some(current) => ServiceRecord {
             target_nodes: current.target_nodes.clone(),
-            completed_job_slots: match current.template.is_same(template) {
-                true => current.completed_job_slots.clone(),
-                false => BTreeSet::new(),
+            completed_job_slots: if current.template.is_same(template) {
+                current.completed_job_slots.clone()
+            } else {
+                BTreeSet::new()
             },
             replicas: current.replicas,
             restart_requests: current.restart_requests,

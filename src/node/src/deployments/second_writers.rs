@@ -86,9 +86,10 @@ impl NextVersion<'_> {
             }
             for decision in self.decisions {
                 let service = &decision.plan.service;
-                let before = match self.is_deployed(service) {
-                    true => accesses_of_service(self.store, &self.key(service)).unwrap_or_default(),
-                    false => vec![],
+                let before = if self.is_deployed(service) {
+                    accesses_of_service(self.store, &self.key(service)).unwrap_or_default()
+                } else {
+                    vec![]
                 };
                 let is_new = |data: &Access| {
                     !before.iter().any(|old| old.is_written && old.name == data.name)

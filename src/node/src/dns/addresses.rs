@@ -38,9 +38,8 @@ pub fn addresses_of(node: &NodeRecord, targets: &DnsTargets) -> Vec<IpAddr> {
                 [public.clone().find(IpAddr::is_ipv4), public.clone().find(IpAddr::is_ipv6)];
             first.into_iter().flatten().collect()
         }),
-        DnsTargets::Private => {
-            own.filter(|_| label.as_ref().is_none_or(|it| !it.is_empty())).collect()
-        }
+        DnsTargets::Private if label.as_ref().is_some_and(Vec::is_empty) => vec![],
+        DnsTargets::Private => own.collect(),
         DnsTargets::Fixed(_) | DnsTargets::NoRecords => vec![],
     }
 }
@@ -78,8 +77,11 @@ pub(super) fn choose(
 
 /// The first records of a zone wait for no node.
 fn is_stable(view: &NodeView, node: NodeId, must_wait: bool, now: WallTime) -> bool {
+    if node == view.me {
+        return true;
+    }
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&node));
-    member.filter(|_| node != view.me).is_none_or(|member| {
+    member.is_none_or(|member| {
         member.state == NodeState::Alive && (!must_wait || now >= member.state_since + STABLE_TIME)
     })
 }

@@ -122,9 +122,8 @@ fn after_update(
     conflicts: BTreeMap<HostName, DnsConflict>,
     now: WallTime,
 ) -> DnsStatusRecord {
-    let removal = |it: &DnsStatusRecord| match it.addresses.is_subset(&records.addresses) {
-        true => it.last_removal,
-        false => now,
+    let removal = |it: &DnsStatusRecord| {
+        if it.addresses.is_subset(&records.addresses) { it.last_removal } else { now }
     };
     DnsStatusRecord {
         revision: records.revision,

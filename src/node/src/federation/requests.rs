@@ -38,9 +38,11 @@ pub(crate) fn change_federation(
                 let LinkSide::Host(invitation) = &record.side else { return None };
                 let is_open =
                     time < invitation.expires && store.state.pairing(name) == Pairing::Unpaired;
-                first_pairing(name, link, roster).filter(|_| is_open)
+                if is_open { first_pairing(name, link, roster) } else { None }
             });
-            change.into_iter().for_each(|change| store.write(change, now));
+            if let Some(change) = change {
+                store.write(change, now);
+            }
         }
         FederationRequest::Roster(link, roster) => {
             let pairing =
@@ -134,7 +136,8 @@ fn gateway_record(
     now: Now,
 ) -> GatewayRecord {
     let current = store.state.gateways().get(&store.me).cloned().unwrap_or_default();
-    let (mut imports, mut taken) = (BTreeMap::new(), vec![]);
+    let mut imports = BTreeMap::new();
+    let mut taken = vec![];
     for (key, source) in status.imports {
         let held = current.imports.get(&key).map(|endpoint| endpoint.address);
         if let Some(address) = agent.import_address(store, held, &taken, now) {
@@ -151,5 +154,7 @@ pub(crate) fn delete_departed_gateways(store: &mut Store, now: Now) {
     let departed = (state.gateways().iter())
         .filter(|(node, _)| state.has_left(**node) || state.nodes().get(node).is_none());
     let changes: Vec<_> = departed.map(|(node, _)| Change::Gateway(*node, None)).collect();
-    changes.into_iter().for_each(|change| store.write_low_priority(change, now));
+    for change in changes {
+        store.write_low_priority(change, now);
+    }
 }

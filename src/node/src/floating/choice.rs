@@ -206,7 +206,10 @@ impl<'a> Floating<'a> {
     /// The term for which the node that sees the address must run its job now.
     #[must_use]
     pub fn due_job_term(&self) -> Option<u64> {
-        let claim = self.claim(self.me).filter(|_| self.holder() == Some(self.me))?;
+        if self.holder() != Some(self.me) {
+            return None;
+        }
+        let claim = self.claim(self.me)?;
         (self.is_job_pending(claim) && self.may_move()).then_some(claim.term)
     }
 

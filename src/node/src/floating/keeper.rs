@@ -206,9 +206,12 @@ impl Keeper {
     ) -> Option<AddressFrame> {
         let is_vacant = floating.living_holders().all(|it| it.node == floating.me);
         let place = floating.candidates().iter().position(|node| *node == floating.me);
-        let Some(place) = place.filter(|_| is_vacant && floating.may_move()) else {
-            self.give_up();
-            return None;
+        let place = match place {
+            Some(place) if is_vacant && floating.may_move() => place,
+            _ => {
+                self.give_up();
+                return None;
+            }
         };
         let own = self.claim.hardware.first().copied();
         let mut vacant_from = self.vacant_from.unwrap_or(now);

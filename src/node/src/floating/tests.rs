@@ -95,8 +95,11 @@ impl Cluster {
         let mut frames: Vec<AddressFrame> = vec![];
         let mut has_probed = false;
         for _ in 0..millis / 10 {
-            let heard =
-                answer.filter(|_| has_probed).map(|sender| (AddressFrame::Announcement, sender));
+            let heard = if has_probed {
+                answer.map(|sender| (AddressFrame::Announcement, sender))
+            } else {
+                None
+            };
             let sent = self.step(keeper, |found| found.heard = Vec::from_iter(heard));
             has_probed = sent.contains(&AddressFrame::Probe);
             frames.extend(sent);
@@ -218,10 +221,12 @@ fn a_holder_that_is_cut_off_leaves_the_address_once_to_a_node_that_asks_for_it()
     let mut cluster = Cluster::held_by(1);
     let mut keeper = cluster.keeper();
     let probe = |found: &mut Surroundings| found.heard = vec![(AddressFrame::Probe, hardware(0))];
-    (cluster.unreachable, cluster.dead) = (vec![0], vec![0]);
+    cluster.unreachable = vec![0];
+    cluster.dead = vec![0];
     cluster.step(&mut keeper, probe);
     assert_eq!(cluster.stage(), ClaimStage::Holding, "it is with the majority");
-    (cluster.unreachable, cluster.dead) = (vec![0, 2], vec![0, 2]);
+    cluster.unreachable = vec![0, 2];
+    cluster.dead = vec![0, 2];
     cluster.run(&mut keeper, 5_000, None);
     assert_eq!(cluster.stage(), ClaimStage::Holding, "nobody asks");
     cluster.step(&mut keeper, probe);

@@ -57,7 +57,9 @@ impl GarbageCollector {
             ring_position,
             now.monotonic,
         ) {
-            orphans.into_iter().for_each(|change| store.write(change, now));
+            for change in orphans {
+                store.write(change, now);
+            }
         }
     }
 

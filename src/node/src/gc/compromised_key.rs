@@ -16,7 +16,8 @@ impl GarbageCollector {
     /// Asks for a rotation if the key is exposed. The grace period lets missing keys arrive, and lets nodes with lower
     /// ids (earlier in the ring) go first.
     pub(super) fn rotate_compromised_key(&mut self, store: &mut Store, now: Now) {
-        let (state, epoch) = (&store.state, store.cluster.key_epoch());
+        let state = &store.state;
+        let epoch = store.cluster.key_epoch();
         let is_exposed = state.nodes().iter().any(|(id, _)| is_key_exposed_to(state, epoch, *id));
         let ring_position = store.cluster.ring_position().unwrap_or_default();
         if self.timers.compromised_key.has_expired(is_exposed, ring_position, now.monotonic) {
@@ -100,7 +101,9 @@ mod tests {
 
     #[test]
     fn another_key_is_exposed_unless_it_is_newer_and_the_node_neither_got_nor_created_it() {
-        let (own, concurrent, later) = (epoch(3, 1), epoch(3, 2), epoch(9, 1));
+        let own = epoch(3, 1);
+        let concurrent = epoch(3, 2);
+        let later = epoch(9, 1);
         assert!(is_exposed(concurrent, vec![departure(own, 2)]));
         assert!(is_exposed(later, vec![copy(later, NODE), departure(own, 2)]));
         assert!(is_exposed(later, vec![copy(later, NodeId(3)), departure(own, 1)]));

@@ -43,6 +43,8 @@ impl GarbageCollector {
         });
         let changes: Vec<Change> =
             wrapped.map(|(path, wrapped)| Change::Secret(path, Some(Arc::new(wrapped)))).collect();
-        changes.into_iter().for_each(|change| store.write_low_priority(change, now));
+        for change in changes {
+            store.write_low_priority(change, now);
+        }
     }
 }

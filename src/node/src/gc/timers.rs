@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_condition_that_lasts_is_handled_by_one_member_after_the_other() {
-        let (mut first, mut second) = (GracePeriod::default(), GracePeriod::default());
+        let mut first = GracePeriod::default();
+        let mut second = GracePeriod::default();
         assert!(
             !first.has_expired(true, 0, MonotonicTime(0))
                 && !second.has_expired(true, 1, MonotonicTime(0))

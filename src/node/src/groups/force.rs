@@ -30,9 +30,12 @@ pub(crate) fn force(
             !member.is_wanted || member.absence.is_some_and(|it| it > Absence::Settling)
         });
         let excused: BTreeSet<MemberId> = missing.map(|member| member.id.clone()).collect();
+        if excused.is_empty() {
+            continue;
+        }
         let services: BTreeSet<&ServiceName> =
             group.members.iter().map(|it| &it.id.service).collect();
-        for service in services.into_iter().filter(|_| !excused.is_empty()) {
+        for service in services {
             let key = ServiceKey { project: project.clone(), service: service.clone() };
             let containers = store.containers.of_service(&key).filter(|it| it.state.is_up());
             let runs =

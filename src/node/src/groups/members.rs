@@ -186,8 +186,10 @@ fn waits_for_sibling(store: &Store, service: &ServiceRecord, container: &Contain
 
 /// Why a container is stopped, if it is stopped now.
 pub(crate) fn cause_of(store: &Store, container: &ContainerRecord) -> Disruption {
-    let service = store.state.services().get(&container.service);
-    match service.filter(|_| is_wanted(store, &container.service, container.slot)) {
+    if !is_wanted(store, &container.service, container.slot) {
+        return Disruption::Stop;
+    }
+    match store.state.services().get(&container.service) {
         None => Disruption::Stop,
         Some(service) if !container.matches_template(&service.template) => Disruption::Update,
         Some(_) if is_restart_requested(store, container) => Disruption::Restart,

@@ -42,12 +42,15 @@ pub(crate) fn group_errors(
 /// other records.
 pub(crate) fn remove_obsolete_records(store: &mut Store, now: Now) {
     let is_first = !store.cluster.is_joined() || store.cluster.has_lowest_live_id();
-    let is_obsolete = |key: &&TurnKey| match key.node == store.me {
-        true => match store.projects.get(&key.project) {
-            Some(parsed) => !parsed.groups.contains_key(&key.group),
-            None => store.state.deployments().get(&key.project).is_none(),
-        },
-        false => is_first && store.state.has_left(key.node),
+    let is_obsolete = |key: &&TurnKey| {
+        if key.node == store.me {
+            match store.projects.get(&key.project) {
+                Some(parsed) => !parsed.groups.contains_key(&key.group),
+                None => store.state.deployments().get(&key.project).is_none(),
+            }
+        } else {
+            is_first && store.state.has_left(key.node)
+        }
     };
     let turns = store.state.turns().iter().map(|(key, _)| key).filter(is_obsolete);
     let requests = store.state.replica_requests().iter().map(|(key, _)| key);

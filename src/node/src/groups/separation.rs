@@ -56,7 +56,7 @@ fn separations(store: &Store, parsed: &ParsedProject, mut places: Places) -> Vec
         let mut others = places.clone();
         let (member, from) = others.remove(index);
         let nodes: Vec<NodeId> = others.iter().map(|(_, node)| *node).collect();
-        let zone = table.zone_of(from).filter(|_| zones.len() > 1);
+        let zone = if zones.len() > 1 { table.zone_of(from) } else { None };
         let with = others.iter().find(|(_, node)| *node == from).or_else(|| {
             others.iter().find(|(_, node)| zone.is_some() && table.zone_of(*node) == zone)
         });
@@ -80,9 +80,12 @@ pub(crate) fn shared_fate(
     let all = separations(store, parsed, places);
     let found = all.iter().min_by_key(|it| (it.to.is_none(), it.with.1 != it.from))?;
     let Separation { member, from, with: (other, node), .. } = found;
-    let (kind, name) = match store.node_cache.nodes().zone_of(*from).filter(|_| node != from) {
-        Some(zone) => ("zone", zone.to_owned()),
-        None => ("node", store.state.node_name(*from)),
+    let (kind, name) = if node != from
+        && let Some(zone) = store.node_cache.nodes().zone_of(*from)
+    {
+        ("zone", zone.to_owned())
+    } else {
+        ("node", store.state.node_name(*from))
     };
     let cause = format!("{} and {} share the {kind} {name}", member.min(other), member.max(other));
     let hint = match found.to {

@@ -66,13 +66,12 @@ impl AdvertisedInventory {
     ) {
         self.paths_and_images.extend(paths_in_use);
         self.paths_and_images.extend(resources.images.iter().cloned());
-        self.paths_and_images.retain(|resource| match is_path(resource) {
-            // A missing path that a service needs may be on a disk that is not mounted now.
-            true => {
+        self.paths_and_images.retain(|resource| {
+            if is_path(resource) {
+                // A missing path that a service needs may be on a disk that is not mounted now.
                 !resources.is_shared(resource)
                     && (!resources.missing.contains(resource) || projects.is_needed(resource))
-            }
-            false => {
+            } else {
                 !resources.missing.contains(resource)
                     && (resources.images.contains(resource) || projects.is_needed(resource))
             }
@@ -160,11 +159,12 @@ impl AdvertisedInventory {
     /// The local resources for this node's own record. `current` is that record before the change. Until the runtime
     /// has reported, none of its resources is dropped.
     pub(crate) fn for_record(&self, current: Option<&NodeRecord>) -> BTreeSet<String> {
-        match current.filter(|_| self.resources.is_none()) {
-            Some(current) => {
-                current.local_resources.union(&self.paths_and_images).cloned().collect()
-            }
-            None => self.advertised.clone(),
+        if self.resources.is_none()
+            && let Some(current) = current
+        {
+            current.local_resources.union(&self.paths_and_images).cloned().collect()
+        } else {
+            self.advertised.clone()
         }
     }
 

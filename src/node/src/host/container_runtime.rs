@@ -79,7 +79,10 @@ impl ContainerRuntime {
 
     /// When to advertise the runtime as unavailable. `None` if it answers, or is advertised as unavailable already.
     pub(crate) fn unavailable_at(&self) -> Option<MonotonicTime> {
-        self.down_since.filter(|_| self.advertised.is_none()).map(|since| since + OUTAGE_MAX)
+        if self.advertised.is_some() {
+            return None;
+        }
+        self.down_since.map(|since| since + OUTAGE_MAX)
     }
 
     /// Advertises the runtime as unavailable.

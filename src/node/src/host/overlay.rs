@@ -92,9 +92,11 @@ impl AddressAllocator {
             ingress_degraded,
         } = underlay;
         let mesh = &mut self.mesh;
-        (mesh.key, mesh.endpoints, mesh.observed_endpoints) = (key, endpoints, observed_endpoints);
-        (mesh.peers_without_direct_path, mesh.ingress_degraded) =
-            (peers_without_direct_path, ingress_degraded);
+        mesh.key = key;
+        mesh.endpoints = endpoints;
+        mesh.observed_endpoints = observed_endpoints;
+        mesh.peers_without_direct_path = peers_without_direct_path;
+        mesh.ingress_degraded = ingress_degraded;
     }
 
     /// This node's mesh record as it must be written. It keeps the claims of the current record, even if another node
@@ -211,6 +213,6 @@ impl AddressAllocator {
 
     /// When a recently claimed block may be used for containers that need a new address.
     pub(crate) fn due(&self) -> Option<MonotonicTime> {
-        self.pending_claims.values().min().copied().filter(|_| self.needs_reassignment)
+        if self.needs_reassignment { self.pending_claims.values().min().copied() } else { None }
     }
 }

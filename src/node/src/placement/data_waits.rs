@@ -52,10 +52,11 @@ pub(super) fn take_waiting(
         let is_global =
             store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global());
         let mut may_start = |slot: Slot, node: Option<NodeId>| {
-            let wait =
-                needs.wait(Some(slot), node).filter(|_| !must_keep_node(store, key, slot, node));
-            let Some(wait) = wait else { return true };
-            let node = node.filter(|_| is_global);
+            let Some(wait) = needs.wait(Some(slot), node) else { return true };
+            if must_keep_node(store, key, slot, node) {
+                return true;
+            }
+            let node = if is_global { node } else { None };
             let reason = wait.reason;
             let unplaced = Unplaced { slot, node, reason, is_temporary: wait.is_temporary };
             waiting.push((key.service.clone(), unplaced));
@@ -78,8 +79,11 @@ fn must_keep_node(store: &Store, key: &ServiceKey, slot: Slot, node: Option<Node
     let containers = store.containers.of_service(key);
     let mut replicas =
         containers.filter(|container| (container.slot, Some(container.node)) == (slot, node));
-    replicas.any(|container| match desired_state == Some(DesiredState::Run) {
-        true => container.state.is_up() && store.projects.is_singleton(key),
-        false => container.runtime_id.is_some(),
+    replicas.any(|container| {
+        if desired_state == Some(DesiredState::Run) {
+            container.state.is_up() && store.projects.is_singleton(key)
+        } else {
+            container.runtime_id.is_some()
+        }
     })
 }

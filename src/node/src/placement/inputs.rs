@@ -233,10 +233,11 @@ fn forget_runs_left_behind(inputs: &mut [PlacementInput]) {
 fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
     let PlacementInput { key, record, containers, target_nodes, bound_rules, .. } = input;
     // A replica whose container was removed by hand returns to its anonymous volumes. Its directory comes first.
-    let anonymous = anonymous_volumes(store, key).filter(|_| bound_rules.is_none());
-    for volume in anonymous.filter(|volume| volume.record.is_needed()) {
-        if !containers.iter().any(|existing| existing.slot == volume.slot) {
-            target_nodes.entry(volume.slot).or_insert(volume.key.node);
+    if bound_rules.is_none() {
+        for volume in anonymous_volumes(store, key).filter(|volume| volume.record.is_needed()) {
+            if !containers.iter().any(|existing| existing.slot == volume.slot) {
+                target_nodes.entry(volume.slot).or_insert(volume.key.node);
+            }
         }
     }
     if let Some(frozen) = frozen_replicas(store, key, record, now) {
@@ -267,9 +268,10 @@ fn add_progress(store: &Store, input: &mut PlacementInput, now: Now) {
 fn job_slots(store: &Store, key: &ServiceKey, runs: &JobRuns) -> Vec<Slot> {
     let is_scheduled =
         store.projects.spec_of(key).is_some_and(|service| service.x_fizz.cron.is_some());
-    let finished = runs.finished.iter().map(|assignment| assignment.slot);
-    let finished = finished.filter(|_| !is_scheduled);
-    let slots: BTreeSet<Slot> = runs.pending.iter().copied().chain(finished).collect();
+    let mut slots: BTreeSet<Slot> = runs.pending.iter().copied().collect();
+    if !is_scheduled {
+        slots.extend(runs.finished.iter().map(|assignment| assignment.slot));
+    }
     slots.into_iter().collect()
 }
 
@@ -295,9 +297,10 @@ pub(super) fn existing_containers(
         }
         existing
     };
-    match store.projects.is_singleton(key) {
-        true => singleton_containers(&containers.collect::<Vec<_>>(), existing_container),
-        false => containers.map(existing_container).collect(),
+    if store.projects.is_singleton(key) {
+        singleton_containers(&containers.collect::<Vec<_>>(), existing_container)
+    } else {
+        containers.map(existing_container).collect()
     }
 }
 
@@ -371,8 +374,10 @@ pub(crate) fn node_bound_volumes<'a>(
     project: &ProjectName,
     group: &[ServiceName],
 ) -> Vec<&'a Arc<VolumeRecord>> {
-    let parsed = store.projects.get(project).filter(|_| store.state.volumes().next().is_some());
-    let Some(parsed) = parsed else { return vec![] };
+    if store.state.volumes().next().is_none() {
+        return vec![];
+    }
+    let Some(parsed) = store.projects.get(project) else { return vec![] };
     let mut records = vec![];
     for service in group {
         let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());

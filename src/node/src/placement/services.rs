@@ -52,7 +52,8 @@ pub(crate) fn place(store: &Store, project: &ProjectName, now: Now) -> Placement
 pub(crate) fn place_services(
     store: &Store,
     project: &ProjectName,
-    (services, is_first): (&BTreeSet<ServiceName>, bool),
+    services: &BTreeSet<ServiceName>,
+    is_first: bool,
     others: &BTreeSet<ServiceName>,
     placements: &mut Placements,
     now: Now,
@@ -133,7 +134,8 @@ fn place_group(
             last_reason = reason.into();
         }
         let reason = Arc::clone(&last_reason);
-        let (slot, node) = (unplaced_slot.slot, unplaced_slot.node);
+        let slot = unplaced_slot.slot;
+        let node = unplaced_slot.node;
         let unplaced = Unplaced { slot, node, reason, is_temporary };
         placements.add_unplaced(unplaced_slot.service, unplaced);
     }
@@ -244,7 +246,9 @@ pub(crate) fn simulate_placement_on(
         let rules_after = next.rules.get(&key.service);
         if rules_before.map(exclusive_resources) != rules_after.map(exclusive_resources) {
             // An older container has precedence for ports and names, but not for those that are new to it.
-            containers.iter_mut().for_each(|existing| existing.created = now.wall);
+            for existing in &mut containers {
+                existing.created = now.wall;
+            }
         }
         PlacementInput::planned(key, record, containers).with_bindings(
             store,
@@ -284,12 +288,15 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         explanations.iter().filter(|it| it.rejections.is_empty()).map(|it| it.node).collect();
     let origins = OriginalReasons::new(store, key, &request_group, eligible);
     let pinned: Vec<(Slot, NodeId)> = used_anonymous_volumes(store, key).collect();
-    let reason =
-        |replica: &scheduler::Assignment| match pinned.contains(&(replica.slot, replica.node)) {
-            true => HAS_ANONYMOUS_DATA.to_owned(),
-            false if replica.reason == scheduler::PlacementReason::Kept => origins.of(replica),
-            false => replica.reason.to_string(),
-        };
+    let reason = |replica: &scheduler::Assignment| {
+        if pinned.contains(&(replica.slot, replica.node)) {
+            HAS_ANONYMOUS_DATA.to_owned()
+        } else if replica.reason == scheduler::PlacementReason::Kept {
+            origins.of(replica)
+        } else {
+            replica.reason.to_string()
+        }
+    };
     response.assignments = assignments
         .map(|assignment| (assignment.slot, assignment.node, reason(assignment)))
         .collect();
@@ -352,8 +359,8 @@ pub(crate) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) -> Option
     let mut holders =
         own_volumes.iter().flat_map(|name| store.node_cache.nodes_with_data_or_image(name));
     let first_replica = placements.assignments(&key.service).iter().find(|it| it.slot == Slot(1));
-    if let Some(node) =
-        holders.next().or(first_replica.map(|it| it.node)).filter(|_| !own_volumes.is_empty())
+    if !own_volumes.is_empty()
+        && let Some(node) = holders.next().or(first_replica.map(|it| it.node))
     {
         return Some(node);
     }

@@ -46,10 +46,9 @@ pub(crate) fn save_top_level_entries(
     let mut snapshot = Value::Object(Map::new());
     let definition: Value = template.definition.parse().unwrap_or_default();
     for (name, key) in references(&definition) {
-        let (Some(old), Some(new_section)) = (before[name].get(key), section_mut(after, name))
-        else {
-            continue;
-        };
+        let new_section = section_mut(after, name);
+        let Some(old) = before[name].get(key) else { continue };
+        let Some(new_section) = new_section else { continue };
         if new_section.entry(key).or_insert_with(|| old.clone()) != old
             && let Some(section) = section_mut(&mut snapshot, name)
         {

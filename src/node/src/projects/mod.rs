@@ -103,7 +103,8 @@ impl Projects {
         name: &ProjectName,
         budget: &mut usize,
     ) -> Decoding {
-        let (previous, planned) = (self.definitions.remove(name), self.planned.remove(name));
+        let previous = self.definitions.remove(name);
+        let planned = self.planned.remove(name);
         let definitions = state.deployments().get(name).map(|deployment| {
             let mut definitions = DefinitionCache::new(deployment, previous)?;
             if let Some(planned) = &planned {
@@ -271,8 +272,8 @@ impl Projects {
     ) -> Option<Vec<String>> {
         let parsed = self.parsed.get(&key.project)?;
         let current_hash = state.services().get(key).map(|service| service.template.hash);
-        if let Some(rules) =
-            parsed.rules.get(&key.service).filter(|_| current_hash == Some(template_hash))
+        if current_hash == Some(template_hash)
+            && let Some(rules) = parsed.rules.get(&key.service)
         {
             return Some(rules.paths().to_vec());
         }
@@ -409,8 +410,11 @@ pub fn transitive_dependents<'a>(
     let mut reached = BTreeSet::new();
     let mut pending: Vec<&ServiceName> = restarted.iter().collect();
     while let Some(name) = pending.pop() {
-        let direct = dependents.get(name).into_iter().flatten().copied();
-        pending.extend(direct.filter(|service| reached.insert((*service).clone())));
+        for &service in dependents.get(name).into_iter().flatten() {
+            if reached.insert(service.clone()) {
+                pending.push(service);
+            }
+        }
     }
     reached
 }

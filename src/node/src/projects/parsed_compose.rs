@@ -66,9 +66,10 @@ impl ParsedCompose {
         overlay: bool,
     ) -> ParsedProject {
         let has_cluster_images = images.values().any(|image| ClusterImage::has_id_prefix(image));
-        match self.parsed_projects.as_ref().filter(|_| !has_cluster_images) {
-            Some(projects) => projects[usize::from(overlay)].clone(),
-            None => ParsedProject::from_spec(Arc::clone(&self.project), images, overlay),
+        if !has_cluster_images && let Some(projects) = &self.parsed_projects {
+            projects[usize::from(overlay)].clone()
+        } else {
+            ParsedProject::from_spec(Arc::clone(&self.project), images, overlay)
         }
     }
 }

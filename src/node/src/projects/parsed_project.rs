@@ -74,7 +74,8 @@ struct ParseInputs {
 
 impl ParseInputs {
     fn of(state: &ClusterState, name: &ProjectName, deployment: &DeploymentRecord) -> Self {
-        let (mut templates, mut previous) = (BTreeMap::new(), BTreeMap::new());
+        let mut templates = BTreeMap::new();
+        let mut previous = BTreeMap::new();
         for (key, record) in state.services_of(name) {
             templates.insert(key.service.clone(), record.template.clone());
             let same_hash =
@@ -340,7 +341,9 @@ impl ParsedProject {
         for services in colocated {
             let mut indices = services.iter().filter_map(|service| group_of.get(service).copied());
             if let Some(first) = indices.next() {
-                indices.for_each(|index| sets.union(first, index));
+                for index in indices {
+                    sets.union(first, index);
+                }
             }
         }
         Cow::Owned(sets.into_groups(self.colocation_groups.iter().map(Vec::as_slice)))
@@ -407,8 +410,8 @@ fn other_templates(
         let Some(project_without_services) = project_without_services else { continue };
         let services = [(service.clone(), spec.clone())].into();
         let project = Arc::new(ProjectSpec { services, ..project_without_services.clone() });
-        let (definition, old_resource_definitions) =
-            (template.definition.clone(), template.old_resource_definitions.clone());
+        let definition = template.definition.clone();
+        let old_resource_definitions = template.old_resource_definitions.clone();
         other_templates
             .insert(key, OtherTemplate { definition, old_resource_definitions, project });
     }
@@ -434,7 +437,8 @@ impl DisjointSets {
 
     /// Merges the sets of two indices.
     fn union(&mut self, a: usize, b: usize) {
-        let (a, b) = (self.find(a), self.find(b));
+        let a = self.find(a);
+        let b = self.find(b);
         self.0[a.max(b)] = a.min(b);
     }
 
@@ -454,7 +458,9 @@ impl DisjointSets {
             by_root.entry(self.find(index)).or_default().extend_from_slice(services);
         }
         let mut groups: Vec<Vec<ServiceName>> = by_root.into_values().collect();
-        groups.iter_mut().for_each(|services| services.sort());
+        for services in &mut groups {
+            services.sort();
+        }
         groups.sort();
         groups
     }

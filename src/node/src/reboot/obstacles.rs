@@ -105,8 +105,12 @@ fn held_address(view: &NodeView) -> Option<String> {
 fn dns_records(view: &NodeView, now: Now) -> Option<String> {
     let me = view.state.nodes().get(&view.me)?;
     view.dns_zones().find_map(|zone| {
-        let (own, desired) = (addresses_of(me, &zone.provider.targets), zone.desired(now.wall));
-        let status = zone.status.filter(|_| !desired.hosts.is_empty())?;
+        let own = addresses_of(me, &zone.provider.targets);
+        let desired = zone.desired(now.wall);
+        if desired.hosts.is_empty() {
+            return None;
+        }
+        let status = zone.status?;
         if own.iter().all(|address| desired.addresses.contains(address)) {
             None
         } else if own.iter().any(|address| status.addresses.contains(address)) {

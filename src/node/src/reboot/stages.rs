@@ -29,7 +29,10 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
     let reboot = store.state.reboot().cloned();
     let own = store.state.node_reboots().get(&store.me).filter(|it| !it.stage.has_ended());
     let Some(mut progress) = own.map(|it| NodeRebootRecord::clone(it)) else {
-        return reboot.into_iter().for_each(|reboot| begin(store, view, &reboot, &report, now));
+        if let Some(reboot) = reboot {
+            begin(store, view, &reboot, &report, now);
+        }
+        return;
     };
     let reboot = reboot.filter(|it| it.started == progress.reboot);
     let is_overdue = reboot.as_ref().is_some_and(|it| now.wall > progress.since + it.timeout);
@@ -51,7 +54,8 @@ pub(super) fn step(store: &mut Store, view: &NodeView, report: MachineReport, no
     match next {
         Next::Wait(what) => progress.detail = what,
         Next::Extend(what) if now.wall > progress.since + EXTENSION_INTERVAL => {
-            (progress.detail, progress.since) = (what, now.wall);
+            progress.detail = what;
+            progress.since = now.wall;
         }
         Next::Extend(what) => progress.detail = what,
         Next::Enter(stage) => (progress.stage, progress.detail) = (stage, String::new()),
@@ -79,9 +83,10 @@ fn begin(
         return;
     }
     // A node that has missed its turn must not reboot days later.
-    let (stage, detail) = match now.wall > since + reboot.timeout {
-        true => (RebootStage::Failed, format!("it has not begun within {}", reboot.timeout)),
-        false => (RebootStage::Checking, String::new()),
+    let (stage, detail) = if now.wall > since + reboot.timeout {
+        (RebootStage::Failed, format!("it has not begun within {}", reboot.timeout))
+    } else {
+        (RebootStage::Checking, String::new())
     };
     let progress = NodeRebootRecord {
         reboot: reboot.started,

@@ -155,11 +155,13 @@ requests! {
     /// Start or control an upgrade of Fizz on all nodes, or report the progress of this node.
     Upgrade(request: Box<UpgradeRequest>) => Rules { is_user_change: request.is_user_change(), ..WRITE },
     /// Write or remove a record that users manage by its name.
-    Record(request: Box<RecordRequest>) => match request.change.is_removal() {
-        true => REVOCATION,
+    Record(request: Box<RecordRequest>) => if request.change.is_removal() {
+        REVOCATION
+    } else if matches!(request.change, Change::Claim(..)) {
         // Only its node writes a claim, so the node's clock does not matter.
-        false if matches!(request.change, Change::Claim(..)) => WRITE,
-        false => USER_CHANGE,
+        WRITE
+    } else {
+        USER_CHANGE
     },
     /// Store the grant of a new access token. Short for [`RecordRequest::grant`].
     CreateGrant(name: GrantName, grant: Box<GrantRecord>) => USER_CHANGE,

@@ -72,12 +72,16 @@ impl SecretsLock {
             }
             let content = opened.ok();
             let earlier_keys = content.iter().flat_map(LockContent::earlier_keys);
-            earlier_keys.for_each(|(lock, key)| self.keys.add(lock, key));
+            for (lock, key) in earlier_keys {
+                self.keys.add(lock, key);
+            }
             newest = Some((lock, is_locked, content));
         }
         let Some((lock, is_locked, content)) = newest else { return effects };
         self.keys.set_current_lock(is_locked.then_some(lock));
-        if let Some(content) = content.filter(|_| self.applied < Some(lock)) {
+        if self.applied < Some(lock)
+            && let Some(content) = content
+        {
             self.applied = Some(lock);
             let identity = content.identity();
             effects.push(Effect::SetSecretsKey(SetSecretsKey { identity, is_locked }));

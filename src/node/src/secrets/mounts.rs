@@ -60,11 +60,15 @@ pub(super) fn with_earlier_value(
         return vec![];
     }
     let keeps_earlier = store.state.supports(EXTERNAL_SECRETS).is_ok();
-    let earlier =
-        current.zip(path.mounted_secret()).filter(|_| keeps_earlier).map(|(current, secret)| {
-            let path = SecretPath::PastVersion(secret, current.version());
-            Change::Secret(path, Some(Arc::clone(current)))
-        });
+    let earlier = if keeps_earlier
+        && let Some(current) = current
+        && let Some(secret) = path.mounted_secret()
+    {
+        let path = SecretPath::PastVersion(secret, current.version());
+        Some(Change::Secret(path, Some(Arc::clone(current))))
+    } else {
+        None
+    };
     let sealed = wrap_secret(store, path, sealed.clone());
     let new = Change::Secret(path.clone(), Some(Arc::new(sealed)));
     earlier.into_iter().chain([new]).collect()
@@ -247,7 +251,7 @@ pub fn pin_secret_versions(
                 .get(key)
                 .or_else(|| stored(SecretPath::Project(project.clone(), key.clone()))),
         };
-        if let Some(sealed) = sealed.filter(|_| keeps_earlier) {
+        if keeps_earlier && let Some(sealed) = sealed {
             secret.insert(SECRET_VERSION.to_owned(), sealed.version().to_string().into());
         }
     }

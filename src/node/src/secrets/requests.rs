@@ -67,8 +67,8 @@ pub(crate) fn put_secret(
             .supports(EXTERNAL_SECRETS)
             .map_err(|error| Refusal::Conflict(error.to_string()))?;
         let services_by_project = services_using_secret(&store.state, scope, name);
-        if let Some((project, services)) =
-            services_by_project.first_key_value().filter(|_| sealed.is_none())
+        if sealed.is_none()
+            && let Some((project, services)) = services_by_project.first_key_value()
         {
             let services: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
             return Err(Refusal::Conflict(format!(

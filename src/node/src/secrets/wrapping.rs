@@ -21,8 +21,10 @@ pub const EXTERNAL_SECRETS: Feature = Feature {
 /// Wraps a sealed secret with the newest cluster key and the current lock, if there is a cluster and all members
 /// support this.
 pub(crate) fn wrap_secret(store: &Store, path: &SecretPath, sealed: SealedSecret) -> SealedSecret {
-    let keys = store.cluster.keys().filter(|_| store.state.supports(EXTERNAL_SECRETS).is_ok());
-    let Some(cluster) = keys.filter(|_| is_wrapped_by_keys(path)) else { return sealed };
+    let Some(cluster) = store.cluster.keys() else { return sealed };
+    if store.state.supports(EXTERNAL_SECRETS).is_err() || !is_wrapped_by_keys(path) {
+        return sealed;
+    }
     let locks = store.secrets_lock.keys();
     secrets::rewrap(WrappingKeys { cluster, locks }, locks.current_lock(), sealed)
 }
@@ -30,7 +32,8 @@ pub(crate) fn wrap_secret(store: &Store, path: &SecretPath, sealed: SealedSecret
 /// The keys to rewrap secrets with. `None` while this node lacks the lock's key, or a member is too old to unwrap
 /// secrets. Also `None` while no other member has the newest key, as the secrets would be lost with this node.
 pub(crate) fn wrapping_keys(store: &Store) -> Option<WrappingKeys<'_>> {
-    let (cluster, locks) = (store.cluster.keys()?, store.secrets_lock.keys());
+    let cluster = store.cluster.keys()?;
+    let locks = store.secrets_lock.keys();
     let can_wrap = !locks.is_locked()
         && store.state.supports(EXTERNAL_SECRETS).is_ok()
         && is_cluster_key_replicated(&store.state, store.me, cluster.newest());
@@ -66,7 +69,7 @@ pub(crate) fn desired_wrapping(
     path: &SecretPath,
     sealed: &SealedSecret,
 ) -> Wrapping {
-    let own = secrets::wrapping_of(sealed).filter(|_| matches!(path, SecretPath::Lock(_)));
+    let own = if matches!(path, SecretPath::Lock(_)) { secrets::wrapping_of(sealed) } else { None };
     let lock = own.map_or_else(|| keys.locks.current_lock(), |wrapping| wrapping.lock);
     Wrapping { epoch: keys.cluster.newest(), lock }
 }

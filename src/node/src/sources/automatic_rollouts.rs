@@ -49,7 +49,7 @@ impl AutomaticRollout {
         let version = view.state.deployments().get(project).map(|it| it.version);
         let is_unproven =
             view.failed_rollout(project).is_some() || view.is_rolling_out_automatically(project);
-        let unproven = Self::current(&view.state, project).filter(|_| is_unproven);
+        let unproven = if is_unproven { Self::current(&view.state, project) } else { None };
         let fallback = unproven.map_or(version, |it| it.fallback);
         model[KEY] = json!(Self { version: version.unwrap_or(0) + 1, fallback, subject });
     }
@@ -63,7 +63,8 @@ impl AutomaticRollout {
         let revision = |version| {
             state.revisions_of(project).filter(|(key, _)| Some(key.version) == version).last()
         };
-        let (new, old) = (revision(Some(self.version)), revision(self.fallback));
+        let new = revision(Some(self.version));
+        let old = revision(self.fallback);
         state.services_of(project).filter_map(move |(key, record)| {
             let template = new?.1.services.get(&key.service)?;
             let is_kept = old
@@ -104,19 +105,23 @@ impl NodeView {
     #[must_use]
     pub fn failing_rollout(&self, project: &ProjectName) -> Option<(u64, String)> {
         self.state.services_of(project).find(|(_, service)| is_open(service))?;
-        let rollout = AutomaticRollout::current(&self.state, project)
-            .filter(|_| self.failed_rollout(project).is_none())?;
+        let rollout = AutomaticRollout::current(&self.state, project)?;
+        if self.failed_rollout(project).is_some() {
+            return None;
+        }
         let mut reasons =
             rollout.changed_services(&self.state, project).filter_map(|(key, record, template)| {
                 let failure =
                     record.rollout.last_failure.as_ref().filter(|(hash, _)| *hash == template.hash);
                 let is_rolling = record.rollout.stage != Stage::Done;
-                let reason = failure
-                    .map(|(_, reason)| reason)
-                    .or(self.stuck.get(key).filter(|_| is_rolling))
-                    .map(ToString::to_string);
-                let reason =
-                    reason.or_else(|| is_rolling.then(|| self.failing_replica(key, record))?)?;
+                let reason = match failure {
+                    Some((_, reason)) => reason.to_string(),
+                    None if is_rolling => match self.stuck.get(key) {
+                        Some(reason) => reason.to_string(),
+                        None => self.failing_replica(key, record)?,
+                    },
+                    None => return None,
+                };
                 (reason != ROLLOUT_ABORTED).then(|| format!("{}: {reason}", key.service))
             });
         Some((rollout.version, reasons.next()?))
@@ -171,12 +176,13 @@ pub(super) fn fail_rollout(
         if_version: Some(version),
         dry_run: false,
     };
-    let returned_to = rollout.fallback.filter(|_| {
-        let result = roll_back(store, &request, RollbackData::Keep, now);
-        result
-            .map_err(|refusal| reason = format!("{reason}; it can't be rolled back: {refusal}"))
-            .is_ok()
-    });
+    let mut returned_to = None;
+    if rollout.fallback.is_some() {
+        match roll_back(store, &request, RollbackData::Keep, now) {
+            Ok(_) => returned_to = rollout.fallback,
+            Err(refusal) => reason = format!("{reason}; it can't be rolled back: {refusal}"),
+        }
+    }
     let record = FailedRolloutRecord {
         time: now.wall,
         version,

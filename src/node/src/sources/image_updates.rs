@@ -313,11 +313,9 @@ pub fn keep_updated_images(
             .services()
             .get(&ServiceKey { project: project.clone(), service: service.clone() });
         let pinned = record.and_then(|record| record.template.image.clone());
-        let (Some(wanted), Some(deployed), Some(pinned)) =
-            (services[&name]["image"].as_str(), deployed, pinned)
-        else {
-            continue;
-        };
+        let Some(wanted) = services[&name]["image"].as_str() else { continue };
+        let Some(deployed) = deployed else { continue };
+        let Some(pinned) = pinned else { continue };
         let running = deployed.container.image.as_str();
         let is_earlier = match request.images.get(&service).filter(|it| **it != pinned) {
             _ if wanted != running => {

@@ -16,7 +16,9 @@ pub(crate) struct AnonymousVolumes {
 impl AnonymousVolumes {
     pub(super) fn from_state(state: &ClusterState) -> Self {
         let mut index = Self::default();
-        state.all_data().for_each(|(key, record)| index.update(key, Some(record)));
+        for (key, record) in state.all_data() {
+            index.update(key, Some(record));
+        }
         index
     }
 

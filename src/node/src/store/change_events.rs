@@ -164,7 +164,10 @@ impl ReportedState {
                 ("ordering", None)
             }
             Some(after) => {
-                let failure = after.failure.as_ref().filter(|_| after.failure != before.failure)?;
+                if after.failure == before.failure {
+                    return None;
+                }
+                let failure = after.failure.as_ref()?;
                 let advice = failure.problem.advice();
                 ("failed", Some(format!("{advice} ({})", failure.detail).into()))
             }
@@ -319,8 +322,8 @@ mod tests {
     #[test]
     fn a_service_status_is_reported_only_when_it_changes() {
         let mut published = ReportedState::from_state(&ClusterState::new(WriterId(1)));
-        let (shop, web): (ProjectName, ServiceName) =
-            ("shop".parse().unwrap(), "web".parse().unwrap());
+        let shop: ProjectName = "shop".parse().unwrap();
+        let web: ServiceName = "web".parse().unwrap();
         let mut reported_states = |plan: Plan| {
             let api_events = published.services_reconciled(&shop, &[web.clone()].into(), &plan);
             api_events.into_iter().filter_map(|api_event| api_event.state).collect::<Vec<_>>()

@@ -145,7 +145,9 @@ impl Store {
                 }
                 ChangedRecord::Secret(SecretPath::Lock(_)) => have_locks_changed = true,
                 ChangedRecord::Secret(path) => {
-                    path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
+                    if let Some(name) = path.project() {
+                        self.work_queue.enqueue(name);
+                    }
                 }
                 ChangedRecord::Volume(name) => self.volume_changed(name),
                 ChangedRecord::Data(key) => self.data_changed(key),
@@ -162,7 +164,9 @@ impl Store {
             self.me,
         ));
         self.pending_output.persist(update);
-        projects.iter().for_each(|project| self.work_queue.enqueue(project));
+        for project in &projects {
+            self.work_queue.enqueue(project);
+        }
         self.projects.mark_dirty(projects);
         for id in containers {
             self.remote_container_changed(id, now);
@@ -219,7 +223,9 @@ impl Store {
             allocator.mark_dirty();
         }
         let (departed, outputs) = self.cluster.nodes_changed(nodes, &mut self.state, now);
-        departed.into_iter().for_each(|id| self.notify_node_state(id, NodeState::Left));
+        for id in departed {
+            self.notify_node_state(id, NodeState::Left);
+        }
         outputs
     }
 
@@ -227,7 +233,8 @@ impl Store {
     /// the node starts.
     pub(crate) fn join_configured_cluster(&mut self, now: Now) {
         let nodes: BTreeSet<NodeId> = self.state.nodes().iter().map(|(id, _)| *id).collect();
-        let (mut outputs, mut member_states) = (VecDeque::new(), BTreeMap::new());
+        let mut outputs = VecDeque::new();
+        let mut member_states = BTreeMap::new();
         for output in self.members_changed(nodes, now) {
             if let Output::MemberChanged(id, state) = output {
                 // This is not reported: the members are not new, and count as alive until this node learns otherwise.

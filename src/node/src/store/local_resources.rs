@@ -19,10 +19,9 @@ impl Store {
     pub(crate) fn advertise_data_paths(&mut self, container: ContainerId) {
         let Some(record) = self.state.container(container) else { return };
         let paths = self.projects.data_paths(&record.service, record.template_hash, &self.state);
-        paths
-            .into_iter()
-            .flatten()
-            .for_each(|path| self.host.advertised_inventory.add_path_or_image(path));
+        for path in paths.into_iter().flatten() {
+            self.host.advertised_inventory.add_path_or_image(path);
+        }
     }
 
     /// The data paths of this node's containers.

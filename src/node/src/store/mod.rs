@@ -123,7 +123,7 @@ impl Store {
         // come to refresh it.
         let cache_refresh = self.node_cache.is_due().then_some(MonotonicTime(0));
         let due = self.work_queue.next_due().into_iter().chain(cache_refresh).min();
-        due.filter(|_| self.cluster.may_write())
+        if self.cluster.may_write() { due } else { None }
     }
 
     /// Passes the writes of this step to the gossip protocol.

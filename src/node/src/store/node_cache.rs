@@ -9,8 +9,13 @@ use fizz_scheduler::{NodeInfo, NodeTable, Rejection, RuntimeAvailability, Schedu
 
 use crate::host::container_runtime::availability_of;
 
-/// A node's membership state, if known, and whether it has left the cluster.
-pub(crate) type MembershipState = (Option<NodeState>, bool);
+/// What the cluster knows of a node's membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MembershipState {
+    /// `None` if it is unknown.
+    pub(crate) state: Option<NodeState>,
+    pub(crate) has_left: bool,
+}
 
 /// The scheduler's data about the nodes.
 #[derive(Debug, Default)]
@@ -62,7 +67,8 @@ impl NodeCache {
                 && node
                     .as_ref()
                     .is_some_and(|node| node.schedulability == Schedulability::Schedulable);
-        self.nodes.set(id, node).filter(|_| previous == membership_state)
+        let changed_resources = self.nodes.set(id, node);
+        if previous == membership_state { changed_resources } else { None }
     }
 
     /// Whether a node was uncordoned since the last call.

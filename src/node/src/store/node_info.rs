@@ -23,8 +23,10 @@ impl Store {
     pub(crate) fn refresh_node_cache(&mut self) {
         for id in self.node_cache.take_dirty() {
             let is_known = self.state.nodes().get(&id).is_some();
-            let membership_state =
-                is_known.then(|| (self.cluster.node_state(id), self.state.has_left(id)));
+            let membership_state = is_known.then(|| node_cache::MembershipState {
+                state: self.cluster.node_state(id),
+                has_left: self.state.has_left(id),
+            });
             let node = self.node_info(id);
             // Most fields of a node's record do not affect placement, and a local resource (such as a volume or a built
             // image) affects only the projects that need it.
@@ -32,7 +34,9 @@ impl Store {
                 None => self.work_queue.enqueue_all(),
                 Some(resources) => {
                     let affected = self.projects.affected_by_resources(&resources);
-                    affected.for_each(|project| self.work_queue.enqueue(project));
+                    for project in affected {
+                        self.work_queue.enqueue(project);
+                    }
                 }
             }
         }

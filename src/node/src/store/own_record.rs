@@ -23,8 +23,8 @@ impl Store {
     /// This node's record with only what it measures itself: without settings, WireGuard mesh data and the epoch of the
     /// cluster's key.
     pub(super) fn record_from_host_facts(&self) -> NodeRecord {
-        let (local_resources, runtime) =
-            (self.host.advertised_inventory.for_record(None), self.host.runtime.advertised());
+        let local_resources = self.host.advertised_inventory.for_record(None);
+        let runtime = self.host.runtime.advertised();
         NodeRecord { local_resources, runtime, ..self.host.startup_record.clone() }
     }
 
@@ -94,15 +94,16 @@ impl Store {
     /// for an address.
     pub(crate) fn addresses_due(&self) -> Option<MonotonicTime> {
         let may_write = self.cluster.may_write() && !self.state.has_left(self.me);
-        self.host.address_allocator.as_ref().filter(|_| may_write)?.due()
+        if may_write { self.host.address_allocator.as_ref()?.due() } else { None }
     }
 
     /// When the containers fail over to other nodes, if the runtime does not answer before. `None` if there is no
     /// outage, or the timeout has passed already.
     pub(crate) fn runtime_failover_at(&self) -> Option<MonotonicTime> {
-        self.host
-            .runtime
-            .unavailable_at()
-            .filter(|_| self.cluster.is_joined() && self.cluster.may_write())
+        if self.cluster.is_joined() && self.cluster.may_write() {
+            self.host.runtime.unavailable_at()
+        } else {
+            None
+        }
     }
 }

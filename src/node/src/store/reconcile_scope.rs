@@ -31,12 +31,12 @@ impl Store {
 
     /// Enqueues what a change of a service's containers affects.
     pub(super) fn enqueue_service(&mut self, ServiceKey { project, service }: &ServiceKey) {
-        match self.projects.get(project).filter(|_| self.has_partial_passes(project)) {
-            Some(parsed) => {
+        match self.projects.get(project) {
+            Some(parsed) if self.has_partial_passes(project) => {
                 let services = parsed.with_neighbours(service);
                 self.work_queue.schedule_services(project, services, MonotonicTime(0));
             }
-            None => self.work_queue.enqueue(project),
+            Some(_) | None => self.work_queue.enqueue(project),
         }
     }
 }

@@ -22,7 +22,9 @@ impl Store {
         let with_claim =
             record.map(|container| (container, self.projects.claim_of(container, &self.state)));
         let previous = self.containers.update(id, with_claim, now);
-        if let Some(previous) = previous.as_ref().filter(|_| record.is_none()) {
+        if record.is_none()
+            && let Some(previous) = &previous
+        {
             self.enqueue_service(&previous.service);
         }
         self.enqueue_service_of(id);
@@ -36,9 +38,9 @@ impl Store {
             .of_project(project)
             .map(|container| (container.id, self.projects.claim_of(container, &self.state)))
             .collect();
-        claims.into_iter().for_each(|(id, claim)| {
+        for (id, claim) in claims {
             self.containers.set_resource_claim(id, claim);
-        });
+        }
     }
 
     /// Enqueues the projects that need resources which containers have taken or released since the last call. They may

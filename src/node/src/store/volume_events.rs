@@ -46,12 +46,10 @@ fn describe_change(
     if let Some((copy, previous)) = after.failover_copy_time.zip(after.previous_owner)
         && before.is_none_or(|before| before.since != after.since)
     {
-        let cause = match state.data_named(volume).any(|(key, data)| {
+        let has_lost_data = state.data_named(volume).any(|(key, data)| {
             key.node == previous && matches!(data.condition, DataCondition::Lost(_))
-        }) {
-            true => "has lost the data",
-            false => "is down",
-        };
+        });
+        let cause = if has_lost_data { "has lost the data" } else { "is down" };
         let effect = match state.writes_lost_after(after) {
             Some(_) => "writes after that time are lost",
             None => "the services were stopped, so no write is lost",

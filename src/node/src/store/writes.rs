@@ -74,7 +74,9 @@ impl Store {
                 }
                 ChangedRecord::Project(project) => self.work_queue.enqueue(project),
                 ChangedRecord::Secret(path) => {
-                    path.project().into_iter().for_each(|name| self.work_queue.enqueue(name));
+                    if let Some(name) = path.project() {
+                        self.work_queue.enqueue(name);
+                    }
                 }
                 ChangedRecord::Volume(name) => self.volume_changed(name),
                 ChangedRecord::Container(_)
@@ -169,7 +171,7 @@ impl Store {
     ) {
         let Some(record) = self.state.container(id) else { return };
         let subject = EventSubject::container(record);
-        let exit_code = record.exit_code.filter(|_| state.has_ended());
+        let exit_code = if state.has_ended() { record.exit_code } else { None };
         let api_event = ApiEvent::container_state(subject, state, reason, exit_code);
         self.pending_output.report([api_event]);
     }

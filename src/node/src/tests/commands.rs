@@ -128,7 +128,8 @@ fn a_one_off_run_waits_for_its_client_and_is_removed_when_it_exits() {
 fn a_removal_waits_for_the_operation_in_progress() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web"}}));
-    let (container, runtime_ids) = (harness.record("shop-web-1").id, harness.runtime_ids());
+    let container = harness.record("shop-web-1").id;
+    let runtime_ids = harness.runtime_ids();
     harness.hang_stops();
     harness.apply_verb(&[], ServiceVerb::Stop(None));
     harness.exit_container("shop-web-1", 0);

@@ -60,7 +60,8 @@ fn the_replicated_state_survives_a_restart_of_the_daemon() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web", "scale": 2, "labels": {"a": "b"}}}));
     harness.exit_container("shop-web-2", 9);
-    let (before, state) = (harness.view(), harness.replicated_state());
+    let before = harness.view();
+    let state = harness.replicated_state();
     harness.restart_daemon();
     assert_eq!(harness.replicated_state(), state);
     assert_eq!(harness.view().projects, before.projects);

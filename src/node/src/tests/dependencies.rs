@@ -125,7 +125,8 @@ fn a_linked_dependent_stops_before_its_dependency_is_replaced_even_if_both_chang
         let mut harness = Harness::new();
         harness.up(services(1, 1));
         let stop = |name: &str| format!("stop {}", harness.record(name).runtime_id.unwrap());
-        let (db, apps) = (stop("shop-db-1"), ["shop-app-1", "shop-app-2"].map(stop));
+        let db = stop("shop-db-1");
+        let apps = ["shop-app-1", "shop-app-2"].map(stop);
         harness.clear_log();
         harness.up(services(2, app));
         harness.advance(20_000);
@@ -219,7 +220,8 @@ fn services_with_a_dependency_cycle_can_be_removed() {
     let reversed = json!({"a": {"image": "a"}, "b": {"image": "b", "depends_on": depends_on("a", "service_started")}});
     harness
         .deploy(reversed, |request| {
-            (request.services, request.no_deps) = (vec!["b".parse().unwrap()], true)
+            request.services = vec!["b".parse().unwrap()];
+            request.no_deps = true;
         })
         .unwrap();
     assert_eq!(harness.running().len(), 2);

@@ -57,10 +57,8 @@ fn only_the_first_acceptance_of_the_current_unexpired_invitation_counts() {
 #[test]
 fn a_late_report_of_a_gateway_does_not_bring_back_a_removed_neighbour() {
     let mut harness = Harness::new();
-    let (accept, update) = (
-        FederationRequest::Accepted(LinkId(1), roster(1, 7)),
-        FederationRequest::Roster(LinkId(1), roster(2, 8)),
-    );
+    let accept = FederationRequest::Accepted(LinkId(1), roster(1, 7));
+    let update = FederationRequest::Roster(LinkId(1), roster(2, 8));
     let remove = FederationRequest::Remove("paris".parse().unwrap());
     for request in [
         invite("paris", 1, u64::MAX),

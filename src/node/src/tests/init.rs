@@ -26,7 +26,8 @@ fn init_services(harness: &Harness) -> Vec<String> {
 /// Deploys the service `web` without containers, as `fizz run --no-deps` does.
 fn create_without_containers(harness: &mut Harness, services: Value) {
     let options = |request: &mut DeployRequest| {
-        (request.no_deps, request.no_recreate) = (true, true);
+        request.no_deps = true;
+        request.no_recreate = true;
         request.services = vec!["web".parse().unwrap()];
         request.scale = [("web".parse().unwrap(), 0)].into();
     };
@@ -78,7 +79,8 @@ fn init_containers_run_again_only_for_a_new_version_or_with_force_recreate() {
     harness.apply_verb(&["web"], ServiceVerb::Start);
     assert!(!start_log(&harness).contains(&"start shop-web-pre_start-0-1".to_owned()));
     let force_recreate_web = |request: &mut DeployRequest| {
-        (request.force_recreate, request.services) = (Some(5), vec!["web".parse().unwrap()]);
+        request.force_recreate = Some(5);
+        request.services = vec!["web".parse().unwrap()];
     };
     for services in [web("web:1", &["b"]), web("web:2", &["b"])] {
         harness.clear_log();
@@ -190,7 +192,8 @@ fn deploying_one_service_includes_its_init_containers() {
         json!({"db": {"condition": "service_started", "required": false}});
     harness
         .deploy(services, |request| {
-            (request.no_deps, request.services) = (true, vec!["web".parse().unwrap()]);
+            request.no_deps = true;
+            request.services = vec!["web".parse().unwrap()];
         })
         .unwrap();
     assert_eq!(harness.running(), ["shop-web-1"]);

@@ -36,7 +36,9 @@ fn keyring(epochs: std::ops::RangeInclusive<u32>) -> Keyring {
     let key = |epoch: u32| (Epoch(epoch), Key::new([epoch as u8; 32]));
     let (first, root) = key(*epochs.start());
     let mut keyring = Keyring::new(first, root);
-    epochs.map(key).for_each(|(epoch, root)| keyring.add(epoch, root));
+    for (epoch, root) in epochs.map(key) {
+        keyring.add(epoch, root);
+    }
     keyring
 }
 
@@ -71,7 +73,8 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
 #[test]
 fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
     let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
-    let (new_node, address) = (NodeId(3 << 96), "10.0.0.2:7946".parse().unwrap());
+    let new_node = NodeId(3 << 96);
+    let address = "10.0.0.2:7946".parse().unwrap();
     let mut sender_state = ClusterState::new(WriterId(2));
     let change = Change::Node(new_node, Some(Arc::new(record("stranger", 3, 1))));
     let update = sender_state.write(change, now.wall);

@@ -39,7 +39,8 @@ fn an_outdated_list_removes_no_newer_container() {
 fn a_late_event_does_not_restore_a_removed_container() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web"}}));
-    let (observation, listing) = (harness.observation_event("shop-web-1"), harness.listing());
+    let observation = harness.observation_event("shop-web-1");
+    let listing = harness.listing();
     harness.down();
     harness.up_again();
     let runtime_ids = harness.runtime_ids();

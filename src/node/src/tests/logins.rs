@@ -26,7 +26,8 @@ fn only_its_approver_ends_a_login_and_only_with_the_whole_code() {
         };
         RecordRequest::login(code.name(), Some(LoginRecord { grant, approver }))
     };
-    let (code, same_name) = ("AAAAA-AAAAA-AAAAA-AAAAA", "AAAAA-AAAAA-BBBBB-BBBBB");
+    let code = "AAAAA-AAAAA-AAAAA-AAAAA";
+    let same_name = "AAAAA-AAAAA-BBBBB-BBBBB";
     assert!(write(login(code, None, u64::MAX)));
     assert!(!write(login(same_name, None, 0)));
     assert!(!write(login(code, Some(TokenId(7)), 0)));

@@ -96,7 +96,8 @@ fn allocated(node: &Node) -> Vec<IpAddr> {
 fn a_containers_ipv6_address_is_allocated_only_while_its_programs_answer_there() {
     let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let mut node = node(&mut now);
-    let (v4, v6) = (IpAddr::V4(ADDRESS), IpAddr::V6(plan().v6(ADDRESS)));
+    let v4 = IpAddr::V4(ADDRESS);
+    let v6 = IpAddr::V6(plan().v6(ADDRESS));
     assert_eq!(allocated(&node), [v4]);
     node.handle(Event::Ipv6SupportChanged(WEB, true), now);
     assert_eq!(allocated(&node), [v4, v6]);
@@ -163,7 +164,8 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
 /// Passes events and then time to a node, until it creates or starts a container.
 fn first_launch(node: &mut Node, events: impl IntoIterator<Item = Event>, now: &mut Now) -> Launch {
     for event in events.into_iter().chain(std::iter::repeat_with(|| Event::Tick).take(2_000)) {
-        (now.monotonic.0, now.wall.0) = (now.monotonic.0 + 10, now.wall.0 + 10);
+        now.monotonic.0 = now.monotonic.0 + 10;
+        now.wall.0 = now.wall.0 + 10;
         for effect in node.handle(event, *now) {
             if let Effect::Launch(launch) | Effect::Start(launch) = effect {
                 return *launch;

@@ -65,7 +65,11 @@ type Edit = fn(&mut DeployRequest);
 
 const EDITS: [(&str, Edit); 4] = [
     ("Definition", |request| request.model["services"]["web"]["user"] = json!("1")),
-    ("image", |request| request.images.values_mut().for_each(|pinned| *pinned = image('b'))),
+    ("image", |request| {
+        for pinned in request.images.values_mut() {
+            *pinned = image('b');
+        }
+    }),
     ("/app.conf", |request| request.model["configs"]["conf"]["content"] = json!("new")),
     ("/run/secrets/token", |request| request.secrets = [("token".into(), sealed("new"))].into()),
 ];
@@ -77,8 +81,11 @@ fn deployments_and_rollbacks_give_exactly_the_reasons_of_any_set_of_changes() {
         let (expected, edits): (Vec<&str>, Vec<Edit>) = edits.map(|(_, edit)| *edit).unzip();
         let mut harness = Harness::new();
         up_with_files(&mut harness, |_| ());
-        let plan =
-            up_with_files(&mut harness, |request| edits.iter().for_each(|edit| edit(request)));
+        let plan = up_with_files(&mut harness, |request| {
+            for edit in &edits {
+                edit(request);
+            }
+        });
         assert_eq!(reasons(&plan, "web"), expected);
         let job_runs = expected.iter().any(|reason| *reason != "image");
         assert_eq!(reasons(&plan, "migrate"), Vec::from_iter(job_runs.then_some("web")));

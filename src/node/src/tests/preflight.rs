@@ -35,7 +35,8 @@ fn set_external_uses(harness: &mut Harness, taken_ports_and_names: &[TakenPortOr
 fn dry_run(harness: &mut Harness, services: Value, uses: &[TakenPortOrName]) -> DeploymentPlan {
     let uses = uses.iter().cloned().collect();
     let plan = harness.deploy(services, |request| {
-        (request.dry_run, request.taken_ports_and_names) = (true, Some(uses))
+        request.dry_run = true;
+        request.taken_ports_and_names = Some(uses);
     });
     plan.unwrap()
 }

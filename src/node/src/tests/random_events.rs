@@ -135,7 +135,8 @@ fn the_node_converges_after_any_sequence_of_events() {
     let events = proptest::collection::vec(random_event(), 1..30);
     TestRunner::new(config_for_scenarios(16))
         .run(&events, |events| {
-            let (mut harness, mut past_events) = (Harness::new(), vec![]);
+            let mut harness = Harness::new();
+            let mut past_events = vec![];
             harness.exit_immediately("migrate", 0);
             for random_event in events {
                 apply_event(&mut harness, &mut past_events, random_event);

@@ -126,8 +126,8 @@ fn a_service_with_an_inactive_profile_is_no_orphan() {
     let web = json!({"image": "web"});
     harness.up(json!({"web": web, "debug": {"image": "debug"}}));
     let plan = harness.deploy(json!({"web": web}), |request| {
-        (request.remove_orphans, request.disabled_by_profile) =
-            (true, vec!["debug".parse().unwrap()]);
+        request.remove_orphans = true;
+        request.disabled_by_profile = vec!["debug".parse().unwrap()];
     });
     assert!(plan.unwrap().orphans.is_empty());
     assert_eq!(harness.running(), ["shop-debug-1", "shop-web-1"]);

@@ -116,7 +116,9 @@ fn an_unchanged_deployment_keeps_the_previous_version() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web:1"}}));
     harness.up(json!({"web": {"image": "web:2"}}));
-    (0..12).for_each(|_| harness.up_again());
+    for _ in 0..12 {
+        harness.up_again();
+    }
     harness.roll_back(None, None).unwrap();
     assert_eq!(harness.images("web"), ["web:1"]);
 }

@@ -55,7 +55,8 @@ fn create_secret(harness: &mut Harness, scope: &str, value: &str) {
 }
 
 fn rotate_secret(harness: &mut Harness, value: &str, dry_run: bool) -> Result<Response, Refusal> {
-    let (sealed, state) = (sealed(value), harness.view().state);
+    let sealed = sealed(value);
+    let state = harness.view().state;
     let name = "db".parse().unwrap();
     let deployments =
         deployments_for_rotation(&state, &SecretScope::Cluster, &name, sealed.version())?;
@@ -292,10 +293,8 @@ fn the_password_of_backups_is_not_rotated() {
     let mount = json!({"type": "volume", "source": "data", "target": "/data"});
     let backup = json!({"to": "/backups", "secrets": {"password": "password"}});
     let volumes = json!({"data": {"name": "shop_data", "x-fizz": {"backup": backup}}});
-    let (services, external) = (
-        json!({"web": {"image": "web", "volumes": [mount]}}),
-        json!({"name": "db", "external": true}),
-    );
+    let services = json!({"web": {"image": "web", "volumes": [mount]}});
+    let external = json!({"name": "db", "external": true});
     deploy(&mut harness, services, external, |request| request.model["volumes"] = volumes).unwrap();
     let refused = rotate_secret(&mut harness, "two", true).unwrap_err().to_string();
     assert!(refused.contains("is the password for the backups of `shop_data`"), "{refused}");

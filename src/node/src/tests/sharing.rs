@@ -124,7 +124,8 @@ fn no_change_of_the_setting_starts_a_replica_empty_in_silence() {
 
 #[test]
 fn combinations_that_cannot_work_are_refused() {
-    let (replicated, global) = (db(&json!({"replicas": 2})), db(&json!({"mode": "global"})));
+    let replicated = db(&json!({"replicas": 2}));
+    let global = db(&json!({"mode": "global"}));
     let mut initialized = replicated.clone();
     initialized["pre_start"] = json!([{"command": ["true"]}]);
     let with = |sharing: &str, pointer: [&str; 2], value: Value| {

@@ -58,7 +58,9 @@ fn another_origin_replaces_only_a_repository_that_could_never_be_read() {
     ] {
         let mut harness = Harness::new();
         follow(&mut harness, first).unwrap();
-        heads.into_iter().for_each(|heads| record_poll(&mut harness, heads));
+        for heads in heads {
+            record_poll(&mut harness, heads);
+        }
         follow(&mut harness, first).unwrap();
         let refusal = follow(&mut harness, Some(OTHER_URL)).err().map(|it| it.to_string());
         assert_eq!(

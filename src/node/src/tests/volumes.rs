@@ -79,7 +79,8 @@ fn the_last_container_of_a_project_stays_until_its_volumes_are_removed() {
 
 #[test]
 fn a_path_published_by_an_earlier_version_is_normalised() {
-    let (me, mut state) = (NodeId(7), ClusterState::new(WriterId(1)));
+    let me = NodeId(7);
+    let mut state = ClusterState::new(WriterId(1));
     let record = NodeRecord {
         local_resources: names(&["data", "/srv//db/."]),
         ..NodeRecord::without_machine_facts("here".parse().unwrap(), NodeState::Alive, WallTime(0))

@@ -199,9 +199,10 @@ impl Group {
 
     /// A broken member waits for no other, or a group in which all are broken could never be repaired.
     fn check_members(&self, taking: &Taking) -> Result<(), Obstacle> {
-        let Some(member) = self.member(&taking.member).filter(|_| !taking.is_broken) else {
+        if taking.is_broken {
             return Ok(());
-        };
+        }
+        let Some(member) = self.member(&taking.member) else { return Ok(()) };
         let awaited = self.others(&member.id).filter(|other| !taking.excused.contains(&other.id));
         let missing = awaited.filter_map(|other| Some((other.absence?, &other.id)));
         if let Some((absence, id)) = missing.max_by_key(|(absence, _)| *absence) {

@@ -41,7 +41,9 @@ fn write(group: &mut Group, me: NodeId, takings: &[Taking]) {
 /// The answers to these intents once all nodes have exchanged their records.
 fn answers(mut group: Group, takings: &[Taking]) -> Vec<Result<(), Obstacle>> {
     let nodes: Vec<NodeId> = group.turns.keys().copied().collect();
-    nodes.iter().chain(&nodes).for_each(|me| write(&mut group, *me, takings));
+    for me in nodes.iter().chain(&nodes) {
+        write(&mut group, *me, takings);
+    }
     takings.iter().map(|taking| group.may_take(taking)).collect()
 }
 
@@ -113,9 +115,10 @@ fn in_no_order_of_messages_do_two_nodes_have_the_turn() {
         for (to, from) in (0..3).flat_map(|to| (0..3).map(move |from| (to, from))) {
             let mut next = views.clone();
             let writer = takings[from].node;
-            match to == from {
-                true => write(&mut next[to], writer, &takings),
-                false => drop(next[to].turns.insert(writer, views[from].turns[&writer].clone())),
+            if to == from {
+                write(&mut next[to], writer, &takings);
+            } else {
+                next[to].turns.insert(writer, views[from].turns[&writer].clone());
             }
             pending.push(next);
         }
@@ -143,7 +146,9 @@ fn members_on_one_node_take_turns_too() {
 #[test]
 fn broken_members_are_replaced_one_at_a_time_without_waiting_for_health() {
     let mut group = group();
-    group.members.iter_mut().for_each(|member| member.absence = Some(Absence::Unhealthy));
+    for member in &mut group.members {
+        member.absence = Some(Absence::Unhealthy);
+    }
     group.members[0].absence = Some(Absence::Dead(node(1)));
     group.turns.remove(&node(1));
     let takings = [2, 3].map(|slot| Taking { is_broken: true, ..taking(slot, Disruption::Update) });
@@ -153,17 +158,21 @@ fn broken_members_are_replaced_one_at_a_time_without_waiting_for_health() {
 #[test]
 fn a_change_of_all_members_goes_in_order_with_dependencies_first_and_the_primary_last() {
     let order = |mut group: Group| {
-        group.members.iter_mut().for_each(|member| member.due = Some(Disruption::Restart));
+        for member in &mut group.members {
+            member.due = Some(Disruption::Restart);
+        }
         assert_eq!(answers(group.clone(), &[taking(3, Disruption::Pause)]), [Ok(())]);
         let mut waiting = vec![1, 2, 3];
-        [(); 3].map(|()| {
+        let mut order = vec![];
+        for _ in 0..3 {
             let takings: Vec<_> =
                 waiting.iter().map(|it| taking(*it, Disruption::Restart)).collect();
             let next = answers(group.clone(), &takings).iter().position(Result::is_ok);
             let slot = waiting.remove(next.unwrap());
             group.members[slot as usize - 1].due = None;
-            slot
-        })
+            order.push(slot);
+        }
+        order
     };
     let mut group = group();
     assert_eq!(order(group.clone()), [1, 2, 3]);
@@ -188,7 +197,9 @@ fn force_excuses_only_the_named_members() {
 fn a_group_that_stops_as_a_whole_waits_only_for_its_primary() {
     let mut group = group();
     group.members[2].absence = Some(Absence::Dead(node(3)));
-    group.members.iter_mut().for_each(|member| member.is_wanted = false);
+    for member in &mut group.members {
+        member.is_wanted = false;
+    }
     assert_eq!(group.may_take(&taking(1, Disruption::Stop)), Ok(()));
     group.members[1].is_primary = true;
     let stops = [1, 2].map(|slot| taking(slot, Disruption::Stop));

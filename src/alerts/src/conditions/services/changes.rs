@@ -38,9 +38,10 @@ impl Service<'_> {
             None => change.to_owned(),
         };
         let limit = self.step_time_max();
-        let (kind, title) = match self.is_job() {
-            true => (AlertKind::JobFailed, "does not finish"),
-            false => (AlertKind::ServiceStuck, "is stuck"),
+        let (kind, title) = if self.is_job() {
+            (AlertKind::JobFailed, "does not finish")
+        } else {
+            (AlertKind::ServiceStuck, "is stuck")
         };
         let overdue = self
             .problem(kind, self.topic(), title)
@@ -141,19 +142,16 @@ impl Service<'_> {
 
     /// What the change waits for now.
     fn obstacle(&self) -> Option<String> {
-        let leaves = |it: &&&ContainerRecord| it.is_terminating() || !self.should_run();
-        let stopping = || {
-            Some(format!(
-                "{} has not ended yet",
-                self.name_and_node(self.live.iter().find(leaves)?)
-            ))
-        };
-        let unready =
-            self.unready().filter(|_| self.should_run()).max_by_key(|it| it.node == self.view.me);
-        unready
-            .map(|container| self.why_unready(container))
-            .or_else(stopping)
-            .or_else(|| Some(format!("it waits for {}", self.awaited_dependency()?)))
+        if self.should_run()
+            && let Some(container) = self.unready().max_by_key(|it| it.node == self.view.me)
+        {
+            return Some(self.why_unready(container));
+        }
+        let leaving = self.live.iter().find(|it| it.is_terminating() || !self.should_run());
+        if let Some(container) = leaving {
+            return Some(format!("{} has not ended yet", self.name_and_node(container)));
+        }
+        Some(format!("it waits for {}", self.awaited_dependency()?))
     }
 
     fn why_unready(&self, container: &ContainerRecord) -> String {
@@ -175,8 +173,10 @@ impl Service<'_> {
                 self.view.checks.get(&container.id)?.last().filter(|check| !check.passed)?;
             return Some(format!("fails its check: {}", check.output.trim()));
         }
-        let activity =
-            self.view.activities.get(&container.id).filter(|_| container.reason.is_none())?;
+        if container.reason.is_some() {
+            return None;
+        }
+        let activity = self.view.activities.get(&container.id)?;
         Some(match activity {
             Activity::Pulling => "is pulling its image".to_owned(),
             Activity::Creating => "is being created".to_owned(),

@@ -22,7 +22,9 @@ const OVERTAKEN_TIME_MAX: Millis = Millis::from_secs(3_600);
 
 impl Service<'_> {
     pub(super) fn failed_job(&self, spec: &ServiceSpec) -> Option<Condition> {
-        if let Some(cause) = self.slow_start().filter(|_| self.stuck_reason().is_none()) {
+        if let Some(cause) = self.slow_start()
+            && self.stuck_reason().is_none()
+        {
             return Some(
                 self.job_problem("does not start").because(cause, self.command("explain")),
             );

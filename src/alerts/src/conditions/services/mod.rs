@@ -114,7 +114,9 @@ pub(super) fn assess(
         }
         let ports = service.closed_ports(&own_servers.remove(key).unwrap_or_default(), evidence);
         assessment.own_problems(view.me, ports.problems);
-        if let Some(awaited) = ports.awaited.filter(|_| matches!(verdict, Verdict::Ok)) {
+        if matches!(verdict, Verdict::Ok)
+            && let Some(awaited) = ports.awaited
+        {
             assessment.mark_firsthand(key.to_string());
             // The next verdicts are problems, once the replica has had its time.
             verdict = Verdict::Changing(format!("starting: {awaited}"), None);

@@ -35,8 +35,10 @@ impl Service<'_> {
         evidence: &Evidence,
     ) -> ClosedPorts {
         let mut found = ClosedPorts::default();
-        let ports =
-            self.spec.filter(|_| !servers.is_empty()).map_or_else(BTreeMap::new, served_ports);
+        if servers.is_empty() {
+            return found;
+        }
+        let ports = self.spec.map_or_else(BTreeMap::new, served_ports);
         for (port, usage) in ports {
             let mut causes = vec![];
             for container in servers {
@@ -103,8 +105,10 @@ impl Service<'_> {
 
     /// A notice about processes that the kernel has killed. A job's exit status says whether that mattered.
     pub(super) fn killed_processes(&self, evidence: &Evidence) -> Option<Condition> {
-        let replicas = self.live.iter().filter(|_| !self.is_job());
-        let killed = replicas.filter_map(|it| Some((it, evidence.kills.get(&it.id)?)));
+        if self.is_job() {
+            return None;
+        }
+        let killed = self.live.iter().filter_map(|it| Some((it, evidence.kills.get(&it.id)?)));
         let (container, kills) = killed.max_by_key(|(_, kills)| kills.count)?;
         let processes = match kills.count {
             1 => "a process".to_owned(),

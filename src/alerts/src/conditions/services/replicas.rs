@@ -107,11 +107,11 @@ impl Service<'_> {
         let is_back = |it: &&ContainerRecord| {
             !self.is_failing(it) || (it.is_healthy() && it.consecutive_restarts == 1)
         };
-        let condition = match self.live.iter().all(is_back) {
-            true => self
-                .problem(AlertKind::ServiceRestarting, "replicas", "was restarted")
-                .because(cause, self.command("explain")),
-            false => self.outage(cause),
+        let condition = if self.live.iter().all(is_back) {
+            self.problem(AlertKind::ServiceRestarting, "replicas", "was restarted")
+                .because(cause, self.command("explain"))
+        } else {
+            self.outage(cause)
         };
         let version = (self.key.clone(), container.template_hash);
         Some(Condition {
@@ -135,11 +135,11 @@ impl Service<'_> {
         if self.view.ready.contains(self.key) {
             return None;
         }
-        let (working, is_paused) =
-            (self.working_count(), self.record.rollout.stage == Stage::Paused);
+        let working = self.working_count();
+        let is_paused = self.record.rollout.stage == Stage::Paused;
         let is_short = working < self.record.replicas as usize;
-        let stuck = self.stuck_reason().filter(|_| !is_paused);
-        if let Some(container) = self.unreplaced().filter(|_| is_short) {
+        let stuck = if is_paused { None } else { self.stuck_reason() };
+        if is_short && let Some(container) = self.unreplaced() {
             let dead = format!(
                 "{} was on {}, which is dead",
                 container.name,
@@ -155,7 +155,9 @@ impl Service<'_> {
             self.problem(AlertKind::ServiceStuck, "replicas", "is stuck")
                 .because(cause, self.command("explain"))
         };
-        if let Some(reason) = stuck.filter(|_| !self.is_only_held_on_draining_node()) {
+        if let Some(reason) = stuck
+            && !self.is_only_held_on_draining_node()
+        {
             return Some(if working == 0 {
                 self.outage(reason.to_string())
             } else {

@@ -11,7 +11,7 @@ use fizz_model::{
     WallTime,
 };
 
-use super::{Harness, ME, shop, startup_record};
+use super::{Harness, Kill, ME, shop, startup_record};
 use crate::{Event, Failure, Node, Observation};
 
 impl Harness {
@@ -63,7 +63,9 @@ impl Harness {
     }
 
     pub(crate) fn finish_pull(&mut self, image: &str) {
-        self.pulls.remove(image).unwrap().iter().for_each(|launch| self.launch(launch));
+        for launch in &self.pulls.remove(image).unwrap() {
+            self.launch(launch);
+        }
         self.handle_events();
     }
 
@@ -81,10 +83,11 @@ impl Harness {
 
     /// Sets whether the service's `post_start` hooks fail.
     pub(crate) fn fail_hooks(&mut self, service: &str, fails: bool) {
-        match fails {
-            true => self.failing_hooks.insert(service.to_owned()),
-            false => self.failing_hooks.remove(service),
-        };
+        if fails {
+            self.failing_hooks.insert(service.to_owned());
+        } else {
+            self.failing_hooks.remove(service);
+        }
     }
 
     /// Removes an image from the runtime.
@@ -359,7 +362,8 @@ impl Harness {
 
     /// Kills the daemon after this many more effects. `is_carried_out`: whether the next effect is still carried out.
     pub(crate) fn kill_daemon_at(&mut self, effects: usize, is_carried_out: bool) {
-        self.kill_at_effect = Some((self.effect_count + effects, is_carried_out));
+        self.kill_at_effect =
+            Some(Kill { effect_number: self.effect_count + effects, is_carried_out });
     }
 
     /// Restarts the machine.
@@ -372,7 +376,9 @@ impl Harness {
     pub(crate) fn end_all_unseen(&mut self, code: i64) {
         self.now.wall.0 += 1;
         let ids: Vec<RuntimeId> = self.containers.keys().cloned().collect();
-        ids.iter().for_each(|runtime_id| self.exit(runtime_id, code));
+        for runtime_id in &ids {
+            self.exit(runtime_id, code);
+        }
         self.events.clear();
     }
 

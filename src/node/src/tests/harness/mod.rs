@@ -20,6 +20,15 @@ use crate::{
 
 const ME: NodeId = NodeId(7);
 
+/// The planned death of the daemon.
+#[derive(Clone, Copy)]
+struct Kill {
+    /// The number of the effect at which the daemon is killed.
+    effect_number: usize,
+    /// Whether that effect is still carried out.
+    is_carried_out: bool,
+}
+
 pub(super) struct Harness {
     node: Node,
     now: Now,
@@ -66,8 +75,7 @@ pub(super) struct Harness {
     last_services: Value,
     /// The number of effects so far.
     effect_count: usize,
-    /// The number of the effect at which the daemon is killed, and whether that effect is still carried out.
-    kill_at_effect: Option<(usize, bool)>,
+    kill_at_effect: Option<Kill>,
     was_killed: bool,
     /// Whether two containers with the same name ever ran at once.
     ran_twice: bool,
@@ -153,12 +161,13 @@ impl Harness {
         while let Some(event) = self.events.pop_front() {
             self.now.wall.0 += 1;
             for effect in self.node.handle(event, self.now) {
-                let kill = self.kill_at_effect.filter(|(number, _)| *number == self.effect_count);
+                let kill =
+                    self.kill_at_effect.filter(|kill| kill.effect_number == self.effect_count);
                 self.effect_count += 1;
-                if let Some((_, is_carried_out)) = kill {
+                if let Some(kill) = kill {
                     self.was_killed = true;
                     self.kill_at_effect = None;
-                    if is_carried_out {
+                    if kill.is_carried_out {
                         self.carry_out(effect);
                     }
                     self.restart_daemon();
@@ -317,9 +326,10 @@ impl Harness {
     fn connect(&mut self, launch: &Launch) {
         self.log.push(format!("connect {}", launch.name));
         let id = launch.runtime_id.clone().unwrap();
-        let result = match self.can_reconnect {
-            true => Ok(()),
-            false => Err(Failure { reason: "the address is taken".into(), is_transient: false }),
+        let result = if self.can_reconnect {
+            Ok(())
+        } else {
+            Err(Failure { reason: "the address is taken".into(), is_transient: false })
         };
         if result.is_ok() {
             self.containers.get_mut(&id).unwrap().networks = Some(["shop_default".into()].into());
@@ -335,9 +345,10 @@ impl Harness {
         self.identities.insert(launch.name.to_string(), identity.join(" "));
         self.created_count += 1;
         let id = RuntimeId(self.created_count.to_string().into());
-        let name = match launch.has_temporary_name {
-            true => format!("{}-{}", launch.name, launch.container.short()),
-            false => launch.name.to_string(),
+        let name = if launch.has_temporary_name {
+            format!("{}-{}", launch.name, launch.container.short())
+        } else {
+            launch.name.to_string()
         };
         assert!(
             self.containers.values().all(|container| container.name != name),
@@ -397,12 +408,12 @@ impl Harness {
             self.exit(id, code);
         }
         let hook_fails = self.failing_hooks.contains(launch.service.service.as_str());
-        match launch.spec.post_start.first().filter(|_| hook_fails) {
-            Some(hook) => {
+        match launch.spec.post_start.first() {
+            Some(hook) if hook_fails => {
                 let reason = format!("post_start hook `{}` failed", hook.command.join(" "));
                 Err(Failure { reason: reason.into(), is_transient: false })
             }
-            None => Ok(()),
+            Some(_) | None => Ok(()),
         }
     }
 

@@ -24,7 +24,8 @@ fn sealed() -> SealedSecret {
 }
 
 fn info(name: &str, now: WallTime) -> CertificateInfo {
-    let (renew_at, not_after) = (now + Millis(60 * DAY.0), now + Millis(90 * DAY.0));
+    let renew_at = now + Millis(60 * DAY.0);
+    let not_after = now + Millis(90 * DAY.0);
     CertificateInfo {
         names: vec![name.parse().unwrap()],
         issuer: "ca".into(),
@@ -38,7 +39,9 @@ impl Cluster {
     /// A cluster with an account, and a service with these routes.
     fn with_routes(routes: serde_json::Value) -> Self {
         let mut cluster = Self::new(NODES);
-        (0..NODES).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+        for node in 0..NODES {
+            cluster.upgrade(node, EncodingVersion::NEWEST);
+        }
         cluster.advance(20_000);
         let web = json!({"image": "web", "scale": 0, "expose": ["80"], "x-fizz": {"http": routes}});
         cluster.up(0, json!({"web": web, "dns": {"image": "dns", "scale": 0}}));
@@ -117,7 +120,9 @@ fn the_order_of_turns_for_a_certificate_is_unchanged() {
 #[test]
 fn of_concurrent_claims_all_nodes_keep_the_same() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
-    (0..NODES).for_each(|node| cluster.send(node, CertificateRequest::Claim(host())));
+    for node in 0..NODES {
+        cluster.send(node, CertificateRequest::Claim(host()));
+    }
     cluster.advance(1_000);
     let claimant = cluster.view(cluster.first_of(0..NODES)).me;
     assert!((0..NODES).all(|node| cluster.certificate(node).attempt.unwrap().node == claimant));
@@ -127,7 +132,8 @@ fn of_concurrent_claims_all_nodes_keep_the_same() {
 fn all_nodes_back_off_after_a_failure_and_then_another_one_tries() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
     let fail = |cluster: &mut Cluster, retry_at| {
-        let (node, now) = (cluster.first_of(0..NODES), cluster.wall());
+        let node = cluster.first_of(0..NODES);
+        let now = cluster.wall();
         cluster.send(node, CertificateRequest::Claim(host()));
         let error = OrderError { retry_at, ..OrderError::new(OrderProblem::PortClosed, "no\nway") };
         cluster.send(node, CertificateRequest::Failed(host(), error));
@@ -138,7 +144,8 @@ fn all_nodes_back_off_after_a_failure_and_then_another_one_tries() {
         cluster.advance_days(1);
         (node, (failure.retry_at.0 - now.0) / 60_000)
     };
-    let (first, second) = (fail(&mut cluster, None), fail(&mut cluster, None));
+    let first = fail(&mut cluster, None);
+    let second = fail(&mut cluster, None);
     assert_eq!((first.1, second.1), (5, 15), "minutes");
     assert_ne!(first.0, second.0);
     let in_two_days = cluster.wall() + DAY + DAY;
@@ -189,10 +196,8 @@ fn a_host_is_served_by_an_added_certificate_or_a_wildcard_before_it_gets_its_own
     let routes = hosts.map(|host| json!(host)).into_iter().chain([wildcard, plain]);
     let mut cluster = Cluster::with_routes(routes.collect());
     let key = |name: &str, kind| CertificateId { name: name.parse().unwrap(), kind };
-    let (own, authority) = (
-        key("b.example.com", CertificateKind::UserProvided),
-        key("home.arpa", CertificateKind::Authority),
-    );
+    let own = key("b.example.com", CertificateKind::UserProvided);
+    let authority = key("home.arpa", CertificateKind::Authority);
     for added in [&own, &authority] {
         cluster.send(
             0,
@@ -268,7 +273,8 @@ fn the_certificate_of_a_former_route_does_not_hide_that_of_a_wildcard() {
 #[test]
 fn a_backoff_or_claim_from_a_clock_that_is_far_ahead_holds_no_order_back() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
-    let (node, now) = (cluster.first_of(0..NODES), cluster.wall());
+    let node = cluster.first_of(0..NODES);
+    let now = cluster.wall();
     cluster.advance_days(365);
     for request in [
         CertificateRequest::Claim(host()),

@@ -35,6 +35,13 @@ const CHECK_DURATION: u64 = 50;
 /// The id of requests that must be refused.
 const REFUSED_REQUEST: RequestId = RequestId(2);
 
+/// Whether a container gets connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Traffic {
+    Served,
+    Withheld,
+}
+
 pub(super) struct Cluster {
     last_refusal: Option<String>,
     /// The wall clock at the virtual time zero, in milliseconds.
@@ -98,7 +105,8 @@ fn record(index: usize) -> NodeRecord {
 impl Cluster {
     /// A cluster of this many nodes.
     pub(super) fn new(nodes: usize) -> Self {
-        let (queue, wall_start_ms) = (Queue::starting_at(SECOND), 999_000);
+        let queue = Queue::starting_at(SECOND);
+        let wall_start_ms = 999_000;
         let now = queue.clocks(wall_start_ms);
         let id = |index: usize| NodeId((index as u128 + 1) << 96 | 7 << (index * 3));
         let mut states = vec![];
@@ -143,7 +151,9 @@ impl Cluster {
             last_refusal: None,
             disturbance: None,
         };
-        (0..nodes).for_each(|index| cluster.boot_daemon(index, 0));
+        for index in 0..nodes {
+            cluster.boot_daemon(index, 0);
+        }
         cluster
     }
 
@@ -220,9 +230,12 @@ impl Cluster {
         self.power_off(to);
         let original = &self.machines[from];
         let state = original.node.as_ref().map_or(&original.state, |node| &**node.state()).clone();
-        let (id, run_id) = (original.id, original.run_id + self.machines[to].run_id);
+        let id = original.id;
+        let run_id = original.run_id + self.machines[to].run_id;
         let copy = &mut self.machines[to];
-        (copy.id, copy.state, copy.run_id) = (id, state, run_id);
+        copy.id = id;
+        copy.state = state;
+        copy.run_id = run_id;
     }
 
     /// Gives all machines new addresses at once, and then tells the daemons that run.
@@ -500,10 +513,15 @@ impl Cluster {
     }
 
     /// The state of each container in the view of a node, and whether the container gets connections.
-    pub(super) fn container_states(&self, index: usize) -> Vec<(ContainerState, bool)> {
+    pub(super) fn container_states(&self, index: usize) -> Vec<(ContainerState, Traffic)> {
         let view = self.machines[index].node.as_ref().unwrap().view();
         let containers = view.state.containers();
-        containers.map(|container| (container.state, view.is_serving(container))).collect()
+        let states = containers.map(|container| {
+            let traffic =
+                if view.is_serving(container) { Traffic::Served } else { Traffic::Withheld };
+            (container.state, traffic)
+        });
+        states.collect()
     }
 
     /// The view of each node, for the messages of failed tests.
@@ -542,7 +560,8 @@ impl Cluster {
                 (None, Some((_, index))) => self.handle_event(index, Event::Tick),
                 (None, None) => return,
             }
-            let (running, time) = (self.running(), self.queue.now / MILLI);
+            let running = self.running();
+            let time = self.queue.now / MILLI;
             assert!(running.len() <= self.running_max, "too many run at {time}: {running:?}");
         }
     }
@@ -558,8 +577,8 @@ impl Cluster {
         let config =
             ClusterConfig { keys, incarnation: machine.run_id, config: Config::lan(), mesh: None };
         let seed = index as u64 + 100 * u64::from(machine.run_id);
-        let (labels, version) =
-            (machine.labels.clone(), machine.encoding_version_max.advertised_version("0"));
+        let labels = machine.labels.clone();
+        let version = machine.encoding_version_max.advertised_version("0");
         let startup_record =
             NodeRecord { labels, version, address: Some(machine.address), ..record(index) };
         let state = machine.state.clone().with_encoding_version_max(machine.encoding_version_max);
@@ -686,11 +705,8 @@ impl Cluster {
     fn fetch(&mut self, index: usize, fetch: Fetch) {
         let sender = self.machines.iter().position(|machine| machine.id == fetch.from).unwrap();
         let is_connected = self.partitions.connects(index, sender);
-        let state = self.machines[sender]
-            .node
-            .as_ref()
-            .filter(|_| is_connected)
-            .map(|node| node.state().clone());
+        let node = self.machines[sender].node.as_ref();
+        let state = if is_connected { node.map(|node| node.state().clone()) } else { None };
         let fetched = state.map(|state| {
             let writes = state.delta_since(&fetch.version_vector).collect();
             self.schedule(LATENCY, index, Event::WritesFetched(fetch.from, writes));

@@ -32,7 +32,9 @@ fn shared_network() -> Value {
 /// The migration has completed on the first node, where `web` runs. Only the second node can take them over.
 fn migrated(services: Value) -> Cluster {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.set_running_max(2);
     cluster.advance(15_000);
     cluster.drain(1);

@@ -55,7 +55,9 @@ fn a_service_is_placed_on_a_node_where_its_container_name_is_free() {
     }
     let mut cluster = Cluster::new(2);
     cluster.advance(15_000);
-    (0..2).for_each(|node| cluster.set_resources(node, resources()));
+    for node in 0..2 {
+        cluster.set_resources(node, resources());
+    }
     cluster.up(0, web());
     cluster.advance(6_000);
     assert_eq!((cluster.running().len(), cluster.start_count()), (0, 0));
@@ -97,7 +99,9 @@ fn a_new_volume_is_created_where_it_is_deployed_and_its_service_stays_with_it() 
 fn a_removed_node_keeps_its_name_only_while_a_service_waits_for_its_data() {
     for has_content in [true, false] {
         let mut cluster = Cluster::new(3);
-        (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+        for node in 0..3 {
+            cluster.upgrade(node, EncodingVersion::NEWEST);
+        }
         cluster.advance(20_000);
         cluster.up(1, db(json!({})));
         cluster.advance(6_000);
@@ -124,12 +128,16 @@ fn mounts() -> Value {
 /// A cluster without bindings, whose second node was removed with both paths of the database.
 fn cluster_with_lost_paths() -> Cluster {
     let mut cluster = Cluster::new(3);
-    (0..2).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..2 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.upgrade(2, EncodingVersion(10));
     cluster.advance(20_000);
     cluster.up(1, db(json!({"volumes": mounts()})));
     cluster.advance(6_000);
-    PATHS.iter().for_each(|path| cluster.fill_path(1, path));
+    for path in PATHS {
+        cluster.fill_path(1, path);
+    }
     cluster.advance(2_000);
     cluster.power_off(1);
     cluster.advance(30_000);
@@ -152,7 +160,9 @@ fn a_deployment_does_not_take_lost_data_for_new() {
 #[test]
 fn lost_data_with_standby_copies_is_not_new_even_for_an_available_service() {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(20_000);
     let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
     let model = json!({"name": "shop",
@@ -324,7 +334,9 @@ fn services_that_share_a_new_bind_mount_start_on_one_node() {
 fn a_network_file_system_ties_no_service_to_a_node() {
     let mut cluster = Cluster::new(3);
     cluster.set_running_max(4);
-    (0..3).for_each(|node| cluster.set_resources(node, network_mount("/srv/shop")));
+    for node in 0..3 {
+        cluster.set_resources(node, network_mount("/srv/shop"));
+    }
     cluster.advance(15_000);
     cluster.up(0, services_with_shared_path(&json!({"deploy": {"replicas": 3}}), &json!({})));
     cluster.advance(6_000);
@@ -337,7 +349,9 @@ fn a_network_file_system_ties_no_service_to_a_node() {
 fn services_on_different_nodes_stay_with_their_data_once_nodes_publish_it() {
     let mut cluster = Cluster::new(3);
     cluster.set_running_max(2);
-    (0..3).for_each(|node| cluster.set_resources(node, network_mount("/srv")));
+    for node in 0..3 {
+        cluster.set_resources(node, network_mount("/srv"));
+    }
     cluster.advance(15_000);
     cluster.up(0, services_with_shared_path(&placed_on("n0"), &placed_on("n1")));
     cluster.advance(6_000);
@@ -394,7 +408,9 @@ fn a_service_starts_where_its_new_external_volume_is() {
         let mut cluster = Cluster::new(3);
         cluster.advance(15_000);
         // The nodes listed their volumes before this one was created.
-        (0..3).for_each(|other| cluster.set_resources(other, NodeInventory::default()));
+        for other in 0..3 {
+            cluster.set_resources(other, NodeInventory::default());
+        }
         let mount = json!([{"type": "volume", "source": "old", "target": "/data"}]);
         let model = json!({"name": "shop", "services": db(json!({"volumes": mount})),
                            "networks": {"default": {"name": "shop_default"}},

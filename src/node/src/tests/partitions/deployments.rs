@@ -52,8 +52,8 @@ fn of_two_concurrent_deployments_one_wins_as_a_whole() {
         cluster.advance(10_000);
         cluster.disturb_network(60, seed);
         // The additional services change the order in which the two deployments write their common services.
-        let (mut first, mut second) =
-            (services_with_shared_volume(2, 700), services_with_shared_volume(3, 200));
+        let mut first = services_with_shared_volume(2, 700);
+        let mut second = services_with_shared_volume(3, 200);
         first["aaa"] = first["app"].clone();
         second["bbb"] = second["app"].clone();
         let (first_node, second_node) = if seed % 2 == 0 { (0, 1) } else { (1, 0) };

@@ -54,7 +54,8 @@ fn run(cluster: &mut Cluster, living: &[usize], seconds: u32) -> Vec<String> {
     let mut writes = vec![];
     for _ in 0..seconds {
         for node in writers(cluster, living) {
-            let (view, desired) = (cluster.view(node), desired(cluster, node));
+            let view = cluster.view(node);
+            let desired = desired(cluster, node);
             let published = view.dns_zones().next().unwrap().status.map(|it| &it.addresses);
             if !desired.addresses.is_empty() && published != Some(&desired.addresses) {
                 writes.push(

@@ -17,7 +17,9 @@ const SUFFIX: &str = ".before-20200102T132300Z";
 fn cluster(nodes: usize) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     cluster.set_running_max(usize::MAX);
-    (0..nodes).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..nodes {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(20_000);
     cluster
 }
@@ -68,12 +70,16 @@ fn write_data(cluster: &mut Cluster, nodes: usize) {
 /// A healthy database on the first three nodes. The others are cordoned meanwhile.
 fn database(nodes: usize) -> Cluster {
     let mut cluster = cluster(nodes);
-    (3..nodes).for_each(|node| cluster.drain(node));
+    for node in 3..nodes {
+        cluster.drain(node);
+    }
     cluster.advance(2_000);
     cluster.request(0, deployment(model("true")));
     cluster.advance(5_000);
     write_data(&mut cluster, 3);
-    (3..nodes).for_each(|node| cluster.uncordon(node));
+    for node in 3..nodes {
+        cluster.uncordon(node);
+    }
     cluster.advance(2_000);
     cluster
 }
@@ -86,9 +92,13 @@ fn running(cluster: &Cluster, node: usize, service: &str) -> usize {
 }
 
 fn remove_nodes(cluster: &mut Cluster, by: usize, nodes: &[usize]) {
-    nodes.iter().for_each(|node| cluster.power_off(*node));
+    for node in nodes {
+        cluster.power_off(*node);
+    }
     cluster.advance(60_000);
-    nodes.iter().for_each(|node| cluster.remove_node(by, *node));
+    for node in nodes {
+        cluster.remove_node(by, *node);
+    }
     cluster.advance(20_000);
 }
 

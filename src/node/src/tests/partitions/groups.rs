@@ -261,7 +261,9 @@ fn a_restart_ends_the_pause_of_a_whole_group() {
     let mut cluster = cluster(&["", "", ""]);
     cluster.up(0, json!({"db": member("db", 3)}));
     cluster.advance(20_000);
-    (0..3).for_each(|node| cluster.pause_containers(node));
+    for node in 0..3 {
+        cluster.pause_containers(node);
+    }
     cluster.advance(2_000);
     cluster.request(0, command(&["db"], RESTART));
     cluster.advance(60_000);

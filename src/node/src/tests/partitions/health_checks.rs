@@ -3,7 +3,7 @@
 use fizz_model::ContainerState as S;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Traffic};
 
 /// A global service with this health check.
 fn web(test: Option<&str>) -> Value {
@@ -30,20 +30,20 @@ fn cluster_with_web(test: Option<&str>) -> Cluster {
 #[test]
 fn a_changed_health_check_applies_on_every_node() {
     let mut cluster = cluster_with_web(None);
-    assert_eq!(cluster.container_states(0), [(S::Running, true); 3]);
+    assert_eq!(cluster.container_states(0), [(S::Running, Traffic::Served); 3]);
 
     cluster.up(0, web(Some("true")));
     assert!(!cluster.is_ready(0), "no node has applied the new check yet");
     cluster.advance(20);
     assert_eq!(
         cluster.container_states(1),
-        [(S::Running, true); 3],
+        [(S::Running, Traffic::Served); 3],
         "the containers serve until the new check has a result"
     );
     assert!(!cluster.is_ready(0));
     cluster.advance(1_000);
     assert!((0..3).all(|node| cluster.is_ready(node)), "{}", cluster.describe());
-    assert_eq!(cluster.container_states(0), [(S::Healthy, true); 3]);
+    assert_eq!(cluster.container_states(0), [(S::Healthy, Traffic::Served); 3]);
 
     cluster.up(1, web(Some("false")));
     cluster.advance(500);
@@ -52,12 +52,12 @@ fn a_changed_health_check_applies_on_every_node() {
         "the results of the old check do not count for the new one"
     );
     cluster.advance(2_000);
-    assert_eq!(cluster.container_states(2), [(S::Unhealthy, false); 3]);
+    assert_eq!(cluster.container_states(2), [(S::Unhealthy, Traffic::Withheld); 3]);
 
     cluster.up(2, web(None));
     cluster.advance(500);
     assert!((0..3).all(|node| cluster.is_ready(node)), "{}", cluster.describe());
-    assert_eq!(cluster.container_states(0), [(S::Running, true); 3]);
+    assert_eq!(cluster.container_states(0), [(S::Running, Traffic::Served); 3]);
     cluster.advance(60_000);
     assert_eq!(cluster.start_count(), 3, "no container was replaced or restarted");
 }
@@ -77,5 +77,6 @@ fn replicas_of_a_dead_node_get_no_connections() {
     cluster.advance(45_000);
     let states = cluster.container_states(0);
     assert!(states.iter().all(|(state, _)| *state == S::Running), "{states:?}");
-    assert_eq!(states.iter().filter(|(_, serves)| *serves).count(), 2, "{}", cluster.describe());
+    let served = states.iter().filter(|(_, traffic)| *traffic == Traffic::Served);
+    assert_eq!(served.count(), 2, "{}", cluster.describe());
 }

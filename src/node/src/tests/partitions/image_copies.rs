@@ -13,7 +13,9 @@ const NODES: usize = 5;
 #[test]
 fn the_order_of_turns_for_an_image_is_unchanged() {
     let mut cluster = Cluster::new(NODES);
-    (0..NODES).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..NODES {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(20_000);
     for (byte, order) in [(1, [2, 1, 0, 4, 3]), (2, [4, 1, 2, 3, 0]), (3, [3, 0, 2, 4, 1])] {
         let digest = BlobDigest([byte; 32]);

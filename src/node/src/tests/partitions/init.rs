@@ -39,7 +39,9 @@ fn init_containers_of_a_global_service_run_on_each_node() {
         cluster.advance(6_000);
         assert_eq!(cluster.running(), [0, 1, 2], "{}", cluster.describe());
         assert_eq!(cluster.images().into_values().collect::<Vec<_>>(), [image]);
-        (0..3).for_each(|node| cluster.complete_containers(node));
+        for node in 0..3 {
+            cluster.complete_containers(node);
+        }
     }
 }
 
@@ -52,7 +54,9 @@ fn a_global_service_starts_on_a_new_node_after_its_init_containers() {
     cluster.advance(60_000);
     cluster.up(0, json!({"agent": service_with_volume("global")}));
     cluster.advance(6_000);
-    (0..2).for_each(|node| cluster.complete_containers(node));
+    for node in 0..2 {
+        cluster.complete_containers(node);
+    }
     cluster.advance(20_000);
     assert_eq!(cluster.running(), [0, 1], "{}", cluster.describe());
     cluster.boot(2);

@@ -13,7 +13,9 @@ use crate::{Request, tests::harness::sealed};
 #[test]
 fn a_secret_gets_the_newest_key_if_only_the_last_member_in_the_ring_can_open_it() {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|index| cluster.upgrade(index, EncodingVersion::NEWEST));
+    for index in 0..3 {
+        cluster.upgrade(index, EncodingVersion::NEWEST);
+    }
     cluster.advance(15_000);
     let path = SecretPath::Registry("registry.test".to_owned());
     cluster.request(0, Request::PutSecret(path.clone(), Some(sealed("password"))));
@@ -25,8 +27,12 @@ fn a_secret_gets_the_newest_key_if_only_the_last_member_in_the_ring_can_open_it(
         cluster.power_off(index);
         cluster.keys_on_disk(index).add(Epoch(1), Key::new([8; 32]));
     }
-    (0..2).for_each(|index| cluster.keys_on_disk(index).forget(Epoch(0)));
-    (0..3).for_each(|index| cluster.boot(index));
+    for index in 0..2 {
+        cluster.keys_on_disk(index).forget(Epoch(0));
+    }
+    for index in 0..3 {
+        cluster.boot(index);
+    }
     cluster.advance(40_000);
     assert_eq!(epoch(&cluster), Some(Epoch(1)));
 }

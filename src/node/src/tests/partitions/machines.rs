@@ -97,11 +97,15 @@ fn after_all_addresses_change_each_node_needs_the_address_of_one_other() {
         let mut cluster = Cluster::new(4);
         cluster.advance(15_000);
         if is_restarted {
-            (0..4).for_each(|index| cluster.power_off(index));
+            for index in 0..4 {
+                cluster.power_off(index);
+            }
         }
         cluster.change_all_addresses();
         if is_restarted {
-            (0..4).for_each(|index| cluster.boot(index));
+            for index in 0..4 {
+                cluster.boot(index);
+            }
         }
         cluster.advance(outage);
         assert!(!cluster.has_converged());

@@ -33,7 +33,9 @@ impl Machines {
     fn new(services: Value) -> Self {
         let mut cluster = Cluster::new(NODES);
         cluster.set_running_max(usize::MAX);
-        (0..NODES).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+        for node in 0..NODES {
+            cluster.upgrade(node, EncodingVersion::NEWEST);
+        }
         cluster.advance(20_000);
         cluster.up(0, services);
         cluster.advance(20_000);
@@ -106,7 +108,9 @@ impl Machines {
 
     /// Runs for some seconds, and returns the state that the last node sees.
     fn run(&mut self, seconds: u32) -> RebootState {
-        (0..seconds).for_each(|_| self.tick());
+        for _ in 0..seconds {
+            self.tick();
+        }
         let view = self.cluster.view(NODES - 1);
         view.reboot_state(view.state.reboot().unwrap(), self.cluster.wall())
     }
@@ -222,9 +226,10 @@ fn an_abort_or_an_uncordon_puts_the_node_back_into_service() {
         while machines.stage(0) != Some(RebootStage::Stopping) {
             machines.tick();
         }
-        match is_abort {
-            true => machines.cluster.request(0, request(RebootRequest::Abort)),
-            false => machines.cluster.uncordon(0),
+        if is_abort {
+            machines.cluster.request(0, request(RebootRequest::Abort));
+        } else {
+            machines.cluster.uncordon(0);
         }
         let state = machines.run(30);
         assert!(

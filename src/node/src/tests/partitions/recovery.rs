@@ -38,11 +38,15 @@ fn replicas_that_a_power_cut_has_piled_up_spread_out_after_five_minutes() {
         cluster.advance(15_000);
         cluster.up(0, json!({"web": service(json!({"deploy": {"replicas": 3}}))}));
         cluster.advance(6_000);
-        (0..3).for_each(|node| cluster.power_off(node));
+        for node in 0..3 {
+            cluster.power_off(node);
+        }
         cluster.boot(first);
         cluster.advance(120_000);
         assert_eq!(cluster.running(), [first; 3], "{}", cluster.describe());
-        (0..3).filter(|node| *node != first).for_each(|node| cluster.boot(node));
+        for node in (0..3).filter(|node| *node != first) {
+            cluster.boot(node);
+        }
         cluster.advance(280_000);
         assert_eq!(cluster.running(), [first; 3], "{}", cluster.describe());
         cluster.advance(90_000);
@@ -79,7 +83,9 @@ fn replicas_on_one_node_are_reported_and_spread_out_after_an_uncordon() {
     cluster.advance(30_000);
     assert_eq!((cluster.running(), reported(&cluster)), (vec![0, 0], vec![Spreading::Automatic]));
     // A daemon that restarts has lost its timer, and says so instead of waiting for ever.
-    (0..2).for_each(|node| cluster.restart_daemon(node, 100));
+    for node in 0..2 {
+        cluster.restart_daemon(node, 100);
+    }
     cluster.advance(400_000);
     let expected = [(vec![0, 0], vec![Spreading::Manual]), (vec![0, 1], vec![])];
     assert!(expected.contains(&(cluster.running(), reported(&cluster))), "{}", cluster.describe());

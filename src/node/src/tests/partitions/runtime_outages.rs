@@ -52,7 +52,9 @@ fn containers_fail_over_after_a_long_runtime_outage_and_are_removed_when_it_ends
 #[test]
 fn a_project_is_removed_although_the_coordinators_runtime_is_down() {
     let (mut cluster, node) = cluster_with_web();
-    others(3, node).into_iter().for_each(|number| cluster.lose_runtime(number));
+    for number in others(3, node) {
+        cluster.lose_runtime(number);
+    }
     cluster.advance(1_000);
     cluster.request(node, down_request());
     cluster.advance(20_000);

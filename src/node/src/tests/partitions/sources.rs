@@ -41,7 +41,9 @@ fn set_source() -> Request {
 
 fn cluster(nodes: usize) -> Cluster {
     let mut cluster = Cluster::new(nodes);
-    (0..nodes).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..nodes {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(20_000);
     cluster.request(0, set_source());
     cluster.advance(1_000);

@@ -16,7 +16,9 @@ fn service(read_only: bool, mode: &str) -> Value {
 /// Three nodes, with a database that writes to `/srv/shop` on the first.
 fn cluster_with_database() -> Cluster {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.set_running_max(4);
     cluster.advance(15_000);
     cluster.up(0, json!({"db": service(false, "replicated")}));
@@ -25,7 +27,8 @@ fn cluster_with_database() -> Cluster {
 }
 
 fn move_to_second_node(cluster: &Cluster) -> Request {
-    let (volume, to) = ("/srv/shop".to_owned(), cluster.view(1).me);
+    let volume = "/srv/shop".to_owned();
+    let to = cluster.view(1).me;
     Request::Volume(Box::new(VolumeRequest::Move { volume, to }))
 }
 
@@ -75,7 +78,9 @@ fn a_service_of_a_dead_node_starts_where_its_bound_volume_is_restored() {
 #[test]
 fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(15_000);
     cluster.add_volume(0, "shop_data");
     let mount = json!({"type": "volume", "source": "data", "target": "/data"});
@@ -92,9 +97,10 @@ fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
         let mut tasks = cluster.view(0).volume_tasks.into_iter();
         let task =
             tasks.find(|it| matches!(it.action, VolumeAction::Refresh { to, .. } if to == holder));
-        let request = match is_suitable {
-            true => VolumeRequest::Finished(task.unwrap(), Ok(cluster.wall())),
-            false => VolumeRequest::UnsuitableHolder(task.unwrap(), "no image".to_owned()),
+        let request = if is_suitable {
+            VolumeRequest::Finished(task.unwrap(), Ok(cluster.wall()))
+        } else {
+            VolumeRequest::UnsuitableHolder(task.unwrap(), "no image".to_owned())
         };
         cluster.request(0, Request::Volume(Box::new(request)));
         cluster.advance(5_000);
@@ -124,7 +130,9 @@ fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
 #[test]
 fn a_holder_that_could_not_start_the_services_lets_another_one_take_over() {
     let mut cluster = Cluster::new(3);
-    (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+    for node in 0..3 {
+        cluster.upgrade(node, EncodingVersion::NEWEST);
+    }
     cluster.advance(15_000);
     cluster.add_volume(0, "shop_data");
     let mount = json!({"type": "volume", "source": "data", "target": "/data"});

@@ -31,7 +31,9 @@ fn clusters_with_copies() -> [(Cluster, usize); 2] {
     [("service:db", json!({})), ("none", json!({"standby": {"every": "5m"}}))].map(
         |(network_mode, settings)| {
             let mut cluster = Cluster::new(3);
-            (0..3).for_each(|node| cluster.upgrade(node, EncodingVersion::NEWEST));
+            for node in 0..3 {
+                cluster.upgrade(node, EncodingVersion::NEWEST);
+            }
             cluster.set_running_max(5);
             cluster.advance(15_000);
             let project_volumes = ["shop_data", "shop_cache"].map(str::to_owned).into();
@@ -78,7 +80,8 @@ fn data_that_another_copy_may_replace_keeps_its_owner() {
         |cluster, _| cluster.lose_runtime(0),
         |cluster, holder| cluster.add_volume(holder, "shop_cache"),
         |cluster, holder| {
-            let (volume, to) = ("shop_cache".to_owned(), cluster.view(holder).me);
+            let volume = "shop_cache".to_owned();
+            let to = cluster.view(holder).me;
             cluster.request(0, Request::Volume(Box::new(VolumeRequest::Move { volume, to })));
         },
     ];
