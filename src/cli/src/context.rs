@@ -266,8 +266,9 @@ async fn update(
         // The new nodes may not be that one machine.
         store.set_cluster(&name, &ContextCluster::Unknown)?;
     }
-    if let Some(file) =
-        store.token_file(&name).filter(|_| new.token_file.is_none() && old.token_file.is_some())
+    if new.token_file.is_none()
+        && old.token_file.is_some()
+        && let Some(file) = store.token_file(&name)
     {
         // The token may be in a file of the user's own instead.
         drop(fs::remove_file(file));

@@ -34,7 +34,8 @@ pub(super) fn show_page(clap_command: &clap::Command, arguments: &[OsString]) ->
         }
         _ => None,
     };
-    page.filter(|_| io::stdout().is_terminal()).is_some_and(|page| run_man(&page).unwrap_or(false))
+    let Some(page) = page else { return false };
+    io::stdout().is_terminal() && run_man(&page).unwrap_or(false)
 }
 
 /// The man page of a command, if there is a command of that name.

@@ -418,9 +418,11 @@ impl Drain<'_> {
 
 /// For whom a running container waits, as a member of a group does.
 fn waiting_text(container: &Container) -> Option<String> {
-    let operation =
-        operation::from_container(container).filter(|_| containers::is_running(container));
-    Some(format!("Waiting for {}", operation?.waits_for?))
+    if !containers::is_running(container) {
+        return None;
+    }
+    let operation = operation::from_container(container)?;
+    Some(format!("Waiting for {}", operation.waits_for?))
 }
 
 /// The project and the service of a container.

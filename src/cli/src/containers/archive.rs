@@ -42,7 +42,7 @@ fn pack_entry(
 ) -> io::Result<()> {
     let metadata = fs::symlink_metadata(source)?;
     if !name.is_empty() {
-        let owner = fizz_io::platform::ownership(&metadata).filter(|_| keep_owners);
+        let owner = if keep_owners { fizz_io::platform::ownership(&metadata) } else { None };
         let owner = owner.map_or((0, 0), |owner| (owner.uid, owner.gid));
         append_owned(tar, name, source, &metadata, owner)?;
     }

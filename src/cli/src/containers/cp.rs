@@ -167,9 +167,10 @@ async fn download(
         (None, destination) => (path, destination),
         // The copy gets the name of the link, not that of its target.
         (Some((target, is_directory)), CopyEndpoint::Local(destination)) => {
-            let name = Path::new(&path).file_name().filter(|_| destination.is_dir());
-            let destination =
-                name.map_or_else(|| destination.clone(), |name| destination.join(name));
+            let destination = match Path::new(&path).file_name() {
+                Some(name) if destination.is_dir() => destination.join(name),
+                Some(_) | None => destination,
+            };
             (
                 if is_directory { format!("{target}/.") } else { target },
                 CopyEndpoint::Local(destination),

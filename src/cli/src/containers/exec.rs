@@ -77,7 +77,7 @@ pub(crate) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
 
 /// The request for the daemon.
 fn exec_request(args: &ExecArgs, tty: bool, size: Option<(u16, u16)>) -> Exec {
-    let (columns, rows) = size.filter(|_| tty).unwrap_or_default();
+    let (columns, rows) = if tty { size.unwrap_or_default() } else { (0, 0) };
     Exec {
         command: args.command.clone(),
         user: args.user.clone(),

@@ -153,10 +153,11 @@ fn logs_route(
     };
     let parse_option =
         |text: &Option<String>| text.as_deref().map(|text| parse_time(text, now)).transpose();
-    let services = (!args.services.is_empty()).then(|| args.services.join(","));
+    let selects_services = container_id.is_none() && !args.services.is_empty();
+    let services = selects_services.then(|| args.services.join(","));
     Ok(Route::new(&["logs"])
         .with_param("project", project)
-        .with_optional("service", services.filter(|_| container_id.is_none()))
+        .with_optional("service", services)
         .with_optional("container", container_id)
         .with_flag("follow", args.follow)
         .with_optional("tail", tail)

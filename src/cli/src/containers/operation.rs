@@ -14,8 +14,10 @@ pub(crate) fn from_container(container: &Container) -> Option<Operation> {
 /// The operation that an event reports. Only `ContainerDoing`, the event for the start of an operation, has one.
 #[must_use]
 pub(crate) fn from_event(event: &Event) -> Option<Operation> {
-    let state = event.state.as_deref().filter(|_| event.kind == EventKind::ContainerDoing);
-    event.operation.clone().or_else(|| parse(state?))
+    if event.operation.is_none() && event.kind == EventKind::ContainerDoing {
+        return parse(event.state.as_deref()?);
+    }
+    event.operation.clone()
 }
 
 /// An operation as text, like `waiting for db to be healthy`, `restarting in 3s` or `stopping`.

@@ -35,7 +35,9 @@ pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
         return Err(CliError::Failed(format!("no containers for project \"{project}\"")));
     }
     let waits = containers.into_iter().map(|container| async move {
-        if let Some(exit_code) = container.exit_code.filter(|_| is_lost(container)) {
+        if let Some(exit_code) = container.exit_code
+            && is_lost(container)
+        {
             return Ok((container, exit_code));
         }
         let route = Route::new(&["containers", &container.id, "wait"]);

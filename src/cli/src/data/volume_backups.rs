@@ -141,10 +141,11 @@ impl RepositoryArgs {
             ("s3:", "s3_secret_key", "AWS_SECRET_ACCESS_KEY"),
             ("rest:", "rest_password", "RESTIC_REST_PASSWORD"),
         ] {
-            let value = variable(name).filter(|_| repository.starts_with(scheme));
-            secrets.extend(
-                value.map(|text| (key.to_owned(), SecretValue(text.into_encoded_bytes().into()))),
-            );
+            if repository.starts_with(scheme)
+                && let Some(text) = variable(name)
+            {
+                secrets.insert(key.to_owned(), SecretValue(text.into_encoded_bytes().into()));
+            }
         }
         let password_file =
             self.password_file.clone().or_else(|| variable("RESTIC_PASSWORD_FILE").map(Into::into));
@@ -282,8 +283,11 @@ pub(crate) async fn remove(
 pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Result<(), CliError> {
     let output = &invocation.output;
     let RestoreArgs { volume, common, snapshot, from, stop, all } = args;
-    let Some(volume) = volume.filter(|_| !all) else {
-        return restore_all(invocation, common.node.as_deref(), &common.listing).await;
+    let volume = match volume {
+        Some(volume) if !all => volume,
+        Some(_) | None => {
+            return restore_all(invocation, common.node.as_deref(), &common.listing).await;
+        }
     };
     let request = VolumeBackupRequest { snapshot, from, stop, ..common.request(&volume)? };
     let route = Route::new(&["volume-backups", "restore"]);

@@ -46,7 +46,7 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
     let same_name = || all.iter().filter(|data| Path::new(&data.name) == Path::new(&volume));
     let is_mounted = same_name().any(|data| !data.services.is_empty());
     let original = earlier_copy_of(&volume).map(|(original, _)| original);
-    if let Some(original) = original.filter(|_| !is_mounted) {
+    if !is_mounted && let Some(original) = original {
         return Err(CliError::Failed(format!(
             "no service mounts `{volume}`, so adopting it would change nothing\n  hint: to use this data again, run \
              `fizz volume revert {original} {volume}`"

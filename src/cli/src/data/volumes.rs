@@ -326,14 +326,17 @@ async fn confirm_removal(
     let changes = volumes.iter().flat_map(|volume| deletions::of_removal(volume, &recorded));
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
     let last_copy = volumes.iter().find(|volume| deletions::is_last_copy(volume, &recorded));
-    match last_copy.filter(|_| !yes && !io::stdin().is_terminal()) {
-        Some(copy) => Err(CliError::Failed(format!(
+    if let Some(copy) = last_copy
+        && !yes
+        && !io::stdin().is_terminal()
+    {
+        return Err(CliError::Failed(format!(
             "nothing was changed: {} may be all that is left of {}\n  hint: add --yes to delete it anyway",
             copy.name,
             deletions::origin(copy)
-        ))),
-        None => Ok(()),
+        )));
     }
+    Ok(())
 }
 
 async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {

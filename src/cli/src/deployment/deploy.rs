@@ -221,8 +221,10 @@ fn other_folder_warning(
         } else {
             format!("was deployed from {folder}, and {services} came from there")
         }
+    } else if services.is_empty() {
+        return None;
     } else {
-        let file = files.iter().find(is_from_other_folder).filter(|_| !services.is_empty())?;
+        let file = files.iter().find(is_from_other_folder)?;
         format!("was also deployed from {file}, and {services} may have come from there")
     };
     Some(format!(
@@ -303,8 +305,10 @@ fn differences(planned: &Plan, deployed: &Plan) -> Vec<String> {
     });
     let warnings = deployed.services.iter().filter_map(|plan| {
         let mut known = planned.services.iter().filter(|known| known.rolled_back.is_some());
-        let is_new = !known.any(|known| known.service == plan.service);
-        let warning = plan_reasons::rollback_warning(plan).filter(|_| is_new)?;
+        if known.any(|known| known.service == plan.service) {
+            return None;
+        }
+        let warning = plan_reasons::rollback_warning(plan)?;
         Some(format!("  ! service {}: {warning}", plan.service))
     });
     different

@@ -208,7 +208,10 @@ impl Foreground<'_> {
     fn exit_code(&self, event: &Event, filter: &ServiceFilter) -> Option<i64> {
         let has_ended = event.container_state().is_some_and(|state| state.has_ended())
             && event.service.as_ref().is_some_and(|service| filter.contains(service));
-        let exit_code = event.exit_code.filter(|_| has_ended)?;
+        if !has_ended {
+            return None;
+        }
+        let exit_code = event.exit_code?;
         let name = event.name.as_deref().unwrap_or_default();
         let short_name = short_name(self.project, name);
         self.invocation.output.note(&format!("{short_name} exited with code {exit_code}"));
@@ -246,7 +249,7 @@ impl Foreground<'_> {
     ) -> Result<(), CliError> {
         let action = ServiceAction {
             services: filter.iter().cloned().collect(),
-            timeout_ms: self.timeout_ms.filter(|_| verb == ServiceVerb::Stop),
+            timeout_ms: if verb == ServiceVerb::Stop { self.timeout_ms } else { None },
             signal: (verb == ServiceVerb::Kill).then(|| "SIGKILL".to_owned()),
             action: verb,
             ..ServiceAction::default()

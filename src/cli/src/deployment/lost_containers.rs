@@ -43,7 +43,7 @@ fn warnings(
         let is_affected = containers::belongs_to(container, is_selected)
             && (!container.one_off || service.is_none());
         let text = consequence(container, service.map(|service| &service.intent));
-        if let Some(text) = text.filter(|_| is_affected) {
+        if is_affected && let Some(text) = text {
             names.entry((&container.node_name, text)).or_default().push(&container.name);
         }
     }

@@ -240,7 +240,7 @@ async fn wait_until_up(
     filter: &ServiceFilter,
     rollout_wait: &RolloutWait,
 ) -> Result<Snapshot, CliError> {
-    let timeout = args.wait_timeout.filter(|_| args.wait).map(Duration::from_secs);
+    let timeout = if args.wait { args.wait_timeout.map(Duration::from_secs) } else { None };
     let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
         (true, _) => readiness::created(snapshot, filter),
         (false, true) if args.adopt => rollout_wait.check(snapshot, filter, readiness::adopted),

@@ -134,7 +134,8 @@ async fn wait_until_held(
     loop {
         let now = list(invocation).await?.into_iter().find(|it| it.address == *address);
         let now = now.ok_or_else(|| CliError::Failed(format!("{address} was removed")))?;
-        if let Some(node) = now.node.as_ref().filter(|_| now.state == AddressState::Held)
+        if now.state == AddressState::Held
+            && let Some(node) = &now.node
             && is_done(&now)
         {
             invocation.output.note(&format!("Node `{node}` holds {address}."));

@@ -166,8 +166,8 @@ fn problem_text(certificate: &Certificate, now: WallTime) -> Option<String> {
     if let Some(detail) = &certificate.detail {
         text = format!("{text}\n  details: {detail}");
     }
-    if let Some(ms) =
-        certificate.next_order_ms.filter(|_| certificate.state == CertificateState::Failed)
+    if certificate.state == CertificateState::Failed
+        && let Some(ms) = certificate.next_order_ms
     {
         let time = rfc3339(ms / 1000, "");
         let relative = relative_time(now, ms);

@@ -221,7 +221,9 @@ fn ports_table(rows: &Rows, previous: Option<(&Rows, Duration)>) -> String {
     let headings =
         ["PORT", "SERVICE", "REPLICA", "NODE", "ADDRESS", "STATE", "OPEN", "TAKEN", "FAILED"];
     let mut headings: Vec<String> = headings.map(str::to_owned).into();
-    headings.extend(previous.map(|_| "PER SECOND".to_owned()));
+    if previous.is_some() {
+        headings.push("PER SECOND".to_owned());
+    }
     let cells = rows.iter().map(|(key, row)| {
         let services: Vec<String> = row.services.iter().cloned().collect();
         let [open, routed, failed] = [row.open, row.routed, row.failed].map(|n| n.to_string());

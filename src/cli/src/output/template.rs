@@ -184,9 +184,9 @@ impl<'a> Printer<'a> {
     /// Sets a variable, or declares a new one.
     fn set(&mut self, name: &'a str, value: Value, is_new: bool) {
         let variable = self.variables.iter_mut().rev().find(|variable| variable.0 == name);
-        match variable.filter(|_| !is_new) {
-            Some(variable) => variable.1 = value,
-            None => self.variables.push((name, value)),
+        match variable {
+            Some(variable) if !is_new => variable.1 = value,
+            Some(_) | None => self.variables.push((name, value)),
         }
     }
 

@@ -233,8 +233,11 @@ impl<'a> Parser<'a> {
     /// The text after the action, if it ends here, and whether white space at its beginning is dropped.
     fn after_action(&self) -> Option<(&'a str, bool)> {
         let rest = self.rest.trim_start_matches(SPACE);
-        let trimmed = rest.strip_prefix("-}}").filter(|_| rest.len() < self.rest.len());
-        trimmed.map(|after| (after, true)).or_else(|| Some((rest.strip_prefix("}}")?, false)))
+        let follows_space = rest.len() < self.rest.len();
+        if follows_space && let Some(after) = rest.strip_prefix("-}}") {
+            return Some((after, true));
+        }
+        Some((rest.strip_prefix("}}")?, false))
     }
 
     /// Leaves the action, or fails if it does not end here.
@@ -292,7 +295,7 @@ impl<'a> Parser<'a> {
         }
         self.close()?;
         let (nodes, block_end) = self.block()?;
-        Ok(Some(nodes).filter(|_| block_end == BlockEnd::End))
+        Ok((block_end == BlockEnd::End).then_some(nodes))
     }
 
     /// Parses a pipeline, and at most `variables_max` variables to which its value is assigned.

@@ -148,7 +148,9 @@ fn load_project(args: &ConfigArgs, invocation: &Invocation) -> Result<LoadedProj
         Ok(project) => (project.problems.clone(), Some(project)),
         Err(problems) => (problems, None),
     };
-    if let Some(project) = project.as_ref().filter(|_| request.options.produces_canonical_model()) {
+    if let Some(project) = &project
+        && request.options.produces_canonical_model()
+    {
         add_unsupported(project, args.quiet, &mut problems);
     }
     if invocation.globals.strict {

@@ -90,9 +90,10 @@ impl Selected {
                 invocation.output.warn(&format!("service {name} is not deployed"));
             }
         }
-        Ok(deployment
-            .filter(|_| !services.is_empty())
-            .map(|deployment| Self::new(deployment, services)))
+        if services.is_empty() {
+            return Ok(None);
+        }
+        Ok(deployment.map(|deployment| Self::new(deployment, services)))
     }
 
     /// These services without those whose containers `fizz rm` has removed, with a warning for each. `None` if none is left.

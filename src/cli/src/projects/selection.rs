@@ -48,7 +48,9 @@ impl Selection {
         on_invalid: OnInvalidFile,
     ) -> Result<Self, CliError> {
         let globals = &invocation.globals;
-        if let Some(project) = globals.project_name.clone().filter(|_| globals.file.is_empty()) {
+        if globals.file.is_empty()
+            && let Some(project) = globals.project_name.clone()
+        {
             if !globals.profile.is_empty() && named.is_empty() {
                 invocation.output.warn(&format!(
                     "--profile has no effect, because -p without -f selects all services of project {project}"

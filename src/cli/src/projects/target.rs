@@ -75,8 +75,11 @@ fn select(
         }
         (None, Some(project)) => Ok(target(project, None)),
         (None, None) if current_project.is_some() => {
-            let other_projects = projects().filter(|_| !has_project_option);
-            Err(no_such_service(name, services().chain(other_projects)))
+            if has_project_option {
+                Err(no_such_service(name, services()))
+            } else {
+                Err(no_such_service(name, services().chain(projects())))
+            }
         }
         (None, None) => Err(CliError::Failed(format!(
             "there is no project \"{name}\", and none in this directory{}\n  hint: `fizz ls -a` lists the deployed \

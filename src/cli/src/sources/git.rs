@@ -225,7 +225,9 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     for other in sharing.iter().filter(|it| it.project != project) {
         output.note(&format!("It shares the repository's keys with {}.", other.project));
     }
-    if let Some(key) = source.deploy_key.as_ref().filter(|_| sharing.is_empty()) {
+    if sharing.is_empty()
+        && let Some(key) = &source.deploy_key
+    {
         output.note(&format!(
             "The server's keys are pinned. Compare them with those that it publishes:\n  {}",
             source.host_keys.join("\n  ")

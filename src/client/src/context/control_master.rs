@@ -134,8 +134,8 @@ impl ControlMaster {
                     return Err(Error::Failed(format!("not logged in to `{}`", self.name)));
                 };
                 let (lock, has_waited) = self.lock_login(notifier).await?;
-                if let Some(LoginResult::Failed { message, hint }) =
-                    read_login_result(&lock).filter(|_| has_waited)
+                if has_waited
+                    && let Some(LoginResult::Failed { message, hint }) = read_login_result(&lock)
                 {
                     return Err(Error::Daemon { message, hint });
                 }

@@ -106,7 +106,8 @@ impl SshEndpoint {
         }
         let mut nodes = nodes.into_iter().peekable();
         while let Some(node) = nodes.next() {
-            let master = self.master.as_ref().filter(|_| shared_node.as_ref() == Some(node));
+            let is_shared = shared_node.as_ref() == Some(node);
+            let master = if is_shared { self.master.as_ref() } else { None };
             match (self.open_tunnel_to(node, master).await, nodes.peek(), &self.notifier) {
                 (Err(Error::Daemon { message, .. }), Some(next), Some(notifier)) => {
                     notifier.notify(Notice::Warning(&format!("{message}; trying {next}")));

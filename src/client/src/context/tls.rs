@@ -179,7 +179,9 @@ impl TlsEndpoint {
         // Of several concurrent requests, only the first warns.
         let result =
             self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
-        if let Some(notifier) = self.notifier.as_ref().filter(|_| result.is_ok()) {
+        if result.is_ok()
+            && let Some(notifier) = &self.notifier
+        {
             notifier.notify(Notice::Warning(&format!("{reason}; trying {}", self.address())));
         }
     }

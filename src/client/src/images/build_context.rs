@@ -137,7 +137,8 @@ impl BuildContext {
         for (name, content) in generated_files {
             let Some(content) = content else { continue };
             let is_copied = name == DOCKERIGNORE && !self.ignore.excludes(name);
-            let original = fs::metadata(self.directory.join(name)).ok().filter(|_| is_copied);
+            let original =
+                if is_copied { fs::metadata(self.directory.join(name)).ok() } else { None };
             limit_next_file(tar, original.map(|metadata| metadata.len()))?;
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o644);

@@ -184,7 +184,7 @@ impl ImageCatalog {
             let is_new = just_built.contains(name.as_str());
             let is_in_registry =
                 pins.get(service.name.as_str()).is_some_and(|pin| pin.contains('@'));
-            if let Some((image, _)) = self.select(name, local.get(name)).filter(|_| !is_new) {
+            if !is_new && let Some((image, _)) = self.select(name, local.get(name)) {
                 pins.insert(service.name.to_string(), image.reference.clone());
             } else if is_new
                 || (self.sharing_node.is_some() && buildable.contains(name) && !is_in_registry)

@@ -79,9 +79,10 @@ impl Project {
             self.model = model;
         }
         let spec = decode::project(&json::to_tree(&self.model), &mut problems);
-        self.spec = spec
-            .filter(|_| !problems.has_errors())
-            .ok_or_else(|| Error::Compose(Box::new(problems)))?;
+        self.spec = match spec {
+            Some(spec) if !problems.has_errors() => spec,
+            Some(_) | None => return Err(Error::Compose(Box::new(problems))),
+        };
         self.project_files = ProjectFiles::default();
         self.files = self.files.iter().map(|file| rebase(file, &base, folder).into()).collect();
         folder.clone_into(&mut self.folder);

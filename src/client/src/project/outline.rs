@@ -62,7 +62,7 @@ fn own_volumes(model: &Value, service: &Value) -> BTreeSet<String> {
     let mounts = service["volumes"].as_array().into_iter().flatten();
     let names = mounts.filter(|mount| mount["type"] == "volume").filter_map(|mount| {
         let volume = &model["volumes"][mount["source"].as_str()?];
-        volume["name"].as_str().filter(|_| volume["external"] != true)
+        if volume["external"] == true { None } else { volume["name"].as_str() }
     });
     names.map(str::to_owned).collect()
 }

@@ -76,7 +76,7 @@ impl Facts {
         } else {
             let reason =
                 "`sudo` needs a password; run this command in a terminal, or log in as root";
-            Some(reason).filter(|_| !std::io::stdin().is_terminal())
+            if std::io::stdin().is_terminal() { None } else { Some(reason) }
         }
     }
 }
@@ -127,9 +127,11 @@ impl Machine {
             self.run(&format!("sudo -n {command}"), b"").await.map(drop)
         } else {
             let status = self.0.run_on_terminal(&format!("sudo {command}")).await?;
-            let failed =
-                || CliError::Failed("the installation failed; see its output above".to_owned());
-            status.success().then_some(()).ok_or_else(failed)
+            if status.success() {
+                Ok(())
+            } else {
+                Err(CliError::Failed("the installation failed; see its output above".to_owned()))
+            }
         }
     }
 

@@ -253,7 +253,9 @@ impl Adder<'_> {
         if facts.has_daemon() {
             self.own_cluster(machine).await?;
         }
-        if let Some(obstacle) = facts.obstacle().filter(|_| !facts.is_complete()) {
+        if let Some(obstacle) = facts.obstacle()
+            && !facts.is_complete()
+        {
             return Err(CliError::Failed(obstacle.to_owned()));
         }
         let invocation = self.invocation;

@@ -132,8 +132,10 @@ async fn take_inventory(
             Err(error) => (vec![], vec![format!("can't list the volumes: {error}")]),
             Ok(listed) => listed,
         };
-    for warning in warnings.iter().filter(|_| args.volumes) {
-        invocation.output.warn(warning);
+    if args.volumes {
+        for warning in &warnings {
+            invocation.output.warn(warning);
+        }
     }
     let unlisted = recorded.iter().filter(|data| {
         data.kind == DataKind::Volume

@@ -143,8 +143,11 @@ impl<'a> Planner<'a> {
         let deleted = self.plan.volumes.iter();
         let lines = deleted.map(|volume| deletions::deleted(volume, &self.inventory.recorded));
         self.plan.data.extend(lines);
+        if !self.args.services.is_empty() {
+            return;
+        }
         let left_behind = self.inventory.volumes.iter().filter(|volume| is_anonymous(volume));
-        for volume in left_behind.filter(|_| self.args.services.is_empty()) {
+        for volume in left_behind {
             let reason = "a container has left it behind; remove it with `fizz volume rm`";
             let subject = format!("volume {} on {}", volume.name, volume.node_name);
             self.plan.kept.push((subject, reason.into()));
@@ -221,7 +224,10 @@ impl<'a> Planner<'a> {
                 && data.state == DataState::Unreachable
                 && (data.node == volume.node || Role::of(volume) != Role::Data)
         });
-        let node = &dead.filter(|_| !self.plan.is_one_request)?.node_name;
+        if self.plan.is_one_request {
+            return None;
+        }
+        let node = &dead?.node_name;
         Some(format!("{node} is dead; remove it with `fizz volume rm` when that node is back"))
     }
 
