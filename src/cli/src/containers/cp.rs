@@ -166,7 +166,7 @@ async fn download(
     let (path, destination) = match (link_target, destination) {
         (None, destination) => (path, destination),
         // The copy gets the name of the link, not that of its target.
-        (Some((target, is_directory)), CopyEndpoint::Local(destination)) => {
+        (Some(LinkTarget { path: target, is_directory }), CopyEndpoint::Local(destination)) => {
             let destination = match Path::new(&path).file_name() {
                 Some(name) if destination.is_dir() => destination.join(name),
                 Some(_) | None => destination,
@@ -176,7 +176,7 @@ async fn download(
                 CopyEndpoint::Local(destination),
             )
         }
-        (Some((target, is_directory)), destination) => {
+        (Some(LinkTarget { path: target, is_directory }), destination) => {
             (if is_directory { format!("{target}/") } else { target }, destination)
         }
     };
@@ -191,16 +191,22 @@ async fn download(
     Ok(())
 }
 
-/// The target of a symbolic link in a container, and whether that is a directory. `None` if the path is no link.
+/// What a symbolic link in a container leads to.
+struct LinkTarget {
+    path: String,
+    is_directory: bool,
+}
+
+/// The target of a symbolic link in a container. `None` if the path is no link.
 async fn follow_source(
     client: &Client,
     container: &str,
     path: &str,
-) -> Result<Option<(String, bool)>, CliError> {
+) -> Result<Option<LinkTarget>, CliError> {
     match inspect_path(client, container, path).await? {
         PathKind::Link(_) => {
             let (target, is_directory) = resolve_links(client, container, path).await?;
-            Ok(Some((target, is_directory == Some(true))))
+            Ok(Some(LinkTarget { path: target, is_directory: is_directory == Some(true) }))
         }
         PathKind::Missing | PathKind::Directory | PathKind::File => Ok(None),
     }

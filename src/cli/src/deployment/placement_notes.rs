@@ -29,16 +29,14 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
              and deploy it on {data_node}"
         ))
     });
-    let mut groups: BTreeMap<(&str, bool, bool), Vec<&TiedService>> = BTreeMap::new();
+    let mut groups: BTreeMap<Tie<'_>, Vec<&TiedService>> = BTreeMap::new();
     for service in &plan.tied {
         let has_no_data_yet =
             service.new && !(service.here && service.paths.iter().any(|path| exists_here(path)));
-        groups
-            .entry((&service.node, service.paths.is_empty(), has_no_data_yet))
-            .or_default()
-            .push(service);
+        let tie = Tie { node: &service.node, by_image: service.paths.is_empty(), has_no_data_yet };
+        groups.entry(tie).or_default().push(service);
     }
-    let notes = groups.into_iter().map(|((node, by_image, has_no_data_yet), services)| {
+    let notes = groups.into_iter().map(|(tie, services)| { let Tie { node, by_image, has_no_data_yet } = tie;
         let names = name_list(services.iter().map(|service| service.service.as_str()));
         let (run, their) = if services.len() == 1 { ("runs", "its") } else { ("run", "their") };
         if by_image {
@@ -58,6 +56,14 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         format!("  {names} {run} only on {node}, where {their} data {verb}: {paths}{unused}")
     });
     conflicts.chain(notes).collect()
+}
+
+/// How a service is tied to a node. Services with the same tie share a note.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Tie<'a> {
+    node: &'a str,
+    by_image: bool,
+    has_no_data_yet: bool,
 }
 
 /// Names as text, like `a, b and c`, or `a, b, c, d and 5 more`.

@@ -71,16 +71,25 @@ async fn query(invocation: &Invocation, args: &QueryArgs) -> Result<(), CliError
     }
     match explain_outcome(&answer) {
         None => Ok(()),
-        Some((reason, true)) => {
+        Some(NoRecords::Expected(reason)) => {
             invocation.output.note(&reason);
             Ok(())
         }
-        Some((reason, false)) => Err(CliError::Failed(reason)),
+        Some(NoRecords::Failure(reason)) => Err(CliError::Failed(reason)),
     }
 }
 
-/// The reason why an answer has no records, and whether that is expected. `None` if it has records.
-fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
+/// Why an answer has no records.
+#[derive(Debug, PartialEq, Eq)]
+enum NoRecords {
+    /// The cluster does not answer for this name.
+    Expected(String),
+    /// The query has failed.
+    Failure(String),
+}
+
+/// The reason why an answer has no records. `None` if it has records.
+fn explain_outcome(answer: &NameAnswer) -> Option<NoRecords> {
     let NameAnswer { name, kind, asker, .. } = answer;
     let text = match answer.outcome {
         NameOutcome::Found => return None,
@@ -98,17 +107,16 @@ fn explain_outcome(answer: &NameAnswer) -> Option<(String, bool)> {
                 [] => "the host's resolvers".to_owned(),
                 addresses => addresses.join(", "),
             };
-            return Some((
-                format!("{name} is not a cluster name: forwarded to {resolvers} for {asker}"),
-                true,
-            ));
+            return Some(NoRecords::Expected(format!(
+                "{name} is not a cluster name: forwarded to {resolvers} for {asker}"
+            )));
         }
         // `UnknownClient`: the client has no address yet in the mesh.
         NameOutcome::UnknownClient | NameOutcome::Other(_) => {
             format!("{asker} has no mesh address yet, so its queries must be retried")
         }
     };
-    Some((text, false))
+    Some(NoRecords::Failure(text))
 }
 
 #[cfg(test)]
@@ -126,15 +134,16 @@ mod tests {
             resolvers: resolvers.iter().map(|&resolver| resolver.to_owned()).collect(),
         };
         assert_eq!(explain_outcome(&answer("found", &[])), None);
-        let (reason, is_expected) = explain_outcome(&answer("no-name", &[])).unwrap();
-        assert!(reason.starts_with("db does not exist for shop-web-1") && !is_expected, "{reason}");
-        let (reason, is_expected) =
-            explain_outcome(&answer("forwarded", &["10.0.0.1", "10.0.0.2"])).unwrap();
-        assert!(
-            reason.contains("forwarded to 10.0.0.1, 10.0.0.2 for shop-web-1") && is_expected,
-            "{reason}"
-        );
-        assert!(!explain_outcome(&answer("no-data", &[])).unwrap().1);
-        assert!(explain_outcome(&answer("stranger", &[])).unwrap().0.contains("no mesh address"));
+        let failure = |outcome| match explain_outcome(&answer(outcome, &[])) {
+            Some(NoRecords::Failure(reason)) => reason,
+            other => panic!("{outcome}: {other:?}"),
+        };
+        let reason = failure("no-name");
+        assert!(reason.starts_with("db does not exist for shop-web-1"), "{reason}");
+        let forwarded = explain_outcome(&answer("forwarded", &["10.0.0.1", "10.0.0.2"]));
+        let Some(NoRecords::Expected(reason)) = forwarded else { panic!("{forwarded:?}") };
+        assert!(reason.contains("forwarded to 10.0.0.1, 10.0.0.2 for shop-web-1"), "{reason}");
+        assert!(failure("no-data").contains("has no A record"));
+        assert!(failure("stranger").contains("no mesh address"));
     }
 }

@@ -120,6 +120,21 @@ struct Parser<'a> {
     ranges: usize,
 }
 
+/// The end of an action.
+struct ActionEnd<'a> {
+    /// The text after the action.
+    after: &'a str,
+    /// Whether white space at the beginning of that text is dropped.
+    trims_next_text: bool,
+}
+
+/// The variables that get the value of a pipeline.
+struct Assignment {
+    variables: Vec<String>,
+    /// Whether they are new, as with `:=`.
+    declares: bool,
+}
+
 impl<'a> Parser<'a> {
     /// The byte of the text that is parsed next.
     fn position(&self) -> usize {
@@ -230,20 +245,21 @@ impl<'a> Parser<'a> {
         Ok(true)
     }
 
-    /// The text after the action, if it ends here, and whether white space at its beginning is dropped.
-    fn after_action(&self) -> Option<(&'a str, bool)> {
+    /// The end of the action, if it ends here.
+    fn after_action(&self) -> Option<ActionEnd<'a>> {
         let rest = self.rest.trim_start_matches(SPACE);
         let follows_space = rest.len() < self.rest.len();
         if follows_space && let Some(after) = rest.strip_prefix("-}}") {
-            return Some((after, true));
+            return Some(ActionEnd { after, trims_next_text: true });
         }
-        Some((rest.strip_prefix("}}")?, false))
+        Some(ActionEnd { after: rest.strip_prefix("}}")?, trims_next_text: false })
     }
 
     /// Leaves the action, or fails if it does not end here.
     fn close(&mut self) -> Result<(), String> {
-        if let Some((after, trims_next_text)) = self.after_action() {
-            (self.rest, self.trims_next_text) = (after, trims_next_text);
+        if let Some(end) = self.after_action() {
+            self.rest = end.after;
+            self.trims_next_text = end.trims_next_text;
             return Ok(());
         }
         self.rest = self.rest.trim_start_matches(SPACE);
@@ -300,7 +316,7 @@ impl<'a> Parser<'a> {
 
     /// Parses a pipeline, and at most `variables_max` variables to which its value is assigned.
     fn pipeline(&mut self, variables_max: usize) -> Result<Pipeline, String> {
-        let (variables, declares) = self.variables_to_set(variables_max)?;
+        let Assignment { variables, declares } = self.variables_to_set(variables_max)?;
         let commands = self.commands()?;
         if declares {
             self.variables.extend(variables.iter().cloned());
@@ -308,8 +324,8 @@ impl<'a> Parser<'a> {
         Ok(Pipeline { variables, declares, commands })
     }
 
-    /// Parses variables like `$index, $item :=`, if there are any. Also returns whether they are declared.
-    fn variables_to_set(&mut self, count_max: usize) -> Result<(Vec<String>, bool), String> {
+    /// Parses variables like `$index, $item :=`, if there are any.
+    fn variables_to_set(&mut self, count_max: usize) -> Result<Assignment, String> {
         let mut names = Vec::new();
         let mut rest = self.rest;
         while let Some(after) = rest.trim_start_matches(SPACE).strip_prefix('$') {
@@ -318,21 +334,21 @@ impl<'a> Parser<'a> {
             let after = after.trim_start_matches(SPACE);
             if let Some(after) = after.strip_prefix(":=") {
                 self.rest = after;
-                return Ok((names, true));
+                return Ok(Assignment { variables: names, declares: true });
             }
             if let Some(after) = after.strip_prefix('=') {
                 for name in names.iter() {
                     self.check_variable(name, self.position())?;
                 }
                 self.rest = after;
-                return Ok((names, false));
+                return Ok(Assignment { variables: names, declares: false });
             }
             match after.strip_prefix(',') {
                 Some(after) if names.len() < count_max => rest = after,
                 Some(_) | None => break,
             }
         }
-        Ok((Vec::new(), false))
+        Ok(Assignment { variables: Vec::new(), declares: false })
     }
 
     /// Fails if a variable is not declared.

@@ -71,6 +71,13 @@ pub(super) enum Access {
     Tunnel(String),
 }
 
+/// The locked file of the login result.
+struct LoginLock {
+    file: File,
+    /// Whether another command held the lock.
+    has_waited: bool,
+}
+
 /// The shared login of a context.
 #[derive(Debug)]
 pub(super) struct ControlMaster {
@@ -133,7 +140,7 @@ impl ControlMaster {
                 let Some(notifier) = &self.notifier else {
                     return Err(Error::Failed(format!("not logged in to `{}`", self.name)));
                 };
-                let (lock, has_waited) = self.lock_login(notifier).await?;
+                let LoginLock { file: lock, has_waited } = self.lock_login(notifier).await?;
                 if has_waited
                     && let Some(LoginResult::Failed { message, hint }) = read_login_result(&lock)
                 {
@@ -169,7 +176,7 @@ impl ControlMaster {
 
     /// Ends the SSH connection, if there is one.
     pub(super) async fn close(&self, notifier: &Notifier) -> Result<(), Error> {
-        let (lock, _) = self.lock_login(notifier).await?;
+        let lock = self.lock_login(notifier).await?.file;
         self.end_control_master().await;
         write_login_result(&lock, None)
     }
@@ -215,15 +222,15 @@ impl ControlMaster {
         Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
     }
 
-    /// Locks the file of the login result. Also returns whether another command held the lock.
-    async fn lock_login(&self, notifier: &Notifier) -> Result<(File, bool), Error> {
+    /// Locks the file of the login result.
+    async fn lock_login(&self, notifier: &Notifier) -> Result<LoginLock, Error> {
         let path = self.files.login.display();
         let lock_error = || Error::io(format!("can't lock {path}"));
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(&self.files.login).map_err(lock_error())?;
         if file.try_lock().is_ok() {
-            return Ok((file, false));
+            return Ok(LoginLock { file, has_waited: false });
         }
         let mut waiting = tokio::task::spawn_blocking(move || file.lock().map(|()| file));
         let result = match timeout(LOCK_NOTE_DELAY, &mut waiting).await {
@@ -235,7 +242,7 @@ impl ControlMaster {
         };
         let file =
             result.map_err(|error| Error::Failed(error.to_string()))?.map_err(lock_error())?;
-        Ok((file, true))
+        Ok(LoginLock { file, has_waited: true })
     }
 
     /// Logs in to the first node where a daemon of the context's cluster answers. `rejected` is the node of the last
