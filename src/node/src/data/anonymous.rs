@@ -54,9 +54,12 @@ pub(crate) fn leave_anonymous_volumes_behind(
     if container.one_off.is_some() || spec.is_none_or(|spec| spec.deploy.mode.is_global()) {
         return;
     }
-    let is_elsewhere =
-        |volume: &AnonymousVolume<'_>| volume.slot == container.slot && volume.key.node != store.me;
-    let changes = release_anonymous_volumes(store, &container.service, is_elsewhere, now);
+    let changes = release_anonymous_volumes(
+        store,
+        &container.service,
+        |volume| volume.slot == container.slot && volume.key.node != store.me,
+        now,
+    );
     store.write_batch(changes, now);
 }
 
@@ -97,11 +100,8 @@ fn is_unneeded(
     record: &DataRecord,
     mounts: &AnonymousMounts,
 ) -> bool {
-    let (DataKind::AnonymousVolume { slot, target }, Some(service)) =
-        (&record.kind, record.service())
-    else {
-        return false;
-    };
+    let DataKind::AnonymousVolume { slot, target } = &record.kind else { return false };
+    let Some(service) = record.service() else { return false };
     let containers = store.containers.of_service(&service);
     let replicas =
         containers.filter(|container| container.slot == *slot && container.one_off.is_none());

@@ -50,7 +50,8 @@ impl<'a> DataNeeds<'a> {
         let spec = parsed.spec.services.get(&service.service)?;
         let rules = parsed.rules.get(&service.service)?;
         let mut names: BTreeSet<String> = rules.paths().iter().cloned().collect();
-        let (mut replica_volumes, mut per_node) = (BTreeSet::new(), BTreeSet::new());
+        let mut replica_volumes = BTreeSet::new();
+        let mut per_node = BTreeSet::new();
         for data in data_of(spec, &parsed.spec) {
             if data.is_disposable {
                 names.remove(&data.name);
@@ -85,18 +86,23 @@ impl<'a> DataNeeds<'a> {
 
     /// Why a replica may not start on a node. Without a node: why it may start on none.
     pub(crate) fn wait(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
-        let state = &self.store.state;
         let own = self.replica_volumes.iter();
         let own = own.map(|volume| replica_volume_name(volume, slot.unwrap_or(Slot(1))));
         let mut names = self.names.iter().cloned().chain(own);
-        let named = names.find_map(|name| self.wait_for(&name, node));
-        named.or_else(|| self.wait_for_directory(slot, node)).or_else(|| {
-            let is_renewed = state.services().get(self.service)?.renew_volumes;
-            let mut volumes = anonymous_volumes(self.store, self.service).filter(|volume| {
-                !is_renewed && (Some(volume.slot), Some(volume.key.node)) == (slot, node)
-            });
-            volumes.find_map(|volume| self.wait_for_lost(volume.key))
-        })
+        names
+            .find_map(|name| self.wait_for(&name, node))
+            .or_else(|| self.wait_for_directory(slot, node))
+            .or_else(|| self.wait_for_anonymous(slot?, node?))
+    }
+
+    /// The loss of an anonymous volume that a replica has on a node.
+    fn wait_for_anonymous(&self, slot: Slot, node: NodeId) -> Option<DataWait> {
+        if self.store.state.services().get(self.service)?.renew_volumes {
+            return None;
+        }
+        anonymous_volumes(self.store, self.service)
+            .filter(|volume| volume.slot == slot && volume.key.node == node)
+            .find_map(|volume| self.wait_for_lost(volume.key))
     }
 
     /// The loss of a directory on a replica's node. Without a node: of one that the replica is bound to, or would get.
@@ -115,7 +121,10 @@ impl<'a> DataNeeds<'a> {
 
     /// The wait on a node that has got only some of a replica's data from another node, as between two restores.
     fn wait_for_rest(&self, node: NodeId) -> Option<DataWait> {
-        let names = &self.bindings.filter(|_| !self.may_start_empty)?.exclusive;
+        if self.may_start_empty {
+            return None;
+        }
+        let names = &self.bindings?.exclusive;
         let has = |name: &str, node| has_directory(self.store, &data_key(name, node));
         let missing = names.iter().filter(|name| !has(name, node));
         let (key, record) =
@@ -185,11 +194,11 @@ impl<'a> DataNeeds<'a> {
     /// Whether a replica must leave a node, as only other nodes have data that it needs. A replica of several that was
     /// created stays: it has data of its own.
     pub(crate) fn must_leave(&self, node: NodeId, is_created: bool) -> bool {
-        let is_independent = |name: &str| {
-            self.may_start_empty
-                || (is_created && has_data_on_each_node(self.store, self.service, name))
-        };
-        self.names.iter().any(|name| !is_independent(name) && self.lacks(name, node))
+        !self.may_start_empty
+            && self.names.iter().any(|name| {
+                let has_own = is_created && has_data_on_each_node(self.store, self.service, name);
+                !has_own && self.lacks(name, node)
+            })
     }
 
     /// Whether another node has used data of a name, and this one has none.
@@ -198,12 +207,6 @@ impl<'a> DataNeeds<'a> {
         if !self.needed_copies(name).any(|(key, _)| key.node != node) {
             return false;
         }
-        // After an upgrade, a node may run the service and not have looked at its data yet.
-        let may_have_it = || {
-            let mut containers = self.store.containers.of_service(self.service);
-            containers.any(|container| container.node == node && container.runtime_id.is_some())
-                && state.nodes().get(&node).is_some_and(|node| node.local_resources.contains(name))
-        };
         match state.data(name, node) {
             Some(record) if record.condition == DataCondition::Released => true,
             Some(record) if record.is_used => false,
@@ -211,8 +214,17 @@ impl<'a> DataNeeds<'a> {
                 !has_data_on_each_node(self.store, self.service, name)
             }
             Some(_) if has_data_on_each_node(self.store, self.service, name) => false,
-            Some(_) | None => !may_have_it(),
+            Some(_) | None => !self.may_have(name, node),
         }
+    }
+
+    /// Whether a node may have data without a record of it. After an upgrade, a node may run the service and not have
+    /// looked at its data yet.
+    fn may_have(&self, name: &str, node: NodeId) -> bool {
+        let mut containers = self.store.containers.of_service(self.service);
+        let record = self.store.state.nodes().get(&node);
+        containers.any(|container| container.node == node && container.runtime_id.is_some())
+            && record.is_some_and(|record| record.local_resources.contains(name))
     }
 
     /// The records of the used data of a name that counts.

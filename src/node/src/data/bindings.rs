@@ -54,12 +54,17 @@ pub(super) fn bindings_to<'a>(
 /// Binds a replica to the directories that its container on this node writes to.
 pub(super) fn bind_container(store: &mut Store, container: &ContainerRecord, now: Now) {
     let ContainerRecord { service, slot, template_hash, .. } = container;
-    let parsed = store.projects.get(&service.project).filter(|_| can_bind(store));
+    if container.one_off.is_some() || !can_bind(store) {
+        return;
+    }
+    let parsed = store.projects.get(&service.project);
     let specs =
         parsed.and_then(|parsed| parsed.specs_of_template(&service.service, *template_hash));
-    let Some((project, spec)) = specs.filter(|_| container.one_off.is_none()) else { return };
-    let is_elsewhere = |other: &Arc<ContainerRecord>| other.slot == *slot && other.node != store.me;
-    let is_only = !store.containers.of_service(service).any(is_elsewhere);
+    let Some((project, spec)) = specs else { return };
+    let is_only = !store
+        .containers
+        .of_service(service)
+        .any(|other| other.slot == *slot && other.node != store.me);
     for data in exclusive_data(store, spec, project) {
         let key = BindingKey {
             data: DataKey { name: data.name.clone(), node: store.me },
@@ -71,8 +76,8 @@ pub(super) fn bind_container(store: &mut Store, container: &ContainerRecord, now
         });
         // Of its directories, a replica returns to the one on which it has last run alone.
         let rank_min = elsewhere.map(|(_, other)| other.rank.saturating_add(1)).max();
-        let rank = rank_min.filter(|_| is_only).unwrap_or(0);
-        let is_bound = store.state.bindings().get(&key).is_some_and(|own| rank <= own.rank);
+        let rank = if is_only { rank_min.unwrap_or(0) } else { 0 };
+        let is_bound = store.state.bindings().get(&key).is_some_and(|own| own.rank >= rank);
         if !is_bound && is_bindable(store, &key.data) {
             store.write(Change::Binding(key, Some(Arc::new(BindingRecord { rank }))), now);
         }
@@ -91,14 +96,16 @@ pub(super) fn unbind(store: &mut Store, name: &str, now: Now) {
 /// one node those of the nodes that have left.
 pub(super) fn remove_obsolete_bindings(store: &mut Store, now: Now) {
     let keys = store.state.bindings().iter().map(|(key, _)| key);
-    let obsolete = keys.filter(|BindingKey { data, .. }| match data.node == store.me {
-        true => !is_bindable(store, data),
-        false => {
-            !has_directory(store, data)
-                && store.state.joined_node(data.node).is_none()
-                && store.cluster.has_lowest_live_id()
-        }
-    });
+    let obsolete = keys.filter(|key| must_remove_bindings(store, &key.data));
     let removals = obsolete.map(|key| Change::Binding(key.clone(), None)).collect();
     store.write_batch(removals, now);
+}
+
+fn must_remove_bindings(store: &Store, data: &DataKey) -> bool {
+    if data.node == store.me {
+        return !is_bindable(store, data);
+    }
+    !has_directory(store, data)
+        && store.state.joined_node(data.node).is_none()
+        && store.cluster.has_lowest_live_id()
 }

@@ -40,12 +40,12 @@ impl Directories {
     ) -> Self {
         let mut directories = Self { replicas: record.replicas, ..Self::default() };
         let has_data = parsed.rules.get(&key.service).is_some_and(|rules| rules.has_local_data());
-        let Some(spec) = parsed.spec.services.get(&key.service).filter(|_| has_data) else {
+        if !has_data {
             return directories;
-        };
+        }
+        let Some(spec) = parsed.spec.services.get(&key.service) else { return directories };
         let is_available = parsed.prefers_availability(&key.service);
-        let is_awaited =
-            |node: &NodeId| !is_available || *node == store.me || store.cluster.is_alive(*node);
+
         directories.data = exclusive_data(store, spec, &parsed.spec);
         directories.has_owner = directories.data.iter().any(|MountedData { name, .. }| {
             store.state.volume(name).is_some_and(|record| needs_owner(store, parsed, name, record))
@@ -54,9 +54,11 @@ impl Directories {
         for name in directories.data.iter().map(|data| &data.name) {
             let mut nodes = BTreeSet::new();
             for (data, record) in store.state.data_named(name) {
-                if has_directory(store, data) && is_awaited(&data.node) {
+                if has_directory(store, data) && (!is_available || store.is_alive(data.node)) {
                     nodes.insert(data.node);
-                    used.extend(record.is_used.then_some(data.node));
+                    if record.is_used {
+                        used.insert(data.node);
+                    }
                 }
             }
             let bindings = &mut directories.bindings;
@@ -82,7 +84,7 @@ impl Directories {
         {
             return false;
         }
-        1 < self.nodes.len() || !(is_colocated || self.is_one_for_all())
+        self.nodes.len() > 1 || !(is_colocated || self.is_one_for_all())
     }
 
     /// Whether all replicas use the same directory, or the only one has none yet.
@@ -106,17 +108,8 @@ fn nodes_of_replicas(
     bindings.sort_by_key(|(_, binding)| Reverse(binding.rank));
     let (own, others): (Vec<&BindingKey>, Vec<&BindingKey>) =
         bindings.iter().map(|(binding, _)| *binding).partition(|binding| binding.service == *key);
-    // Another service's replica numbers count only where they agree with those of this one.
-    let agrees = |other: &&&BindingKey| {
-        let mut neighbours = own.iter().filter(|own| own.data == other.data);
-        neighbours.all(|own| {
-            others
-                .iter()
-                .any(|it| (&it.service, &it.data, it.slot) == (&other.service, &own.data, own.slot))
-        })
-    };
     let place = |binding: &&BindingKey| (binding.slot, binding.data.node);
-    let inherited = others.iter().filter(agrees).map(place).collect();
+    let inherited = others.iter().filter(|other| agrees(other, &own, &others)).map(place).collect();
     let containers = store.containers.of_service(key).filter(|it| it.one_off.is_none());
     let mut containers: Vec<_> = containers.map(|it| (it.slot, it.node)).collect();
     containers.sort_unstable();
@@ -134,4 +127,14 @@ fn nodes_of_replicas(
         replicas = found;
     }
     replicas
+}
+
+/// Whether the service of the binding `other` has all the replicas on its directory that the service with the bindings
+/// `own` has there. Only then do its replica numbers count for that service.
+fn agrees(other: &BindingKey, own: &[&BindingKey], others: &[&BindingKey]) -> bool {
+    own.iter().filter(|own| own.data == other.data).all(|own| {
+        others
+            .iter()
+            .any(|it| it.service == other.service && it.data == own.data && it.slot == own.slot)
+    })
 }

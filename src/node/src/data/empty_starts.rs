@@ -102,7 +102,9 @@ impl Planner<'_> {
                         // A path is often source code or configuration, which the image has, too.
                         None => before.name == spec.name && record.kind != DataKind::Path,
                     };
-                    starts.extend(is_empty.then(|| start(key, &from.target)));
+                    if is_empty {
+                        starts.push(start(key, &from.target));
+                    }
                 }
             }
         }
@@ -124,18 +126,22 @@ impl Planner<'_> {
 
     /// The used anonymous volumes of a service in whose place it gets a new named one.
     fn replaced_anonymous(&self, spec: &ServiceSpec) -> Vec<EmptyStart> {
-        let volumes = anonymous_volumes(self.store, &self.planned.key(&spec.name));
-        let starts = volumes.filter(|volume| volume.record.is_needed()).filter_map(|volume| {
-            let DataKind::AnonymousVolume { target, .. } = &volume.record.kind else { return None };
-            let to = spec.container.mounts.iter().find(|mount| mount.target == *target)?;
-            let is_named = data_name(to, self.planned.project).is_some();
-            (is_named && self.is_empty(spec, to)).then(|| EmptyStart {
-                service: spec.name.clone(),
-                data: volume.key.clone(),
-                target: target.clone(),
-            })
-        });
-        starts.collect()
+        let mut starts = vec![];
+        for volume in anonymous_volumes(self.store, &self.planned.key(&spec.name)) {
+            if volume.record.is_needed()
+                && let DataKind::AnonymousVolume { target, .. } = &volume.record.kind
+                && let Some(to) = spec.container.mounts.iter().find(|mount| mount.target == *target)
+                && data_name(to, self.planned.project).is_some()
+                && self.is_empty(spec, to)
+            {
+                starts.push(EmptyStart {
+                    service: spec.name.clone(),
+                    data: volume.key.clone(),
+                    target: target.clone(),
+                });
+            }
+        }
+        starts
     }
 
     /// Whether a service that is applied, or deployed and left as it is, mounts some data. Orphans do not count.
@@ -156,9 +162,10 @@ impl Planner<'_> {
         let is_empty = match &mount.kind {
             MountKind::Volume { name: Some(key), .. } => {
                 self.planned.project.volumes.get(key).is_some_and(|volume| {
-                    let name = match volume.is_per_replica() {
-                        true => replica_volume_name(&volume.name, Slot(1)),
-                        false => volume.name.clone(),
+                    let name = if volume.is_per_replica() {
+                        replica_volume_name(&volume.name, Slot(1))
+                    } else {
+                        volume.name.clone()
                     };
                     !volume.external
                         && !volume.x_fizz.disposable

@@ -45,49 +45,63 @@ fn candidates(
     if mounts.is_empty() || !store.cluster.is_joined() || !can_record_data(store) {
         return vec![];
     }
-    let is_single = |spec: &&ServiceSpec| {
-        matches!(spec.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(0 | 1))
-            && request.scale.get(&spec.name).is_none_or(|replicas| *replicas <= 1)
-            && spec.x_fizz.partition.or(project.x_fizz.partition)
-                != Some(NetworkPartitionMode::Available)
-    };
     let users = DataUsers::new(store);
-    let has_containers =
-        |(key, _): &(ServiceKey, MountedData)| store.containers.of_service(key).next().is_some();
-    let unplaced = mounts.into_iter().filter(|(name, (_, specs))| {
-        let is_bound = |spec: &&ServiceSpec| {
-            let key = ServiceKey { project: project.name.clone(), service: spec.name.clone() };
-            bindings_to(store, name, &key).any(|(binding, _)| binding.slot == Slot(1))
-        };
-        let needs_one = match project.volume_named(name).and_then(|volume| volume.x_fizz.sharing) {
+    let mut candidates = vec![];
+    for (name, (data, specs)) in mounts {
+        let needs_one = match project.volume_named(&name).and_then(|volume| volume.x_fizz.sharing) {
             Some(VolumeSharing::Shared) => true,
             Some(VolumeSharing::PerReplica | VolumeSharing::PerNode) => false,
-            None => specs.iter().all(is_single) && !specs.iter().any(is_bound),
+            None => specs.iter().all(|spec| {
+                is_single(spec, project, request) && !is_bound(store, &name, spec, project)
+            }),
         };
-        needs_one
-            && store.state.volume(name).is_none()
-            && !users.of(name).iter().any(has_containers)
-    });
-    let candidates = unplaced.map(|(name, (data, specs))| {
+        let has_containers = users
+            .of(&name)
+            .iter()
+            .any(|(key, _)| store.containers.of_service(key).next().is_some());
+        if !needs_one || store.state.volume(&name).is_some() || has_containers {
+            continue;
+        }
         let used = store.state.data_named(&name).filter(|(_, record)| record.ties_to_node());
         let mut nodes: BTreeSet<NodeId> = used.map(|(key, _)| key.node).collect();
         let is_recorded = !nodes.is_empty();
+        // An external volume that is on several nodes has always meant that a service may run on any of them.
+        if !is_recorded && data.kind == DataKind::ExternalVolume {
+            continue;
+        }
         if !is_recorded && data.kind != DataKind::Path {
-            let found = request.existing_volumes.get(&name).into_iter().flatten().copied();
-            // The nodes that are alive were asked. What they advertise may be some seconds old.
-            let advertised = store.node_cache.nodes_with_data_or_image(&name);
-            let found = found.chain(
-                advertised.filter(|node| *node != store.me && !store.cluster.is_alive(*node)),
-            );
-            nodes.extend(found.filter(|node| store.state.data(&name, *node).is_none()));
+            nodes = nodes_with_unrecorded_volume(store, &name, request);
         }
         let services = specs.iter().map(|spec| spec.name.clone()).collect();
-        Candidates { data, services, nodes, is_recorded }
-    });
-    // An external volume that is on several nodes has always meant that a service may run on any of them.
+        candidates.push(Candidates { data, services, nodes, is_recorded });
+    }
     candidates
-        .filter(|found| found.is_recorded || found.data.kind != DataKind::ExternalVolume)
-        .collect()
+}
+
+/// Whether a service gets at most one replica, which waits for its data.
+fn is_single(spec: &ServiceSpec, project: &ProjectSpec, request: &DeployRequest) -> bool {
+    matches!(spec.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(0 | 1))
+        && request.scale.get(&spec.name).is_none_or(|replicas| *replicas <= 1)
+        && spec.x_fizz.partition.or(project.x_fizz.partition)
+            != Some(NetworkPartitionMode::Available)
+}
+
+/// Whether a first replica is bound to a directory of this name.
+fn is_bound(store: &Store, name: &str, spec: &ServiceSpec, project: &ProjectSpec) -> bool {
+    let key = ServiceKey { project: project.name.clone(), service: spec.name.clone() };
+    bindings_to(store, name, &key).any(|(binding, _)| binding.slot == Slot(1))
+}
+
+fn nodes_with_unrecorded_volume(
+    store: &Store,
+    name: &str,
+    request: &DeployRequest,
+) -> BTreeSet<NodeId> {
+    let listed = request.existing_volumes.get(name).into_iter().flatten().copied();
+    // The nodes that are alive were asked. What they advertise may be some seconds old.
+    let advertised =
+        store.node_cache.nodes_with_data_or_image(name).filter(|node| !store.is_alive(*node));
+    listed.chain(advertised).filter(|node| store.state.data(name, *node).is_none()).collect()
 }
 
 /// The reasons why a deployment cannot tell which data its services are to have.
@@ -99,7 +113,7 @@ pub(crate) fn data_errors(
 ) -> Vec<FieldError> {
     let ambiguous = candidates(store, project, selected, request)
         .into_iter()
-        .filter(|found| 1 < found.nodes.len());
+        .filter(|found| found.nodes.len() > 1);
     let errors = ambiguous.filter_map(|Candidates { data, services, nodes, .. }| {
         let nodes: BTreeSet<String> =
             nodes.into_iter().map(|node| store.state.node_name(node)).collect();

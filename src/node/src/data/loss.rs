@@ -78,8 +78,10 @@ pub fn describe_outdated_copy(state: &ClusterState, name: &str) -> Option<String
 /// The loss and the ways out, if the data is lost.
 #[must_use]
 pub fn explain_loss(state: &ClusterState, key: &DataKey) -> Option<String> {
-    let (loss, record) = (state.data_loss(key)?, state.data(&key.name, key.node)?);
+    let loss = state.data_loss(key)?;
+    let record = state.data(&key.name, key.node)?;
     let ways_out = ways_out_of_loss(&key.name, &record.kind);
-    let parts = [describe_loss(state, key, record, loss), ways_out].into_iter();
-    Some(Vec::from_iter(parts.chain(describe_outdated_copy(state, &key.name))).join("; "))
+    let mut parts = vec![describe_loss(state, key, record, loss), ways_out];
+    parts.extend(describe_outdated_copy(state, &key.name));
+    Some(parts.join("; "))
 }

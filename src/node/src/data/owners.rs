@@ -23,7 +23,7 @@ pub(crate) fn needs_owner(
 
 /// Whether the data has had another owner, or may have had one: a later term overrules a takeover that no node has seen.
 fn has_history(record: &VolumeRecord) -> bool {
-    record.previous_owner.is_some() || record.last_move.is_some() || 0 < record.term.number
+    record.previous_owner.is_some() || record.last_move.is_some() || record.term.number > 0
 }
 
 /// Whether the data may get standby copies. Only data whose services are all singletons does.

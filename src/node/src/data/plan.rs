@@ -64,18 +64,23 @@ impl Planner<'_> {
                 self.planned.is_removed(service)
                     || !(is_deployed || project.services.contains_key(service))
             };
-            let leaving =
-                record.services.iter().filter(|service| match applied.contains(*service) {
-                    true => !mounts.iter().any(|(user, _)| user == *service),
-                    false => mounts.is_empty() && is_removed(service),
-                });
+            let leaving = record.services.iter().filter(|service| {
+                if applied.contains(*service) {
+                    !mounts.iter().any(|(user, _)| user == *service)
+                } else {
+                    mounts.is_empty() && is_removed(service)
+                }
+            });
             if let Some(services) = list(leaving) {
                 let cause = format!("no longer used by {services}");
                 changes.push(self.change(DataEffect::LeftBehind, key, record, &cause));
             }
         }
         changes.extend(self.anonymous_left_behind());
-        changes.extend(self.of_namesake().filter(|_| !is_deployed));
+        if !is_deployed && self.planned.sees_other_projects {
+            changes
+                .extend(self.used_data().filter_map(|(key, record)| self.of_namesake(key, record)));
+        }
         changes
     }
 
@@ -97,44 +102,58 @@ impl Planner<'_> {
         changes
     }
 
-    fn anonymous_left_behind(&self) -> impl Iterator<Item = DataChange> {
-        let PlannedServices { project, applied, removed, renews_volumes, .. } = *self.planned;
-        applied.iter().chain(removed.iter().map(|key| &key.service)).flat_map(move |service| {
-            let volumes = anonymous_volumes(self.store, &self.planned.key(service));
-            volumes.filter(|volume| volume.record.is_needed()).filter_map(move |volume| {
-                let DataKind::AnonymousVolume { target, .. } = &volume.record.kind else {
-                    return None;
-                };
-                let spec =
-                    project.services.get(service).filter(|_| !self.planned.is_removed(service));
-                let is_kept = spec.is_some_and(|spec| {
-                    let mut mounts =
-                        spec.container.mounts.iter().filter(|mount| mount.target == *target);
-                    !renews_volumes && mounts.all(|mount| is_anonymous(&mount.kind))
-                });
-                let cause = format!("no longer used by {service}");
-                (!is_kept)
-                    .then(|| self.change(DataEffect::LeftBehind, volume.key, volume.record, &cause))
-            })
-        })
+    fn anonymous_left_behind(&self) -> Vec<DataChange> {
+        let PlannedServices { applied, removed, .. } = *self.planned;
+        let mut changes = vec![];
+        for service in applied.iter().chain(removed.iter().map(|key| &key.service)) {
+            for volume in anonymous_volumes(self.store, &self.planned.key(service)) {
+                if volume.record.is_needed()
+                    && let DataKind::AnonymousVolume { target, .. } = &volume.record.kind
+                    && !self.keeps_anonymous_volume(service, target)
+                {
+                    let cause = format!("no longer used by {service}");
+                    changes.push(self.change(
+                        DataEffect::LeftBehind,
+                        volume.key,
+                        volume.record,
+                        &cause,
+                    ));
+                }
+            }
+        }
+        changes
     }
 
-    /// The volumes of another project with the same services and volumes. A project is named after its folder, so that
-    /// is how a project looks that was deployed from another folder before.
-    fn of_namesake(&self) -> impl Iterator<Item = DataChange> {
+    fn keeps_anonymous_volume(&self, service: &ServiceName, target: &str) -> bool {
+        if self.planned.renews_volumes || self.planned.is_removed(service) {
+            return false;
+        }
+        let Some(spec) = self.planned.project.services.get(service) else { return false };
+        let mut mounts = spec.container.mounts.iter().filter(|mount| mount.target == target);
+        mounts.all(|mount| is_anonymous(&mount.kind))
+    }
+
+    /// The line for a volume of another project with the same services and volumes. A project is named after its folder,
+    /// so that is how a project looks that was deployed from another folder before.
+    fn of_namesake(&self, key: &DataKey, record: &DataRecord) -> Option<DataChange> {
         let project = self.planned.project;
-        self.used_data().filter(|(_, record)| self.planned.sees_other_projects && record.project != project.name).filter_map(|(key, record)| {
-            let volume = project.volumes.get(key.name.strip_prefix(&format!("{}_", record.project))?)?;
-            let mounts = self.mounts.get(&volume.name).filter(|_| self.is_new(&volume.name))?;
-            let other = self.store.projects.get(&record.project).map(|parsed| &parsed.spec.services);
-            let is_alike = mounts.iter().any(|(service, _)| record.services.contains(service))
-                && other.is_none_or(|services| services.keys().eq(project.services.keys()));
-            let cause = format!(
-                "belongs to project {0}, which has the same services; if that is this project, use `-p {0}`",
-                record.project
-            );
-            is_alike.then(|| self.change(DataEffect::LeftBehind, key, record, &cause))
-        })
+        if record.project == project.name {
+            return None;
+        }
+        let volume =
+            project.volumes.get(key.name.strip_prefix(&format!("{}_", record.project))?)?;
+        let mounts = self.mounts.get(&volume.name)?;
+        let other = self.store.projects.get(&record.project).map(|parsed| &parsed.spec.services);
+        let is_alike = mounts.iter().any(|(service, _)| record.services.contains(service))
+            && other.is_none_or(|services| services.keys().eq(project.services.keys()));
+        if !is_alike || !self.is_new(&volume.name) {
+            return None;
+        }
+        let cause = format!(
+            "belongs to project {0}, which has the same services; if that is this project, use `-p {0}`",
+            record.project
+        );
+        Some(self.change(DataEffect::LeftBehind, key, record, &cause))
     }
 
     /// The new data of services that have used data, or all new data if other data is left behind.
@@ -149,9 +168,10 @@ impl Planner<'_> {
                 data.is_recorded() && (is_any_left_behind || with_data.contains(service))
             })?;
             let services = list(mounts.iter().map(|(service, _)| service))?;
-            let message = match data.kind == DataKind::Path {
-                true => format!("new for {services}; it is created empty if it does not exist"),
-                false => format!("new and empty, for {services}"),
+            let message = if data.kind == DataKind::Path {
+                format!("new for {services}; it is created empty if it does not exist")
+            } else {
+                format!("new and empty, for {services}")
             };
             let subject = describe_data(name, &data.kind);
             Some(DataChange {

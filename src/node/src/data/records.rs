@@ -74,6 +74,9 @@ pub(crate) fn take_over_data(
     is_replaced: impl Fn(&Store, NodeId) -> bool,
     now: Now,
 ) {
+    if !can_record_data(store) {
+        return;
+    }
     let records = store.state.data_named(name).filter(|(key, record)| {
         record.condition != DataCondition::Released
             && (key.node == store.me || is_replaced(store, key.node))
@@ -81,7 +84,7 @@ pub(crate) fn take_over_data(
     let records: Vec<(&DataKey, &Arc<DataRecord>)> = records.collect();
     let newest = records.iter().map(|(_, record)| record);
     let newest = newest.max_by_key(|record| (record.is_needed(), record.backup.last_success));
-    let Some(newest) = newest.filter(|_| can_record_data(store)) else { return };
+    let Some(newest) = newest else { return };
     let own =
         DataRecord { identity: None, condition, since: now.wall, ..DataRecord::clone(newest) };
     let mut changes = vec![Change::Data(data_key(name, store.me), Some(Arc::new(own)))];
@@ -89,9 +92,12 @@ pub(crate) fn take_over_data(
     // records tell that it no longer counts.
     let has_moved = store.state.volume(name).is_some();
     let others = records.iter().filter(|(key, _)| key.node != store.me);
-    changes.extend(others.map(|(key, record)| match has_moved {
-        true => Change::Data((*key).clone(), None),
-        false => release(store, key, record, now),
-    }));
+    for (key, record) in others {
+        if has_moved {
+            changes.push(Change::Data((*key).clone(), None));
+        } else {
+            changes.push(release(store, key, record, now));
+        }
+    }
     store.write_batch(changes, now);
 }

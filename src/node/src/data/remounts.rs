@@ -83,9 +83,10 @@ impl<'a> Planner<'a> {
         let is_per_replica = project.volume_named(name).is_some_and(VolumeSpec::is_per_replica);
         let state = &self.store.state;
         let records = state.all_data().filter(move |(key, record)| {
-            let has_name = match is_per_replica {
-                true => replica_of_volume(name, &key.name).is_some(),
-                false => key.name == name,
+            let has_name = if is_per_replica {
+                replica_of_volume(name, &key.name).is_some()
+            } else {
+                key.name == name
             };
             has_name
                 && record.is_needed()

@@ -73,7 +73,8 @@ fn apply_finding(
         (None, DataFinding::Missing) => {}
         (None, DataFinding::Empty { identity, .. }) => record.identity = Some(identity),
         (None, DataFinding::Filled(identity)) => {
-            (record.identity, record.is_used) = (Some(identity), true);
+            record.identity = Some(identity);
+            record.is_used = true;
             record.set_condition(DataCondition::Present, now.wall);
         }
     }
@@ -120,7 +121,8 @@ fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
         .map(|data| data.name)
         .collect();
     let own = store.state.all_data().filter(|(key, _)| key.node == store.me);
-    let updates = own.map(|(key, record)| {
+    let mut updates = vec![];
+    for (key, record) in own {
         let name = &key.name;
         let users = users.of(&key.name);
         let is_gone = missing.contains(name) && !record.is_needed() && !mounted.contains(name);
@@ -136,7 +138,9 @@ fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
             .is_some_and(|volume| volume.is_copied_to(store.me));
         let mut record = DataRecord::clone(record);
         let deployed = store.projects.get(&record.project).map(|parsed| &parsed.spec.services);
-        if let Some(deployed) = deployed.filter(|_| record.service().is_none()) {
+        if record.service().is_none()
+            && let Some(deployed) = deployed
+        {
             let own_users = users.iter().filter(|(service, _)| service.project == record.project);
             let own_users: BTreeSet<_> = own_users.map(|(key, _)| key.service.clone()).collect();
             record
@@ -145,9 +149,9 @@ fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
             record.services.extend(own_users);
         }
         let is_obsolete = (is_gone && !gets_copies) || is_disposable || has_moved;
-        (name.clone(), (!is_obsolete).then_some(record))
-    });
-    for (name, record) in updates.collect::<Vec<_>>() {
+        updates.push((name.clone(), (!is_obsolete).then_some(record)));
+    }
+    for (name, record) in updates {
         write_own_data(store, &name, record, now);
     }
 }

@@ -6,7 +6,7 @@ use fizz_cluster::state::{
     BackupStatus, Change, DATA_RECORDS, DataCondition, DataKey, DataKind, DataLoss, DataRecord,
     VolumeRecord,
 };
-use fizz_model::{NodeId, ProjectName, copies_name, spec::VolumeSharing};
+use fizz_model::{NodeId, ProjectName, ServiceKey, copies_name, spec::VolumeSharing};
 
 use super::{
     bindings::unbind,
@@ -33,13 +33,15 @@ pub(crate) fn reset_data(
     if !records.iter().any(|(key, _)| state.data_loss(key).is_some()) {
         let data = describe_data(name, &record.kind);
         let owner = state.node_name(key.node);
-        return Err(Refusal::Conflict(match is_reachable(store, key.node) {
-            true => format!("{data} is not lost: it is on {owner}"),
-            false => format!(
+        let message = if store.is_alive(key.node) {
+            format!("{data} is not lost: it is on {owner}")
+        } else {
+            format!(
                 "{data} is not lost: it is on {owner}, which is dead. If that node will not return, run \
                  `fizz node rm {owner}` first"
-            ),
-        }));
+            )
+        };
+        return Err(Refusal::Conflict(message));
     }
     let lost = records.iter().filter(|(key, _)| state.data_loss(key).is_some());
     let changes = releases(store, name, lost.copied(), now);
@@ -79,15 +81,14 @@ pub(crate) fn check_adoption(store: &Store, name: &str) -> Result<(), Refusal> {
             && store.cluster.is_alive(container.node)
             && !has_data_on_each_node(store, &container.service, name)
     });
-    user.map_or(Ok(()), |container| {
-        let (project, service) = (&container.service.project, &container.service.service);
-        Err(Refusal::Conflict(format!(
-            "{} is running on {} with different data named `{name}`. Stop it first with `fizz -p {project} stop \
+    let Some(container) = user else { return Ok(()) };
+    let ServiceKey { project, service } = &container.service;
+    Err(Refusal::Conflict(format!(
+        "{} is running on {} with different data named `{name}`. Stop it first with `fizz -p {project} stop \
              {service}`",
-            container.name,
-            store.state.node_name(container.node)
-        )))
-    })
+        container.name,
+        store.state.node_name(container.node)
+    )))
 }
 
 /// Makes the data that this node has the data of that name. `project` is the project that the data's labels name.
@@ -133,7 +134,7 @@ pub(crate) fn adopt_data(
 pub(crate) fn take_over_restored_data(store: &mut Store, name: &str, now: Now) {
     let has_own_copy = store.state.data(name, store.me).is_some_and(|record| record.is_needed());
     let is_gone = |store: &Store, node| {
-        !is_reachable(store, node) || store.state.data_loss(&data_key(name, node)).is_some()
+        !store.is_alive(node) || store.state.data_loss(&data_key(name, node)).is_some()
     };
     let users = DataUsers::new(store);
     let is_shared = users.of(name).iter().any(|(key, _)| has_data_on_each_node(store, key, name));
@@ -189,6 +190,9 @@ pub(crate) fn set_backup_status(store: &mut Store, name: &str, backup: BackupSta
 
 /// The changes that give up a project's volumes for `fizz down -v`, except those that other projects mount.
 pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now) -> Vec<Change> {
+    if !can_record_data(store) {
+        return vec![];
+    }
     let users = DataUsers::new(store);
     let volumes = store.state.all_data().filter(|(key, record)| {
         record.project == *project
@@ -196,12 +200,12 @@ pub(crate) fn release_volumes_of(store: &Store, project: &ProjectName, now: Now)
             && users.of(&key.name).iter().all(|(user, _)| user.project == *project)
     });
     let mut changes = vec![];
-    for (key, record) in volumes.filter(|_| can_record_data(store)) {
+    for (key, record) in volumes {
         changes.push(release(store, key, record, now));
         let volume = store.state.volume(&key.name).filter(|volume| volume.owner == key.node);
         let Some(volume) = volume else { continue };
         changes.extend(release_standby_copies(store, project, &key.name, volume, now));
-        if !is_reachable(store, key.node) {
+        if !store.is_alive(key.node) {
             changes.push(Change::Volume(key.name.clone(), None));
         }
     }
@@ -225,24 +229,20 @@ pub(crate) fn release_standby_copies(
 /// The changes that mark the used data of a node as lost, as the node is removed from the cluster. No service can wait
 /// for its other data, nor for that of global services, nor for a volume with `sharing: per_node`.
 pub(crate) fn lose_data_of(store: &Store, node: NodeId, now: Now) -> Vec<Change> {
+    if !can_record_data(store) {
+        return vec![];
+    }
     let users = DataUsers::new(store);
-    let is_global = |key: &DataKey| {
+    let mut changes = vec![];
+    for (key, record) in store.state.all_data().filter(|(key, _)| key.node == node) {
         let mut specs =
             users.of(&key.name).iter().filter_map(|(user, _)| store.projects.spec_of(user));
-        specs.any(|spec| spec.deploy.mode.is_global())
-            || sharing_of(store, &key.name) == Some(VolumeSharing::PerNode)
-    };
-    let records =
-        store.state.all_data().filter(|(key, _)| key.node == node && can_record_data(store));
-    let change = |(key, record): (&DataKey, &Arc<DataRecord>)| {
+        let is_global = specs.any(|spec| spec.deploy.mode.is_global())
+            || sharing_of(store, &key.name) == Some(VolumeSharing::PerNode);
+        let is_awaited = record.ties_to_node() && !is_global && record.service().is_none();
         let mut lost = DataRecord::clone(record);
         lost.set_condition(DataCondition::Lost(DataLoss::NodeRemoved), now.wall);
-        let is_awaited = record.ties_to_node() && !is_global(key) && record.service().is_none();
-        Change::Data(key.clone(), is_awaited.then(|| Arc::new(lost)))
-    };
-    records.map(change).collect()
-}
-
-fn is_reachable(store: &Store, node: NodeId) -> bool {
-    node == store.me || store.cluster.is_alive(node)
+        changes.push(Change::Data(key.clone(), is_awaited.then(|| Arc::new(lost))));
+    }
+    changes
 }

@@ -18,14 +18,20 @@ pub(crate) fn sharing_errors(
     project: &ProjectSpec,
     exists: impl Fn(&str) -> bool,
 ) -> Vec<FieldError> {
-    let errors = project.volumes.iter().filter_map(|(key, volume)| {
-        let unsupported = volume.x_fizz.sharing.and_then(|_| store.state.supports(BINDINGS).err());
-        let message = (unsupported.map(|error| error.to_string()))
-            .or_else(|| combination_error(project, volume))
-            .or_else(|| change_error(store, project, volume, exists(&volume.name)))?;
-        Some(FieldError::new(&["volumes", key, "x-fizz", "sharing"], message))
-    });
-    let mut errors: Vec<FieldError> = errors.collect();
+    let mut errors = vec![];
+    for (key, volume) in &project.volumes {
+        let message = if volume.x_fizz.sharing.is_some()
+            && let Err(error) = store.state.supports(BINDINGS)
+        {
+            Some(error.to_string())
+        } else {
+            combination_error(project, volume)
+                .or_else(|| change_error(store, project, volume, exists(&volume.name)))
+        };
+        if let Some(message) = message {
+            errors.push(FieldError::new(&["volumes", key, "x-fizz", "sharing"], message));
+        }
+    }
     errors.extend(derived_volume_errors(&store.state, project));
     errors.extend(ambiguous_name_errors(store, project));
     errors
@@ -117,17 +123,16 @@ fn change_error(
     if was_per_replica
         .map_or(has_data && volume.is_per_replica(), |was| was != volume.is_per_replica())
     {
-        let (now, then) = match volume.is_per_replica() {
-            true => (format!("`{name}`"), format!("`{name}-1`, `{name}-2` and so on")),
-            false => (format!("`{name}-1`, `{name}-2` and so on"), format!("`{name}`")),
-        };
+        let one = format!("`{name}`");
+        let several = format!("`{name}-1`, `{name}-2` and so on");
+        let (now, then) = if volume.is_per_replica() { (one, several) } else { (several, one) };
         return Some(format!(
             "the data is in {now}, and with this change the replicas would start empty in {then}. To keep that data \
              and start with new volumes, rename the volume in the Compose file. To delete it, run `fizz -p {} down -v`",
             project.name
         ));
     }
-    (volume.x_fizz.sharing == Some(VolumeSharing::Shared) && 1 < nodes.len()).then(|| {
+    (volume.x_fizz.sharing == Some(VolumeSharing::Shared) && nodes.len() > 1).then(|| {
         format!(
             "`shared` needs one volume, but several nodes have data in `{name}`: {}. Run `fizz -p {1} down`, and choose \
              one with `fizz -p {1} volume adopt {name} --node NODE`; the others keep their data",
@@ -152,33 +157,39 @@ fn deployed_volume<'a>(
 
 /// The lines of a plan for used volumes whose setting changes.
 pub(super) fn sharing_changes(store: &Store, project: &ProjectSpec) -> Vec<DataChange> {
-    let changes = project.volumes.values().filter_map(|volume| {
-        let (_, record) = store.state.data_named(&volume.name).find(|(_, record)| record.is_needed())?;
-        let was_bound = store.state.bindings().iter().any(|(key, _)| key.data.name == volume.name);
-        let before = match deployed_volume(store, project, &volume.name) {
-            Some(deployed) => deployed.x_fizz.sharing,
-            // The project is down. Only a volume without the setting has bindings.
-            None if was_bound => None,
-            None => return None,
-        };
-        let (effect, message) = match volume.x_fizz.sharing {
-            after if after == before => return None,
-            Some(VolumeSharing::PerReplica) => return None,
-            Some(VolumeSharing::PerNode) => (
-                DataEffect::ProtectionReduced,
-                "becomes `per_node`, so a replica may start on any node, with that node's data or empty",
-            ),
-            Some(VolumeSharing::Shared) => {
-                (DataEffect::Sharing, "becomes `shared`, so all replicas run on its node and write to it")
-            }
-            None => (DataEffect::Sharing, "loses `x-fizz.sharing`, so each replica stays with the data that it has"),
-        };
-        Some(DataChange {
-            effect,
-            subject: describe_data(&volume.name, &DataKind::Volume),
-            message: message.to_owned(),
-            last_backup: record.backup.last_success,
-        })
-    });
-    changes.collect()
+    project.volumes.values().filter_map(|volume| sharing_change(store, project, volume)).collect()
+}
+
+fn sharing_change(store: &Store, project: &ProjectSpec, volume: &VolumeSpec) -> Option<DataChange> {
+    let (_, record) =
+        store.state.data_named(&volume.name).find(|(_, record)| record.is_needed())?;
+    let was_bound = store.state.bindings().iter().any(|(key, _)| key.data.name == volume.name);
+    let before = match deployed_volume(store, project, &volume.name) {
+        Some(deployed) => deployed.x_fizz.sharing,
+        // The project is down. Only a volume without the setting has bindings.
+        None if was_bound => None,
+        None => return None,
+    };
+    let (effect, message) = match volume.x_fizz.sharing {
+        after if after == before => return None,
+        Some(VolumeSharing::PerReplica) => return None,
+        Some(VolumeSharing::PerNode) => (
+            DataEffect::ProtectionReduced,
+            "becomes `per_node`, so a replica may start on any node, with that node's data or empty",
+        ),
+        Some(VolumeSharing::Shared) => (
+            DataEffect::Sharing,
+            "becomes `shared`, so all replicas run on its node and write to it",
+        ),
+        None => (
+            DataEffect::Sharing,
+            "loses `x-fizz.sharing`, so each replica stays with the data that it has",
+        ),
+    };
+    Some(DataChange {
+        effect,
+        subject: describe_data(&volume.name, &DataKind::Volume),
+        message: message.to_owned(),
+        last_backup: record.backup.last_success,
+    })
 }

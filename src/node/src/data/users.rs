@@ -105,7 +105,7 @@ pub(crate) fn has_data_on_each_node(store: &Store, key: &ServiceKey, name: &str)
         Some(VolumeSharing::PerReplica | VolumeSharing::Shared) => false,
         None => {
             store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global())
-                || store.state.services().get(key).is_some_and(|service| 1 < service.replicas)
+                || store.state.services().get(key).is_some_and(|service| service.replicas > 1)
         }
     }
 }

@@ -112,14 +112,16 @@ pub(crate) fn should_run(store: &Store, key: &ServiceKey) -> bool {
     }
     let containers = store.containers.of_service(key);
     let mut replicas = containers.filter(|container| container.one_off.is_none()).peekable();
-    match replicas.peek() {
-        _ if spec.x_fizz.cron.is_some() => true,
-        None => record.completed_job_slots.is_empty(),
-        Some(_) => replicas.any(|container| {
-            reconcile::runs_or_will_run(container, record, spec)
-                && !reconcile::is_finished(container, record, spec)
-        }),
+    if spec.x_fizz.cron.is_some() {
+        return true;
     }
+    if replicas.peek().is_none() {
+        return record.completed_job_slots.is_empty();
+    }
+    replicas.any(|container| {
+        reconcile::runs_or_will_run(container, record, spec)
+            && !reconcile::is_finished(container, record, spec)
+    })
 }
 
 /// Why a service does not start beside another one, as text for users.

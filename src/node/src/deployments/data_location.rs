@@ -43,19 +43,17 @@ pub(crate) fn node_bound_services(
             rules(service)
                 .is_some_and(|rule| rule.paths().iter().any(|path| is_node_local(store, path)))
         };
-        let node = group.iter().any(has_data).then(|| data_node(store, parsed, group)).flatten();
+        let location =
+            if group.iter().any(has_data) { data_node(store, parsed, group) } else { None };
         for service in group.iter().filter(|service| selected.contains(*service)) {
             let Some(rules) = rules(service) else { continue };
-            let data = node.filter(|_| has_data(service)).map(|(node, is_new)| DataLocation {
-                node,
-                paths: rules
-                    .paths()
-                    .iter()
-                    .filter(|path| is_node_local(store, path))
-                    .cloned()
-                    .collect(),
-                is_new,
-            });
+            let mut data = None;
+            if has_data(service)
+                && let Some(DataNode { node, is_new }) = location
+            {
+                let paths = rules.paths().iter().filter(|path| is_node_local(store, path));
+                data = Some(DataLocation { node, paths: paths.cloned().collect(), is_new });
+            }
             let spec = parsed.spec.services.get(service);
             // The image is never pulled, and this machine lacks it.
             let lacks_image = spec.is_some_and(|spec| {
@@ -64,19 +62,19 @@ pub(crate) fn node_bound_services(
                     && !request.images.contains_key(service)
             });
             let is_built = parsed.has_local_image(service) && !lacks_image;
-            let image = is_built.then(|| image_node(store, service, rules, request)).flatten();
+            let image = if is_built { image_node(store, service, rules, request) } else { None };
             let data = data.or_else(|| volumes_without_image(store, rules, image?));
             if data.is_none() && image.is_none() {
                 continue;
             }
             let is_replicated = spec.is_some_and(|spec| !spec.deploy.mode.is_global());
-            let starts_on = match &data {
-                Some(data) => data.is_new.then_some(data.node),
-                None => {
-                    image.filter(|image| *image == store.me && !is_image_on_others(store, rules))
-                }
+            let starts_on = if !is_replicated {
+                None
+            } else if let Some(data) = &data {
+                data.is_new.then_some(data.node)
+            } else {
+                image.filter(|image| *image == store.me && !is_image_on_others(store, rules))
             };
-            let starts_on = starts_on.filter(|_| is_replicated);
             node_bound_services.push(NodeBoundService {
                 service: service.clone(),
                 data,
@@ -88,14 +86,17 @@ pub(crate) fn node_bound_services(
     node_bound_services
 }
 
-/// The node for the data of a colocation group, and whether the data is new there. This is the node that has the
-/// data or runs the services already. For new data it is this node, which the user has chosen for the request, if
-/// the services may run here.
-fn data_node(
-    store: &Store,
-    parsed: &ParsedProject,
-    group: &[ServiceName],
-) -> Option<(NodeId, bool)> {
+/// The node for the data of a colocation group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DataNode {
+    node: NodeId,
+    /// Whether the data does not exist yet.
+    is_new: bool,
+}
+
+/// The node that has the data of a colocation group, or runs its services already. For new data it is this node, which
+/// the user has chosen for the request, if the services may run here.
+fn data_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> Option<DataNode> {
     let local_data = group
         .iter()
         .filter_map(|service| parsed.rules.get(service))
@@ -114,12 +115,12 @@ fn data_node(
         container.runtime_id.is_some() && group.contains(service) && keeps_data(service)
     });
     if let Some(node) = advertised.or_else(|| containers.map(|container| container.node).next()) {
-        return Some((node, false));
+        return Some(DataNode { node, is_new: false });
     }
     if awaits_lost_data(store, parsed, group) {
         return None;
     }
-    first_node(store, parsed, group).map(|node| (node, true))
+    first_node(store, parsed, group).map(|node| DataNode { node, is_new: true })
 }
 
 /// Whether a colocation group waits for lost data. That is not new, even if no node advertises it.
@@ -143,7 +144,10 @@ fn volumes_without_image(
         .local_volumes_and_paths()
         .flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource))
         .collect();
-    let node = nodes.first().copied().filter(|_| !nodes.contains(&image))?;
+    if nodes.contains(&image) {
+        return None;
+    }
+    let node = *nodes.first()?;
     Some(DataLocation {
         node,
         paths: rules.local_volumes_and_paths().cloned().collect(),
@@ -172,8 +176,9 @@ fn image_node(
 
 /// Whether another node has a service's built image, too.
 fn is_image_on_others(store: &Store, rules: &PlacementRules) -> bool {
-    let is_other = |node: NodeId| node != store.me;
-    rules.image().is_some_and(|text| store.node_cache.nodes_with_data_or_image(text).any(is_other))
+    rules.image().is_some_and(|text| {
+        store.node_cache.nodes_with_data_or_image(text).any(|node| node != store.me)
+    })
 }
 
 /// The node on which a new colocation group starts: this node if it is suitable, or the one that the scheduler chooses.
@@ -202,7 +207,7 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
             target_nodes: &target_nodes,
         })
     });
-    let group = PlacementGroup { requests: requests.collect(), colocated: 1 < group.len() };
+    let group = PlacementGroup { requests: requests.collect(), colocated: group.len() > 1 };
     let usage = store.containers.usage();
     let explanations =
         scheduler::explain(&group, &keys.first()?.service, store.node_cache.nodes(), usage);
@@ -312,18 +317,20 @@ pub(super) fn advertise_local_resources(
 ) {
     let built = node_bound_services.iter().filter(|node| node.image.is_some());
     let images = built.filter_map(|node| local_image_key(request.images.get(&node.service)?));
-    images
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .for_each(|image| store.host.advertised_inventory.add_path_or_image(image));
-    for NodeBoundService { data, .. } in node_bound_services {
-        let new_data = data.iter().filter(|location| location.is_new && location.node == store.me);
-        let paths: Vec<String> =
-            new_data.flat_map(|location| location.paths.iter().cloned()).collect();
-        paths.into_iter().for_each(|path| store.host.advertised_inventory.add_path_or_image(path));
+    let inventory = &mut store.host.advertised_inventory;
+    for image in images.collect::<BTreeSet<_>>() {
+        inventory.add_path_or_image(image);
     }
-    let external = request.external_volumes.iter().cloned();
-    external.for_each(|volume| store.host.advertised_inventory.add_external_volume(volume));
+    for data in node_bound_services.iter().filter_map(|service| service.data.as_ref()) {
+        if data.is_new && data.node == store.me {
+            for path in &data.paths {
+                inventory.add_path_or_image(path.clone());
+            }
+        }
+    }
+    for volume in &request.external_volumes {
+        inventory.add_external_volume(volume.clone());
+    }
     // The record is written before the deployment, so that the other nodes place its services correctly.
     store.write_own_record(now);
     store.refresh_node_cache();

@@ -127,7 +127,7 @@ impl Planner<'_> {
     /// has lost its data, so it counts as added only where sharing is usual.
     fn is_added(&self, slot: Slot) -> bool {
         match self.replicas_before {
-            Some(before) => before < slot.0,
+            Some(before) => slot.0 > before,
             None => {
                 self.before.bindings.taken.len() < self.before.bindings.bound.len()
                     || self.store.state.members().count() == 1
@@ -156,9 +156,10 @@ impl Planner<'_> {
         let may_share = |slot: Slot| is_scaled || self.is_first_placement() || self.is_added(slot);
         // One directory is shared, as with Docker Compose. Replicas with separate directories first get the unclaimed
         // ones, and then the free nodes.
-        let rounds: &[NewReplicas] = match self.before.nodes.len() {
-            0 | 1 => &[NewReplicas::MayShare, NewReplicas::Separate],
-            _ => &[NewReplicas::Separate, NewReplicas::Separate, NewReplicas::MayShare],
+        let rounds: &[NewReplicas] = if self.before.nodes.len() <= 1 {
+            &[NewReplicas::MayShare, NewReplicas::Separate]
+        } else {
+            &[NewReplicas::Separate, NewReplicas::Separate, NewReplicas::MayShare]
         };
         for round in rounds {
             let directories = Directories::of(self.store, self.parsed, self.key, record);
@@ -188,7 +189,8 @@ impl Planner<'_> {
         new: NewReplicas,
     ) -> Vec<(Slot, NodeId)> {
         let mut table = self.store.node_cache.nodes().clone();
-        if let (NewReplicas::MayShare, 1) = (new, self.before.nodes.len())
+        if new == NewReplicas::MayShare
+            && self.before.nodes.len() == 1
             && let Some(node) = self.before.nodes.first().and_then(|id| table.get(*id)).cloned()
         {
             table.set(
@@ -196,11 +198,14 @@ impl Planner<'_> {
                 Some(NodeInfo { schedulability: Schedulability::Schedulable, ..node }),
             );
         }
-        let records = group.iter().filter_map(|key| match key == self.key {
-            true => Some((key.clone(), Arc::new(record.clone()))),
-            false => Some((key.clone(), self.store.state.services().get(key)?.clone())),
-        });
-        let records: Vec<_> = records.collect();
+        let mut records = vec![];
+        for key in group {
+            if key == self.key {
+                records.push((key.clone(), Arc::new(record.clone())));
+            } else if let Some(deployed) = self.store.state.services().get(key) {
+                records.push((key.clone(), Arc::clone(deployed)));
+            }
+        }
         let placement =
             simulate_placement_with(self.store, self.parsed, records, &table, new, self.now);
         let own = placement.assignments.into_iter().filter(|it| it.service == self.key.service);
@@ -227,15 +232,16 @@ impl Planner<'_> {
 
     fn describe(&self, group: &[ServiceKey], record: &ServiceRecord) -> Vec<DataChange> {
         let is_resumed =
-            |slot: Slot| self.replicas_before.is_some_and(|before| 0 < before && before < slot.0);
+            |slot: Slot| self.replicas_before.is_some_and(|before| before > 0 && slot.0 > before);
         let is_listed =
             |slot: Slot| self.is_first_placement() || self.is_new(slot) || is_resumed(slot);
         if !(1..=record.replicas).map(Slot).any(is_listed) {
             return vec![];
         }
-        let mut replicas = match 1 < group.len() {
-            true => self.place_together(group, record),
-            false => self.place(group, record, NewReplicas::Separate),
+        let mut replicas = if group.len() > 1 {
+            self.place_together(group, record)
+        } else {
+            self.place(group, record, NewReplicas::Separate)
         };
         // A replica that waits for its node has its directory there nevertheless.
         for (slot, data) in
@@ -264,15 +270,13 @@ impl Planner<'_> {
 
     /// The nodes of the replicas of a service that must share a node with others, which may be new, too.
     fn place_together(&self, group: &[ServiceKey], record: &ServiceRecord) -> Vec<(Slot, NodeId)> {
-        let alone = ServiceRecord { replicas: 1, ..record.clone() };
-        match self.before.are_separate(self.store, true) {
-            true => self.place(group, record, NewReplicas::Separate),
-            false => {
-                let first = self.place(group, &alone, NewReplicas::MayShare).into_iter().next();
-                let slots = (1..=record.replicas).map(Slot);
-                slots.filter_map(|slot| Some((slot, first?.1))).collect()
-            }
+        if self.before.are_separate(self.store, true) {
+            return self.place(group, record, NewReplicas::Separate);
         }
+        let alone = ServiceRecord { replicas: 1, ..record.clone() };
+        let placed = self.place(group, &alone, NewReplicas::MayShare);
+        let Some(&(_, node)) = placed.first() else { return vec![] };
+        (1..=record.replicas).map(|slot| (Slot(slot), node)).collect()
     }
 
     /// What happens to the directory of a node, if that is news: `listed` replicas get it, and `others` have it.
@@ -282,7 +286,8 @@ impl Planner<'_> {
         listed: &[Slot],
         others: &[Slot],
     ) -> Option<(DataEffect, String)> {
-        let (names, place) = (self.names(listed), self.store.state.node_name(node));
+        let names = self.names(listed);
+        let place = self.store.state.node_name(node);
         let exists = self.before.nodes.contains(&node);
         Some(match (listed, others) {
             ([], _) => return None,
@@ -309,10 +314,14 @@ impl Planner<'_> {
     fn change(&self, data: &MountedData, parts: &[(DataEffect, String)]) -> Option<DataChange> {
         let has = |effect| parts.iter().any(|(other, _)| *other == effect);
         let is_shared = has(DataEffect::SecondWriter);
-        let effect = match (self.is_first_placement(), is_shared) {
-            (false, true) => DataEffect::SecondWriter,
-            (false, false) if has(DataEffect::StartsEmpty) => DataEffect::StartsEmpty,
-            (false, false) | (true, _) => DataEffect::Sharing,
+        let effect = if self.is_first_placement() {
+            DataEffect::Sharing
+        } else if is_shared {
+            DataEffect::SecondWriter
+        } else if has(DataEffect::StartsEmpty) {
+            DataEffect::StartsEmpty
+        } else {
+            DataEffect::Sharing
         };
         let mut texts: Vec<String> = parts.iter().map(|(_, text)| text.clone()).collect();
         if self.is_first_placement()
@@ -326,7 +335,9 @@ impl Planner<'_> {
             )];
         }
         let has_choices = data.kind != DataKind::Path && (self.is_first_placement() || is_shared);
-        texts.extend((has_choices && !parts.is_empty()).then(|| CHOICES.to_owned()));
+        if has_choices && !parts.is_empty() {
+            texts.push(CHOICES.to_owned());
+        }
         (!texts.is_empty()).then(|| DataChange {
             effect,
             subject: describe_data(&data.name, &data.kind),
@@ -340,8 +351,10 @@ impl Planner<'_> {
         const NAMES_MAX: usize = 5;
         let service = &self.key.service;
         let names: Vec<String> = slots.iter().map(|slot| format!("{service}-{slot}")).collect();
+        if names.len() > NAMES_MAX {
+            return format!("{} replicas of {service}", names.len());
+        }
         match names.split_last() {
-            _ if NAMES_MAX < names.len() => format!("{} replicas of {service}", names.len()),
             Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
             Some(_) | None => names.concat(),
         }

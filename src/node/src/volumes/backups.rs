@@ -263,7 +263,8 @@ pub(crate) fn backup_errors<'a>(
     }
     let others = deployed.filter(|other| other.name != project.name);
     let others: Vec<_> = others.flat_map(ConfiguredBackup::of_project).collect();
-    let error = |(index, backup): (usize, &ConfiguredBackup<'_>)| {
+    let mut errors = vec![];
+    for (index, backup) in backups.iter().enumerate() {
         let mut earlier = others.iter().chain(&backups[..index]);
         let other =
             earlier.find(|other| other.source == backup.source && other.spec != backup.spec);
@@ -279,19 +280,22 @@ pub(crate) fn backup_errors<'a>(
         let message = if let Err(error) = state.supports(feature) {
             error.to_string()
         } else if let Some(other) = other {
-            let (project, place) = (&other.project.name, other.place.join("."));
+            let project = &other.project.name;
+            let place = other.place.join(".");
             format!("`{}` has another backup in {place} of `{project}`; keep one", backup.source)
         } else if is_remote {
             "its data is not stored on a node; back it up on the server that stores it".to_owned()
-        } else {
-            let name = &missing_secret?.name;
+        } else if let Some(secret) = missing_secret {
+            let name = &secret.name;
             format!(
                 "its backup needs the secret `{name}`; create it with `fizz secret create {name}`"
             )
+        } else {
+            continue;
         };
-        Some(FieldError::new(&backup.place, message))
-    };
-    backups.iter().enumerate().filter_map(error).collect()
+        errors.push(FieldError::new(&backup.place, message));
+    }
+    errors
 }
 
 #[cfg(test)]

@@ -10,7 +10,10 @@ impl VolumeController {
     pub(super) fn leave_draining_node(&mut self, store: &mut Store, volume: &str, now: Now) {
         let own = store.state.nodes().get(&store.me);
         let is_draining = own.is_some_and(|it| it.settings.availability == Availability::Draining);
-        let record = store.state.volume(volume).filter(|it| is_draining && it.has_stable_owner());
+        if !is_draining {
+            return;
+        }
+        let record = store.state.volume(volume).filter(|it| it.has_stable_owner());
         let Some(record) = record.cloned() else { return };
         let ready = record.standby.iter().filter(|(node, _)| {
             store.cluster.is_alive(**node)

@@ -44,10 +44,11 @@ impl VolumeController {
         // The previous owner keeps its data until the new owner has installed the copy, by renaming it into place.
         // Until then its data is the newest.
         let is_uninstalled = records_of(store, record).all(|it| it.copy_to_install.is_some());
-        let previous = record.previous_owner.filter(|node| {
-            is_uninstalled && store.is_alive(*node) && advertises(store, *node, volume)
-        });
-        if let Some(previous) = previous {
+        if is_uninstalled
+            && let Some(previous) = record.previous_owner
+            && store.is_alive(previous)
+            && advertises(store, previous, volume)
+        {
             if previous == store.me {
                 become_successor(store, record, None, now);
             }
@@ -99,7 +100,7 @@ pub(super) fn fail_over_lost_data(store: &mut Store, volume: &str, group: &Volum
         standby_specs(store).filter(|(name, _)| record.group.contains(name)).any(|(name, _)| {
             let data = store.state.data(name, store.me);
             is_any_lost(store, std::slice::from_ref(name))
-                && data.is_some_and(|data| data.since + LOST_DATA_DELAY <= now.wall)
+                && data.is_some_and(|data| now.wall >= data.since + LOST_DATA_DELAY)
         });
     let is_possible = record.has_stable_owner() && is_recorded_together(store, &record, group);
     if !(is_due && is_possible && group.should_run(store, now)) {
@@ -178,12 +179,11 @@ fn best_copy<'a>(
     group: &VolumeGroup,
     now: Now,
 ) -> Option<StandbyCopy<'a>> {
-    let is_usable = |copy: &StandbyCopy<'_>| {
+    let usable = store.state.standby_copies(record).filter(|copy| {
         !copy.is_outdated
             && store.is_alive(copy.holder)
             && check_destination(store, group, (record.owner, copy.holder), now).is_ok()
-    };
-    let usable = store.state.standby_copies(record).filter(is_usable);
+    });
     usable.max_by_key(|copy| (copy.is_ready(), copy.time, copy.holder))
 }
 
@@ -194,7 +194,7 @@ fn become_successor(store: &mut Store, record: &VolumeRecord, copy: Option<WallT
     let mut records = in_next_term(store, record, now);
     for (_, taken) in &mut records {
         let was_moving = !taken.has_stable_owner() && taken.failover_copy_time.is_none();
-        if let Some(last_move) = taken.last_move.as_mut().filter(|_| was_moving) {
+        if was_moving && let Some(last_move) = &mut taken.last_move {
             last_move.phase = failure.clone();
         }
         taken.standby.retain(|node, _| store.is_alive(*node));

@@ -133,7 +133,9 @@ pub(crate) fn volume_group(store: &Store, volume: &str, node: NodeId) -> VolumeG
                 .flat_map(PlacementRules::local_volumes_and_paths)
                 .filter(is_on_node)
                 .collect();
-            candidates.extend((!data.is_empty()).then(|| (project, services.clone(), data)));
+            if !data.is_empty() {
+                candidates.push((project, services.clone(), data));
+            }
         }
     }
     let mut volumes = BTreeSet::from([volume]);
@@ -185,13 +187,14 @@ pub(super) fn check_other_users(store: &Store, group: &VolumeGroup) -> Result<()
     for (project, parsed) in store.projects.iter() {
         for spec in parsed.spec.services.values() {
             let key = ServiceKey { project: project.clone(), service: spec.name.clone() };
+            if group_services.contains(&key) {
+                continue;
+            }
             let mut mounts = data_mounts(spec, &parsed.spec)
                 .filter(|(_, is_written)| *is_written || !spec.deploy.mode.is_global());
             let mount =
                 mounts.find(|(path, _)| group.volumes.iter().any(|outer| is_within(path, outer)));
-            let Some((path, _)) = mount.filter(|_| !group_services.contains(&key)) else {
-                continue;
-            };
+            let Some((path, _)) = mount else { continue };
             if store
                 .containers
                 .of_service(&key)
@@ -214,19 +217,20 @@ pub(super) fn records_for(
     group: &VolumeGroup,
     now: Now,
 ) -> Result<Vec<(String, VolumeRecord)>, String> {
-    if GROUP_VOLUMES_MAX < group.volumes.len() {
+    if group.volumes.len() > GROUP_VOLUMES_MAX {
         return Err(format!("more than {GROUP_VOLUMES_MAX} volumes and paths must stay together"));
     }
     check_replicas_can_follow(store, group)?;
-    let record_for = |volume: &String| {
+    let mut records = vec![];
+    for volume in &group.volumes {
         if let Some(service) = global_user_of(store, volume) {
             return Err(format!("`{volume}` belongs to {service}, which has one on each node"));
         }
         // Once the data has a record, other nodes set theirs aside.
-        let members = store.state.members().map(|(id, _)| id);
-        let mut others =
-            members.filter(|id| *id != store.me && store.state.volume(volume).is_none());
-        if let Some(other) = others.find(|id| advertises(store, *id, volume)) {
+        let mut others = store.state.members().map(|(id, _)| id).filter(|id| *id != store.me);
+        if store.state.volume(volume).is_none()
+            && let Some(other) = others.find(|id| advertises(store, *id, volume))
+        {
             return Err(format!(
                 "both {} and {} have data named `{volume}`, and Fizz does not merge or overwrite data: remove or rename \
                  the one that is not needed",
@@ -237,9 +241,10 @@ pub(super) fn records_for(
         let current = store.state.volume(volume).map(|record| VolumeRecord::clone(record));
         let record = current.unwrap_or_else(|| VolumeRecord::new(store.me, now.wall));
         let has_files = has_files(store, volume, group)?;
-        Ok((volume.clone(), VolumeRecord { group: group.volumes.clone(), has_files, ..record }))
-    };
-    group.volumes.iter().map(record_for).collect()
+        let record = VolumeRecord { group: group.volumes.clone(), has_files, ..record };
+        records.push((volume.clone(), record));
+    }
+    Ok(records)
 }
 
 /// Whether a volume has files that no other one of its group includes. An error if they cannot be copied.
@@ -267,7 +272,8 @@ pub(super) fn check_destination(
     now: Now,
 ) -> Result<(), String> {
     check_replicas_can_follow(store, group)?;
-    let (mut table, name) = (store.node_cache.nodes().clone(), store.state.node_name(to));
+    let mut table = store.node_cache.nodes().clone();
+    let name = store.state.node_name(to);
     let mut destination =
         table.get(to).cloned().ok_or_else(|| format!("{name} is not a member"))?;
     if destination.schedulability == Schedulability::Unreachable {
@@ -310,9 +316,9 @@ fn check_replicas_can_follow(store: &Store, group: &VolumeGroup) -> Result<(), S
     for key in group.services() {
         let record = store.state.services().get(&key);
         let Some((parsed, record)) = store.projects.get(&key.project).zip(record) else { continue };
-        let is_colocated = 1 < colocation_group_of(store, &key, parsed).len()
+        let is_colocated = colocation_group_of(store, &key, parsed).len() > 1
             || parsed.rules.get(&key.service).is_some_and(PlacementRules::shares_volume);
-        if let Some(slot) = group.replica.filter(|_| is_colocated) {
+        if is_colocated && let Some(slot) = group.replica {
             return Err(format!(
                 "{key}-{slot} must share a node with other containers, so it can't move by itself; `fizz -p {} explain \
                  {}` lists them",
@@ -381,10 +387,12 @@ pub(super) fn volumes_with_files(
     let mut volumes_with_files = vec![];
     for volume in &record.group {
         let other = store.state.volume(volume)?;
-        if (other.owner, other.copy_to_install) != (record.owner, record.copy_to_install) {
+        if other.owner != record.owner || other.copy_to_install != record.copy_to_install {
             return None;
         }
-        volumes_with_files.extend(other.has_files.then(|| volume.clone()));
+        if other.has_files {
+            volumes_with_files.push(volume.clone());
+        }
     }
     Some(volumes_with_files)
 }

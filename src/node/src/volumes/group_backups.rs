@@ -118,6 +118,9 @@ impl ConfiguredBackup<'_> {
     #[doc(hidden)]
     pub fn last_success(&self, view: &NodeView, data: &DataRecord) -> Option<WallTime> {
         let equivalents = self.equivalents(view);
+        if equivalents.is_empty() {
+            return data.backup.last_success;
+        }
         let last_success = |backup: &ConfiguredBackup<'_>| {
             let name = backup.source.record_name(view);
             view.state.data_named(&name).filter_map(|(_, it)| it.backup.last_success).max()
@@ -125,7 +128,7 @@ impl ConfiguredBackup<'_> {
         let of_member = |member: &ContainerRecord| {
             equivalents.iter().filter(|it| it.is_of(view, member)).map(last_success).min()?
         };
-        let members = view.state.containers().filter(|_| !equivalents.is_empty());
+        let members = view.state.containers();
         members.filter_map(|it| of_member(it)).chain(data.backup.last_success).max()
     }
 

@@ -87,7 +87,10 @@ fn plan_reverts(
             rollback: None,
             stage: RevertStage::Pending,
         };
-        reverts.push(copy_in_use(store, &revert).map_or(Ok(revert), Err)?);
+        if let Some(reason) = copy_in_use(store, &revert) {
+            return Err(reason);
+        }
+        reverts.push(revert);
     }
     if reverts.is_empty() {
         return Err(format!("no member has the copy `{copy_name}`"));
@@ -212,9 +215,10 @@ fn places_for_members(store: &Store, volume: &GroupVolume<'_>) -> BTreeSet<DataK
         let node = home_of(store, &name)
             .or_else(|| others.iter().find_map(|other| home_of(store, other)))
             .or_else(|| successor_of_former_node(store, &name));
-        match node {
-            Some(node) => drop(places.insert(DataKey { name, node })),
-            None => homeless.push(name),
+        if let Some(node) = node {
+            places.insert(DataKey { name, node });
+        } else {
+            homeless.push(name);
         }
     }
     let rules = store.projects.rules_of(&service);
@@ -258,8 +262,13 @@ pub(super) fn reset(
     let lost: Vec<DataKey> = lost.map(|key| DataKey::clone(key)).collect();
     if lost.is_empty() {
         // This finds the words for data that is not lost.
-        let first = used.first().filter(|_| volume.name() == name).map(|key| key.name.clone());
-        return reset_data(store, first.as_deref().unwrap_or(name), node, now);
+        if volume.name() == name
+            && let Some(first) = used.first()
+        {
+            let member = first.name.clone();
+            return reset_data(store, &member, node, now);
+        }
+        return reset_data(store, name, node, now);
     }
     if lost.len() == used.len() {
         for revert in plan_emptying_of_derived(store, &volume, now).map_err(Refusal::Conflict)? {

@@ -33,22 +33,20 @@ pub(super) fn report_overruled_move(store: &mut Store, volume: &str, now: Now) {
         .standby_record(volume, store.me)
         .filter(|own| !own.is_handed_over && advertises(store, store.me, volume));
     let Some((record, own)) = record.zip(own) else { return };
-    let notices = || {
-        let all = store.state.notices().iter().map(|(_, notice)| notice);
-        all.filter(|notice| notice.data == volume && own.owned_since < notice.at).filter_map(
-            |notice| match notice.kind {
-                NoticeKind::WritesLost { copy, .. } => Some((notice, copy)),
-                NoticeKind::StartedEmpty { .. }
-                | NoticeKind::HookFailed { .. }
-                | NoticeKind::Backups(_) => None,
-            },
-        )
-    };
-    if notices().any(|(notice, _)| notice.node == store.me) {
+    let mut notices = vec![];
+    for (_, notice) in store.state.notices().iter() {
+        if notice.data == volume
+            && notice.at > own.owned_since
+            && let NoticeKind::WritesLost { copy, .. } = notice.kind
+        {
+            notices.push((notice, copy));
+        }
+    }
+    if notices.iter().any(|(notice, _)| notice.node == store.me) {
         return;
     }
     // The majority has failed over from the source of the move, which has set its data aside under another name.
-    let misdirected = notices().find(|(notice, copy)| {
+    let misdirected = notices.into_iter().find(|(notice, copy)| {
         let named = store.state.standby_record(volume, notice.node);
         *copy < own.owned_since
             && named.is_none_or(|named| named.is_handed_over && named.owned_since < own.owned_since)
@@ -112,7 +110,7 @@ pub(super) fn set_aside_time(store: &Store, name: &str, record: &VolumeRecord) -
     let announced = notices.filter(|notice| match &notice.kind {
         NoticeKind::WritesLost { kept, .. } => {
             notice.node == store.me
-                && own.owned_since < notice.at
+                && notice.at > own.owned_since
                 && kept.iter().any(|it| it == name)
         }
         NoticeKind::StartedEmpty { .. }

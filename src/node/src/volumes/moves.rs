@@ -100,7 +100,9 @@ impl VolumeController {
             progress: CopyProgress::default(),
             services: group.services().collect(),
         };
-        records.iter_mut().for_each(|(_, record)| record.last_move = Some(new_move.clone()));
+        for (_, record) in &mut records {
+            record.last_move = Some(new_move.clone());
+        }
         self.tasks.note_move_started(&group.volumes);
         write_volumes(store, records, now);
         Ok(())
@@ -109,8 +111,10 @@ impl VolumeController {
     /// Ends the moves of this node that cannot succeed any more.
     pub(super) fn fail_impossible_moves(&self, store: &mut Store, now: Now) {
         let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
-        let failures = own.filter_map(|(name, record)| {
-            let to = record.outgoing_move()?.to;
+        let mut failures = vec![];
+        for (name, record) in own {
+            let Some(moving) = record.outgoing_move() else { continue };
+            let to = moving.to;
             let me = store.state.node_name(store.me);
             let reason = if !self.tasks.was_move_started(name) {
                 format!("the daemon on {me} has restarted")
@@ -121,11 +125,11 @@ impl VolumeController {
             } else if !store.host.runtime.is_up() {
                 format!("the container runtime of {me} is not responding")
             } else {
-                return None;
+                continue;
             };
-            Some((name.clone(), reason))
-        });
-        for (name, reason) in failures.collect::<Vec<_>>() {
+            failures.push((name.clone(), reason));
+        }
+        for (name, reason) in failures {
             fail_move(store, &[name], &reason, now);
         }
     }
@@ -144,14 +148,19 @@ pub(super) fn update_moves(
     now: Now,
     change: impl Fn(&mut VolumeMove),
 ) {
-    update_volumes(store, volumes, now, |record| record.last_move.iter_mut().for_each(&change));
+    update_volumes(store, volumes, now, |record| {
+        if let Some(last_move) = &mut record.last_move {
+            change(last_move);
+        }
+    });
 }
 
 /// Ends the pre-copy phase. The move enters its last pass, which stops the services.
 pub(super) fn precopy_finished(store: &mut Store, volumes: &[String], to: NodeId, now: Now) {
     match check_move(store, volumes, to, now) {
         Ok(()) => update_moves(store, volumes, now, |moving| {
-            (moving.phase, moving.stopped) = (MovePhase::LastPass, Some(now.wall));
+            moving.phase = MovePhase::LastPass;
+            moving.stopped = Some(now.wall);
         }),
         Err(reason) => fail_move(store, volumes, &reason, now),
     }
@@ -191,7 +200,7 @@ fn check_move(store: &mut Store, volumes: &[String], to: NodeId, now: Now) -> Re
 fn check_majority(store: &Store, volumes: &[String]) -> Result<(), String> {
     let members = store.state.members().count();
     let living = store.state.members().filter(|(id, _)| store.is_alive(*id)).count();
-    if standby_spec_of(store, volumes).is_none() || members < 2 * living {
+    if standby_spec_of(store, volumes).is_none() || 2 * living > members {
         return Ok(());
     }
     Err(format!(
@@ -238,9 +247,10 @@ pub(super) fn install_finished(
 pub(super) fn take_over_moved_data(store: &mut Store, name: &str, now: Now) {
     let is_failover =
         store.state.volume(name).is_some_and(|record| record.failover_copy_time.is_some());
-    let condition = match is_failover && standby_specs(store).any(|(volume, _)| volume == name) {
-        true => DataCondition::Present,
-        false => DataCondition::MayBeEmpty,
+    let condition = if is_failover && standby_specs(store).any(|(volume, _)| volume == name) {
+        DataCondition::Present
+    } else {
+        DataCondition::MayBeEmpty
     };
     take_over_data(store, name, condition, |_, _| true, now);
 }

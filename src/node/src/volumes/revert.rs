@@ -84,7 +84,10 @@ pub(crate) fn plan_revert(
         rollback: None,
         stage: RevertStage::Pending,
     };
-    copy_in_use(store, &revert).map_or(Ok(revert), Err)
+    match copy_in_use(store, &revert) {
+        Some(reason) => Err(reason),
+        None => Ok(revert),
+    }
 }
 
 /// Tells of a service that mounts one of a revert's copies, as one does that recovers rows from it. It would write to the
@@ -245,29 +248,34 @@ fn delays_swap(store: &Store, revert: &RevertRecord, container: &ContainerRecord
 
 /// The tasks that put this node's copies in place, once no container of their services runs on any node.
 pub(super) fn revert_tasks(store: &Store, agent: &ContainerAgent) -> Vec<VolumeTask> {
-    let is_due = |revert: &&RevertRecord| {
-        // Otherwise the version that is being rolled back would start again, with the old data.
-        let knows_rollback = revert.rollback.as_ref().is_none_or(|(project, version)| {
-            store.state.deployments().get(project).is_none_or(|it| *version <= it.version)
-        });
-        let mut containers =
-            revert.services.iter().flat_map(|key| store.containers.of_service(key));
-        revert.node == store.me
-            && knows_rollback
-            && copy_in_use(store, revert).is_none()
-            && !containers.any(|it| delays_swap(store, revert, it))
-            && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
-            && (revert.suffix.is_some() || revert.group.iter().all(|it| is_unmounted(store, it)))
-    };
-    let task = |revert: &RevertRecord| VolumeTask {
-        group: revert.group.clone(),
-        volumes_with_files: revert.group.clone(),
-        action: match revert.suffix.clone() {
+    let mut tasks = vec![];
+    for revert in reverts_in_progress(store).filter(|revert| is_due(store, agent, revert)) {
+        let action = match revert.suffix.clone() {
             Some(suffix) => VolumeAction::Revert { suffix, time: revert.time },
             None => VolumeAction::Empty { time: revert.time },
-        },
-    };
-    reverts_in_progress(store).filter(is_due).map(task).collect()
+        };
+        tasks.push(VolumeTask {
+            group: revert.group.clone(),
+            volumes_with_files: revert.group.clone(),
+            action,
+        });
+    }
+    tasks
+}
+
+/// Whether this node is to swap the data of a revert now.
+fn is_due(store: &Store, agent: &ContainerAgent, revert: &RevertRecord) -> bool {
+    // Otherwise the version that is being rolled back would start again, with the old data.
+    let knows_rollback = revert.rollback.as_ref().is_none_or(|(project, version)| {
+        store.state.deployments().get(project).is_none_or(|it| it.version >= *version)
+    });
+    let mut containers = revert.services.iter().flat_map(|key| store.containers.of_service(key));
+    revert.node == store.me
+        && knows_rollback
+        && copy_in_use(store, revert).is_none()
+        && !containers.any(|it| delays_swap(store, revert, it))
+        && revert.group.iter().all(|it| agent.last_start_if_all_stopped(store, it).is_some())
+        && (revert.suffix.is_some() || revert.group.iter().all(|it| is_unmounted(store, it)))
 }
 
 /// Whether no container of this node mounts a volume, not even a stopped one. Only then can the volume be removed.
@@ -332,7 +340,7 @@ pub(super) fn remove_obsolete_reverts(store: &mut Store, now: Now) {
         let is_responsible = revert.node == store.me
             || (store.state.has_left(revert.node) && store.cluster.has_lowest_live_id());
         // The client that waits for a revert must see its end.
-        let is_over = !revert.is_in_progress() && revert.time + Millis::from_secs(3_600) < now.wall;
+        let is_over = !revert.is_in_progress() && now.wall > revert.time + Millis::from_secs(3_600);
         is_responsible && is_over && store.state.data_named(name).next().is_none()
     });
     store.write_batch(obsolete.map(|(name, _)| Change::Revert(name.clone(), None)).collect(), now);

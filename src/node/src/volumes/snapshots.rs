@@ -48,8 +48,8 @@ pub(crate) fn snapshot_errors(
     let has_key = |name: &ServiceName| {
         !model["services"][name.as_str()]["x-fizz"]["update"]["snapshot"].is_null()
     };
-    let services = project.services.values().filter(|service| has_key(&service.name));
-    let errors = services.filter_map(|service| {
+    let mut errors = vec![];
+    for service in project.services.values().filter(|service| has_key(&service.name)) {
         let message = match store.state.supports(SNAPSHOTS) {
             Err(error) => error.to_string(),
             Ok(()) if service.x_fizz.snapshot && data_to_copy(service, project).is_empty() => {
@@ -57,12 +57,12 @@ pub(crate) fn snapshot_errors(
                  `snapshot` on the service that has the data"
                     .to_owned()
             }
-            Ok(()) => return None,
+            Ok(()) => continue,
         };
         let path = ["services", service.name.as_str(), "x-fizz", "update", "snapshot"];
-        Some(FieldError::new(&path, message))
-    });
-    errors.collect()
+        errors.push(FieldError::new(&path, message));
+    }
+    errors
 }
 
 /// The data that a service writes to. For a service without any, that of the services that it depends on.
@@ -76,9 +76,13 @@ fn data_to_copy(service: &ServiceSpec, project: &ProjectSpec) -> BTreeSet<String
         let own: Vec<String> = written.map(|data| data.name).collect();
         if own.is_empty() {
             let needed = service.depends_on.keys().chain(service.pre_rollout_jobs());
-            let unvisited = needed.filter(|name| visited.insert(name));
-            pending
-                .extend(unvisited.filter_map(|name| project.services.get(name).map(AsRef::as_ref)));
+            for name in needed {
+                if visited.insert(name)
+                    && let Some(spec) = project.services.get(name)
+                {
+                    pending.push(spec.as_ref());
+                }
+            }
         }
         names.extend(own);
     }
@@ -115,7 +119,9 @@ pub(crate) fn request_snapshots(
         let earliest = own().map(|(key, _)| key.time + Millis::from_secs(1));
         Some((earliest.fold(now.wall, Ord::max), revision.clone(), was_working))
     });
-    if let Some((time, revision, was_working)) = request.filter(|_| !changed.is_empty()) {
+    if !changed.is_empty()
+        && let Some((time, revision, was_working)) = request
+    {
         let stage =
             SnapshotStage::Pending { waiting: changed.into_iter().collect(), failure: None };
         let record = Arc::new(SnapshotRecord { revision, was_working, stage });
@@ -155,8 +161,10 @@ pub(crate) fn release_from_snapshots(
 /// The lines of a plan about the snapshots that an update of a project waits for.
 pub(crate) fn planned_snapshots(store: &Store, wanted: &ProjectSpec) -> Vec<DataChange> {
     let is_update = store.state.revisions_of(&wanted.name).next().is_some();
-    let keys = existing_data(store, wanted).into_iter().filter(|_| is_update);
-    let changes = keys.filter_map(|key| {
+    if !is_update {
+        return vec![];
+    }
+    let changes = existing_data(store, wanted).into_iter().filter_map(|key| {
         let data = store.state.data(&key.name, key.node)?;
         Some(DataChange {
             effect: DataEffect::Snapshot,
@@ -242,10 +250,10 @@ pub(super) fn snapshot_tasks(store: &Store) -> Vec<VolumeTask> {
     };
     let mut tasks = vec![];
     for (time, group) in pending {
-        let is_in_place = |name: &String| {
+        let is_in_place = group.iter().all(|name| {
             store.state.volume(name).is_none_or(|volume| volume.is_usable_on(store.me))
-        };
-        if group.iter().all(is_in_place) && !is_any_reverting(store, &group) {
+        });
+        if is_in_place && !is_any_reverting(store, &group) {
             let groups = group.iter().map(|name| volume_group(store, name, store.me));
             let services: BTreeSet<_> =
                 groups.flat_map(|group| group.services().collect::<Vec<_>>()).collect();

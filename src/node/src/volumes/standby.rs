@@ -54,8 +54,10 @@ impl VolumeController {
         }
         let mut wanted = BTreeSet::new();
         for volume in volumes {
+            if wanted.contains(&volume) {
+                continue;
+            }
             match store.state.volume(&volume).cloned() {
-                _ if wanted.contains(&volume) => {}
                 None => claim_volume(store, &volume, now),
                 Some(record) if is_any_reverting(store, &record.group) => {
                     wanted.extend(record.group.iter().cloned());
@@ -84,7 +86,8 @@ impl VolumeController {
         });
         let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
         update_volumes(store, &unwanted, now, |record| {
-            (record.standby, record.standby_copy_failure) = (Holders::new(), None);
+            record.standby.clear();
+            record.standby_copy_failure = None;
         });
     }
 }
@@ -135,8 +138,8 @@ fn choose_holders(
         Ok(_) => return,
         Err(reason) => {
             return update_volumes(store, &[volume.to_owned()], now, |record| {
-                (record.standby, record.standby_copy_failure) =
-                    (Holders::new(), Some(reason.as_str().into()));
+                record.standby.clear();
+                record.standby_copy_failure = Some(reason.as_str().into());
             });
         }
     };
@@ -146,11 +149,14 @@ fn choose_holders(
     let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
         && agent.is_minority_fenced(store, now);
     let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
-    holders.retain(|node, _| term.is_none() || store.cluster.is_alive(*node));
+    if has_lost_holder {
+        holders.retain(|node, _| store.cluster.is_alive(*node));
+    }
     let had_none = holders.is_empty();
     let mut rejections = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
     for (_, record) in &mut records {
-        (record.standby, record.term) = (holders.clone(), term.unwrap_or(record.term));
+        record.standby = holders.clone();
+        record.term = term.unwrap_or(record.term);
         if had_none {
             let last_rejection =
                 rejections.values().last().map_or("there is no other node", String::as_str);
@@ -175,21 +181,18 @@ fn adjust_holders(
     now: Now,
 ) -> Rejections {
     let mut rejections = Rejections::new();
-    let mut is_suitable = |node: NodeId| {
-        let checked = match group.volumes.iter().find(|volume| advertises(store, node, volume)) {
-            Some(volume) => Err(format!("{} still has `{volume}`", store.state.node_name(node))),
-            None => match unsuitable.get(&node) {
-                Some(reason) => Err(reason.clone()),
-                None => check_destination(store, group, (store.me, node), now),
-            },
-        };
-        checked.map_err(|reason| rejections.insert(node, reason)).is_ok()
-    };
     let wanted = usize::from(spec.copies);
-    // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
-    let suitable =
-        holders.keys().copied().filter(|node| !store.cluster.is_alive(*node) || is_suitable(*node));
-    let mut chosen: Vec<NodeId> = suitable.collect();
+    let mut chosen = vec![];
+    for &node in holders.keys() {
+        // A dead holder may soon return, so it counts as suitable. Only a new term removes it.
+        if store.cluster.is_alive(node)
+            && let Err(reason) = check_holder(store, group, unsuitable, node, now)
+        {
+            rejections.insert(node, reason);
+        } else {
+            chosen.push(node);
+        }
+    }
     chosen.truncate(wanted);
     if chosen.len() < wanted {
         let copies_on = |node: NodeId| {
@@ -201,8 +204,16 @@ fn adjust_holders(
             *id != store.me && store.cluster.node_state(*id) == Some(NodeState::Alive)
         });
         let by_load: BTreeSet<(usize, NodeId)> = living.map(|id| (copies_on(id), id)).collect();
-        let added = by_load.into_iter().map(|(_, id)| id).filter(|id| is_suitable(*id));
-        chosen.extend(added.take(wanted - chosen.len()).collect::<Vec<_>>());
+        for (_, node) in by_load {
+            if chosen.len() == wanted {
+                break;
+            }
+            if let Err(reason) = check_holder(store, group, unsuitable, node, now) {
+                rejections.insert(node, reason);
+            } else {
+                chosen.push(node);
+            }
+        }
     }
     for node in &chosen {
         holders.entry(*node).or_default();
@@ -214,9 +225,27 @@ fn adjust_holders(
         });
     }
     let is_complete = chosen.len() == wanted && chosen.iter().all(|node| holders[node].is_some());
-    holders
-        .retain(|node, _| !is_complete || chosen.contains(node) || !store.cluster.is_alive(*node));
+    if is_complete {
+        holders.retain(|node, _| chosen.contains(node) || !store.cluster.is_alive(*node));
+    }
     rejections
+}
+
+/// Checks that a node could keep the copy of a group, and start its services.
+fn check_holder(
+    store: &Store,
+    group: &VolumeGroup,
+    unsuitable: &Rejections,
+    node: NodeId,
+    now: Now,
+) -> Result<(), String> {
+    if let Some(volume) = group.volumes.iter().find(|volume| advertises(store, node, volume)) {
+        return Err(format!("{} still has `{volume}`", store.state.node_name(node)));
+    }
+    if let Some(reason) = unsuitable.get(&node) {
+        return Err(reason.clone());
+    }
+    check_destination(store, group, (store.me, node), now)
 }
 
 /// The tasks that renew the copies of a group of this node, one for each living holder.
@@ -230,15 +259,17 @@ pub(super) fn refresh_tasks(
         && !record.standby.is_empty()
         && !is_any_lost(store, &record.group)
         && !is_any_reverting(store, &record.group);
-    let Some(spec) = standby_spec_of(store, &record.group).filter(|_| is_due) else {
+    if !is_due {
         return vec![];
-    };
+    }
+    let Some(spec) = standby_spec_of(store, &record.group) else { return vec![] };
     let Some(volumes_with_files) = volumes_with_files(store, volume, record) else { return vec![] };
     let services: Vec<_> = volume_group(store, volume, store.me).services().collect();
     let cutoff = store.state.standby_cutoff(record);
     let deployments = services.iter().filter_map(|key| store.state.deployments().get(&key.project));
     let deployments = deployments.fold(0, |sum: u64, it| sum.wrapping_add(it.version));
-    let task = |(to, previous): (&NodeId, &Option<WallTime>)| VolumeTask {
+    let living = record.standby.iter().filter(|(node, _)| store.cluster.is_alive(**node));
+    let tasks = living.map(|(to, previous)| VolumeTask {
         group: record.group.clone(),
         volumes_with_files: volumes_with_files.clone(),
         action: VolumeAction::Refresh {
@@ -249,8 +280,8 @@ pub(super) fn refresh_tasks(
             cutoff,
             deployments,
         },
-    };
-    record.standby.iter().filter(|(node, _)| store.cluster.is_alive(**node)).map(task).collect()
+    });
+    tasks.collect()
 }
 
 /// Records a holder's new complete copy, or why there is none.
@@ -282,14 +313,12 @@ fn record_copy(record: &mut VolumeRecord, to: NodeId, time: WallTime, living: &B
 
 /// The holders of any of a group's volumes. A copy is complete only if all volumes have it, of the same time.
 fn common_holders<'a>(records: impl Iterator<Item = &'a VolumeRecord> + Clone) -> Holders {
-    let all = records.clone().flat_map(|record| &record.standby);
-    all.map(|(node, copy)| {
-        (
-            *node,
-            copy.filter(|_| records.clone().all(|record| record.standby.get(node) == Some(copy))),
-        )
-    })
-    .collect()
+    let mut holders = Holders::new();
+    for (node, copy) in records.clone().flat_map(|record| &record.standby) {
+        let is_complete = records.clone().all(|record| record.standby.get(node) == Some(copy));
+        holders.insert(*node, if is_complete { *copy } else { None });
+    }
+    holders
 }
 
 #[cfg(test)]
@@ -312,7 +341,8 @@ mod tests {
 
     #[test]
     fn one_holders_copy_does_not_hide_anothers_failure() {
-        let (working, failing) = (NodeId(1), NodeId(2));
+        let working = NodeId(1);
+        let failing = NodeId(2);
         let mut record = VolumeRecord {
             standby: [(working, Some(WallTime(20))), (failing, Some(WallTime(10)))].into(),
             standby_copy_failure: Some("no space left".into()),

@@ -1,8 +1,11 @@
 //! Which volumes have standby copies (`x-fizz.standby`). Their services are singletons.
 
 use fizz_cluster::state::{ClusterState, EncodingVersion, Feature};
-use fizz_model::spec::{
-    DeployMode, MountKind, ProjectSpec, StandbyCopySpec, VolumeSharing, is_node_local_volume,
+use fizz_model::{
+    ServiceName,
+    spec::{
+        DeployMode, MountKind, ProjectSpec, StandbyCopySpec, VolumeSharing, is_node_local_volume,
+    },
 };
 
 use crate::{FieldError, store::Store};
@@ -13,24 +16,40 @@ pub(super) const STANDBY: Feature =
 
 /// Errors for the standby copies of a project that could never be made.
 pub(crate) fn standby_copy_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
-    let volumes = project.volumes.iter().filter(|(_, volume)| volume.x_fizz.standby.is_some());
-    let errors = volumes.filter_map(|(key, volume)| {
-        let is_volume = |kind: &MountKind| matches!(kind, MountKind::Volume { name: Some(name), .. } if name == key);
-        let mut users = project.services.values().filter(|service| service.container.mounts.iter().any(|mount| is_volume(&mount.kind)));
+    let mut errors = vec![];
+    for (key, volume) in project.volumes.iter().filter(|(_, it)| it.x_fizz.standby.is_some()) {
         let message = if let Err(error) = store.state.supports(STANDBY) {
             error.to_string()
         } else if !is_node_local_volume(volume.driver.as_deref(), &volume.driver_options) {
             "its data is not stored on a node, so no node can keep a standby copy".to_owned()
-        } else if volume.x_fizz.sharing == Some(VolumeSharing::Shared) {
-            return None;
+        } else if volume.x_fizz.sharing != Some(VolumeSharing::Shared)
+            && let Some(service) = user_with_several_replicas(project, key)
+        {
+            format!(
+                "service `{service}` has several replicas, and each may get a separate copy of this volume; use one \
+                 replica, or `sharing: shared`"
+            )
         } else {
-            let service = users.find(|service| !matches!(service.deploy.mode, DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)))?;
-            format!("service `{}` has several replicas, and each may get a separate copy of this volume; use one \
-             replica, or `sharing: shared`", service.name)
+            continue;
         };
-        Some(FieldError::new(&["volumes", key, "x-fizz", "standby"], message))
-    });
-    errors.collect()
+        errors.push(FieldError::new(&["volumes", key, "x-fizz", "standby"], message));
+    }
+    errors
+}
+
+/// A service that mounts the volume with this key, and has several replicas.
+fn user_with_several_replicas<'a>(project: &'a ProjectSpec, key: &str) -> Option<&'a ServiceName> {
+    for service in project.services.values() {
+        let is_single = matches!(
+            service.deploy.mode,
+            DeployMode::Replicated(0 | 1) | DeployMode::ReplicatedJob(_)
+        );
+        let is_user = service.container.mounts.iter().any(|mount| matches!(&mount.kind, MountKind::Volume { name: Some(name), .. } if name == key));
+        if is_user && !is_single {
+            return Some(&service.name);
+        }
+    }
+    None
 }
 
 /// A warning for the standby copies of a project in a cluster that is too small for a failover.

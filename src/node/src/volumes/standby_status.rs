@@ -108,25 +108,27 @@ pub(super) fn remove_obsolete_standby_records(store: &mut Store, now: Now) {
     for name in checked.map(|(key, _)| key.name.clone()).collect::<Vec<_>>() {
         record_own_obstacle(store, &[name], None, now);
     }
-    let is_obsolete = |key: &DataKey| {
-        let is_consulted = store.state.volume(&key.name).is_some_and(|volume| {
-            volume.owner == key.node
-                || volume.previous_owner == Some(key.node)
-                || (volume.standby.contains_key(&key.node) && !is_owner_alive(store, volume))
-        });
-        !is_consulted
-            && match key.node == store.me {
-                true => !advertises(store, store.me, &key.name),
-                false => {
-                    store.state.joined_node(key.node).is_none()
-                        && store.cluster.has_lowest_live_id()
-                }
-            }
-    };
     let keys = store.state.standby_records().iter().map(|(key, _)| key);
     let removals =
-        keys.filter(|key| is_obsolete(key)).map(|key| Change::Standby(key.clone(), None));
+        keys.filter(|key| is_obsolete(store, key)).map(|key| Change::Standby(key.clone(), None));
     store.write_batch(removals.collect(), now);
+}
+
+/// Whether this node is to remove a record.
+fn is_obsolete(store: &Store, key: &DataKey) -> bool {
+    let is_consulted = store.state.volume(&key.name).is_some_and(|volume| {
+        volume.owner == key.node
+            || volume.previous_owner == Some(key.node)
+            || (volume.standby.contains_key(&key.node) && !is_owner_alive(store, volume))
+    });
+    if is_consulted {
+        return false;
+    }
+    if key.node == store.me {
+        !advertises(store, store.me, &key.name)
+    } else {
+        store.state.joined_node(key.node).is_none() && store.cluster.has_lowest_live_id()
+    }
 }
 
 fn update_existing(
@@ -140,12 +142,17 @@ fn update_existing(
 }
 
 fn update(store: &mut Store, volumes: &[String], now: Now, change: impl Fn(&mut StandbyRecord)) {
-    let changes = volumes.iter().filter(|_| store.can_write(STANDBY_RECORDS)).filter_map(|name| {
+    if !store.can_write(STANDBY_RECORDS) {
+        return;
+    }
+    let mut changes = vec![];
+    for name in volumes {
         let current = store.state.standby_record(name, store.me);
         let mut record = current.cloned().unwrap_or_default();
         change(&mut record);
-        (current != Some(&record))
-            .then(|| Change::Standby(data_key(name, store.me), Some(Arc::new(record))))
-    });
-    store.write_batch(changes.collect(), now);
+        if current != Some(&record) {
+            changes.push(Change::Standby(data_key(name, store.me), Some(Arc::new(record))));
+        }
+    }
+    store.write_batch(changes, now);
 }

@@ -44,7 +44,7 @@ impl VolumeTasks {
 
     /// Whether a check of the nodes with standby copies is due. If so, the caller makes it.
     pub(super) fn take_due_standby_check(&mut self, now: MonotonicTime) -> bool {
-        let is_due = self.next_standby_check <= now;
+        let is_due = now >= self.next_standby_check;
         if is_due {
             self.next_standby_check = now + STANDBY_CHECK_INTERVAL;
         }

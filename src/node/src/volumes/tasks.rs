@@ -172,7 +172,9 @@ impl VolumeController {
             (VolumeAction::CheckFailover { .. }, Ok(_)) => self.tasks.note_startable(volumes),
             (VolumeAction::CheckFailover { .. }, Err(reason)) => {
                 record_own_obstacle(store, volumes, Some(&reason), now);
-                volumes.iter().for_each(|it| notify(store, it, "standby_failed", reason.clone()));
+                for volume in volumes {
+                    notify(store, volume, "standby_failed", reason.clone());
+                }
             }
             (VolumeAction::Install { .. }, result) => {
                 install_finished(store, volumes, result.map(drop).map_err(Into::into), now);
@@ -191,7 +193,9 @@ impl VolumeController {
                 snapshot_finished(store, volumes, time, &result, now);
             }
             (VolumeAction::RemoveSnapshot { time }, Ok(_)) => {
-                volumes.iter().for_each(|volume| snapshot_expired(store, volume, time, now));
+                for volume in volumes {
+                    snapshot_expired(store, volume, time, now);
+                }
             }
             (VolumeAction::Revert { .. } | VolumeAction::Empty { .. }, result) => {
                 revert_finished(store, volumes, result, now);
@@ -256,25 +260,29 @@ fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<Volu
     let action = if record.owner != store.me && advertises(store, store.me, name) {
         let is_unused =
             own_containers_of(store, &volume_group(store, name, record.owner)).is_empty();
-        let may_rename = is_unused && global_user_of(store, name).is_none();
-        may_rename.then(|| VolumeAction::SetAside { since: set_aside_time(store, name, record) })?
+        if !is_unused || global_user_of(store, name).is_some() {
+            return None;
+        }
+        VolumeAction::SetAside { since: set_aside_time(store, name, record) }
     } else if record.is_copied_to(store.me) {
         return None;
     } else {
         let last_move = record.last_move.as_ref().map(|last_move| last_move.started);
         VolumeAction::DiscardCopies { last_move }
     };
-    // A path below another one is renamed with that. A volume without files must still be removed.
-    let volumes_with_files = (record.has_files || !is_path(name)).then(|| name.to_owned());
     let group = vec![name.to_owned()];
-    let volumes_with_files = volumes_with_files.into_iter().collect();
+    // A path below another one is renamed with that. A volume without files must still be removed.
+    let volumes_with_files =
+        if record.has_files || !is_path(name) { group.clone() } else { vec![] };
     Some(VolumeTask { group, volumes_with_files, action })
 }
 
 /// The task that removes this node's standby copies of a volume that a user has deleted.
 fn discard_task(store: &Store, key: &DataKey, record: &DataRecord) -> Option<VolumeTask> {
-    let is_own = record.kind == DataKind::StandbyCopies && key.node == store.me;
-    let name = is_own.then(|| copied_data_name(&key.name))??;
+    if record.kind != DataKind::StandbyCopies || key.node != store.me {
+        return None;
+    }
+    let name = copied_data_name(&key.name)?;
     let is_in_use = store
         .state
         .volume(name)

@@ -12,7 +12,8 @@ use crate::{
 /// Removes the unneeded records of this node's data. It must precede any step that makes them forget their holders.
 pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
     let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
-    let (mut names, mut changes) = (vec![], vec![]);
+    let mut names = vec![];
+    let mut changes = vec![];
     for (name, record) in own.filter(|(name, record)| is_unneeded(store, name, record)) {
         let Some(data) = store.state.data(name, store.me) else { continue };
         changes.extend(release_standby_copies(store, &data.project, name, record, now));
