@@ -119,8 +119,9 @@ pub(super) async fn names(
 /// Whether a name has only characters that no shell expands. Bash expands the words that it completes, and must not run
 /// the name of a profile such as `$(reboot)`.
 fn is_shell_safe(name: &str) -> bool {
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-    !name.is_empty() && !name.starts_with('-') && name.chars().all(is_safe)
+    !name.is_empty()
+        && !name.starts_with('-')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
 }
 
 /// What the value of an argument names.
@@ -217,11 +218,12 @@ impl Cursor {
             && let Ok(Some(deployment)) = client.deployment(&project).await
         {
             let names = deployment.services.into_iter().map(|service| service.name);
-            let is_offered = |name: &String| {
-                INIT_CONTAINER_COMMANDS.contains(&self.command.as_str())
-                    || init::service_of(name).is_none()
-            };
-            return names.filter(is_offered).collect();
+            return names
+                .filter(|name| {
+                    INIT_CONTAINER_COMMANDS.contains(&self.command.as_str())
+                        || init::service_of(name).is_none()
+                })
+                .collect();
         }
         self.names_in_files(|name, _| vec![name.to_owned()])
     }

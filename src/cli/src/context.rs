@@ -381,19 +381,19 @@ fn ls(invocation: &Invocation, contexts: &Contexts, args: &LsArgs) -> Result<(),
     }
     match args.listing.format {
         ListFormat::Json => {
-            let describe_one = |name| {
+            let descriptions = names.map(|name| {
                 let mut description = describe(contexts, &choice, name);
                 description["current"] = json!(name == current);
                 description
-            };
-            output.json(&names.map(describe_one).collect::<Vec<_>>())
+            });
+            output.json(&descriptions.collect::<Vec<_>>())
         }
         ListFormat::Table => {
-            let row = |name: &str| {
+            let rows = names.map(|name| {
                 let marker = if name == current { " *" } else { "" };
                 [format!("{name}{marker}"), endpoint(&describe(contexts, &choice, name))]
-            };
-            output.line(&columns(["NAME", "ENDPOINT"], names.map(row)))
+            });
+            output.line(&columns(["NAME", "ENDPOINT"], rows))
         }
     }
 }
@@ -480,17 +480,22 @@ fn endpoint(description: &Json) -> String {
         nodes.iter().filter_map(Json::as_str).collect()
     };
     let path = socket.filter(|socket| *socket != DEFAULT_SOCKET).unwrap_or_default();
-    let ssh_url = |node: &str| format!("ssh://{}{path}", node.trim_start_matches("ssh://"));
-    let tls_url = |node: &str| match node.parse::<NodeAddress>() {
-        Ok(address) => format!("https://{address}"),
-        Err(_) => node.to_owned(),
-    };
-    let addresses = list("ssh").into_iter().map(ssh_url).chain(list("at").into_iter().map(tls_url));
+    let addresses = list("ssh")
+        .into_iter()
+        .map(|node| format!("ssh://{}{path}", node.trim_start_matches("ssh://")))
+        .chain(list("at").into_iter().map(tls_url));
     let addresses: Vec<String> = addresses.collect();
     if addresses.is_empty() {
         socket.map(|socket| format!("unix://{socket}")).unwrap_or_default()
     } else {
         addresses.join(", ")
+    }
+}
+
+fn tls_url(node: &str) -> String {
+    match node.parse::<NodeAddress>() {
+        Ok(address) => format!("https://{address}"),
+        Err(_) => node.to_owned(),
     }
 }
 

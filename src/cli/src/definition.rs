@@ -45,11 +45,9 @@ impl Definition {
     /// Parses a command line. Building the whole definition takes longer than most commands do, so only errors and help
     /// get it.
     pub(crate) fn parse(self, arguments: &[OsString]) -> Result<(Cli, ArgMatches), clap::Error> {
-        let is_named = |command: &Command| {
-            let mut names = command.get_all_aliases().chain([command.get_name()]);
-            names.any(|name| arguments.iter().any(|argument| argument == name))
-        };
-        let matches = self.with_options(is_named).try_get_matches_from(arguments);
+        let matches = self
+            .with_options(|command| is_named(command, arguments))
+            .try_get_matches_from(arguments);
         let matches = matches.or_else(|_| self.build().try_get_matches_from(arguments))?;
         self.edition.check(&matches)?;
         Ok((args::parse(&matches, |matches| self.given_settings(matches))?, matches))
@@ -92,16 +90,21 @@ impl Definition {
     }
 }
 
+fn is_named(command: &Command, arguments: &[OsString]) -> bool {
+    let mut names = command.get_all_aliases().chain([command.get_name()]);
+    names.any(|name| arguments.iter().any(|argument| argument == name))
+}
+
 fn with_globals(command: Command, globals: &[Arg]) -> Command {
     let mut command = command.mut_subcommands(|subcommand| with_globals(subcommand, globals));
     if command.has_subcommands() && !command.is_args_conflicts_with_subcommands_set() {
         return command;
     }
     for global in globals {
-        let is_same_option = |other: &Arg| {
+        let is_defined = command.get_arguments().any(|other| {
             other.get_id() == global.get_id() || other.get_long() == global.get_long()
-        };
-        if command.get_arguments().any(is_same_option) {
+        });
+        if is_defined {
             continue;
         }
         let short = global.get_short();

@@ -96,15 +96,18 @@ pub fn invoke<D: clap::Args>(
 /// Runs the command line of a binary without the daemon and the lab, as on macOS and Windows.
 #[must_use]
 pub fn run_client() -> ExitCode {
-    let main = || match parse(Definition::CLIENT, &Vec::from_iter(std::env::args_os())) {
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(client_main);
+    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::FAILURE)
+}
+
+fn client_main() -> ExitCode {
+    match parse(Definition::CLIENT, &Vec::from_iter(std::env::args_os())) {
         Ok((cli, _)) => {
             let message = "this binary is only a client, so it can't check this machine; select a node with `--context`";
             run(Definition::CLIENT, cli, Box::pin(std::future::ready(Err(message.to_owned()))))
         }
         Err(code) => code,
-    };
-    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(main);
-    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::FAILURE)
+    }
 }
 
 /// Parses the command line. Prints the help or an error instead, and then returns the exit status.

@@ -161,12 +161,14 @@ pub async fn plan<'a>(
         plan_result = plan_with_files(client, project, &mut request).await;
     }
     let mut plan = plan_result?;
-    let is_built = |service: &&&ServiceSpec| {
-        pull::action_of(project, service, &options.images, &catalog, &local_images)
-            == ImageAction::Build
-    };
-    let to_build: Vec<String> =
-        services.iter().filter(is_built).map(|it| it.name.to_string()).collect();
+    let to_build: Vec<String> = services
+        .iter()
+        .filter(|service| {
+            pull::action_of(project, service, &options.images, &catalog, &local_images)
+                == ImageAction::Build
+        })
+        .map(|it| it.name.to_string())
+        .collect();
     forget_images(&mut plan, |name| to_build.iter().any(|built| built == name));
     Ok(PlannedDeployment {
         plan,

@@ -103,9 +103,10 @@ fn recipients(args: &BackupArgs) -> Result<Vec<String>, CliError> {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let error_at =
-                |reason| CliError::Usage(format!("{}:{number}: {reason}", path.display()));
-            keys.push(parse_recipient(line).map_err(error_at)?);
+            let key = parse_recipient(line).map_err(|reason| {
+                CliError::Usage(format!("{}:{number}: {reason}", path.display()))
+            })?;
+            keys.push(key);
         }
         if keys.len() == previous_count {
             return Err(CliError::Usage(format!("{} contains no age key", path.display())));
@@ -133,12 +134,13 @@ fn parse_recipient(text: &str) -> Result<String, String> {
 
 /// Reads a small text file that contains a secret.
 pub(crate) fn read_secret_file(path: &Path) -> Result<Zeroizing<String>, CliError> {
-    let read = || {
-        let mut text = Zeroizing::new(String::new());
-        File::open(path)?.take(KEYS_BYTES_MAX).read_to_string(&mut text)?;
-        Ok(text)
-    };
-    read().map_err(CliError::io(format!("can't read {}", path.display())))
+    read_keys(path).map_err(CliError::io(format!("can't read {}", path.display())))
+}
+
+fn read_keys(path: &Path) -> std::io::Result<Zeroizing<String>> {
+    let mut text = Zeroizing::new(String::new());
+    File::open(path)?.take(KEYS_BYTES_MAX).read_to_string(&mut text)?;
+    Ok(text)
 }
 
 /// Reads a passphrase from a file, which must have no other line.

@@ -90,11 +90,11 @@ pub(crate) async fn doctor(
     for warning in warnings.iter() {
         output.warn(warning);
     }
-    let is_bad_check = |check: &Check| {
-        check.state == CheckState::Failed || options.strict && check.state == CheckState::Warning
-    };
     let has_bad_check = !warnings.is_empty()
-        || examinations.iter().flat_map(|examination| &examination.checks).any(is_bad_check);
+        || examinations.iter().flat_map(|examination| &examination.checks).any(|check| {
+            check.state == CheckState::Failed
+                || options.strict && check.state == CheckState::Warning
+        });
     if has_bad_check { Err(CliError::Exit(1)) } else { Ok(()) }
 }
 

@@ -318,8 +318,10 @@ fn read_join_token(args: &JoinArgs) -> Result<Option<String>, CliError> {
     if args.stdin.is_some() || args.token.as_deref() == Some("-") {
         return read_token(std::io::stdin(), "standard input").map(Some);
     }
-    let variable = || std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
-    Ok(args.token.clone().or_else(variable))
+    if let Some(token) = &args.token {
+        return Ok(Some(token.clone()));
+    }
+    Ok(std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty()))
 }
 
 /// `fizz leave`.

@@ -157,14 +157,15 @@ async fn change_labels(invocation: &Invocation, args: LabelArgs) -> Result<(), C
 
 /// Removes all nodes that can be removed, and fails if one cannot.
 async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
-    let remove = async |name: &str| {
-        let route = Route::new(&["nodes", name])
-            .with_flag("force", args.force)
-            .with_param("rotate", !args.no_rotate);
-        data_plan::confirm_departure(invocation, name, args.yes).await?;
-        invocation.delete_change(&route).await
-    };
-    invocation.remove_each(&args.nodes, remove).await
+    invocation
+        .remove_each(&args.nodes, async |name: &str| {
+            let route = Route::new(&["nodes", name])
+                .with_flag("force", args.force)
+                .with_param("rotate", !args.no_rotate);
+            data_plan::confirm_departure(invocation, name, args.yes).await?;
+            invocation.delete_change(&route).await
+        })
+        .await
 }
 
 /// The nodes as a table, in which `*` marks the node that answered. It has a column for labels only if there are any.
@@ -265,14 +266,16 @@ fn overused_token_warnings(nodes: &[Node]) -> Vec<String> {
             tokens.entry(token).or_default().push(&node.name);
         }
     }
-    let warning = |(token, nodes): (&str, Vec<&str>)| {
-        format!(
+    let mut warnings = Vec::new();
+    for (token, nodes) in tokens {
+        let warning = format!(
             "more nodes joined with token {token} than it allows: {}; remove any that you don't recognize with `fizz \
              node rm`",
             nodes.join(", ")
-        )
-    };
-    tokens.into_iter().map(warning).collect()
+        );
+        warnings.push(warning);
+    }
+    warnings
 }
 
 #[cfg(test)]
@@ -315,8 +318,8 @@ one *   0123456789ab   alive   -         -     About a minute   3            2  
             node("d", json!({})),
         ];
         let table = nodes_table(&nodes, WallTime(120_000));
-        let last_cell = |text: &str| text.rsplit("   ").next().unwrap().to_owned();
-        let column: Vec<String> = table.lines().map(last_cell).collect();
+        let column: Vec<String> =
+            table.lines().map(|text| text.rsplit("   ").next().unwrap().to_owned()).collect();
         assert_eq!(
             column,
             ["MESH", "wireguard", "userspace (degraded)", "wireguard (degraded)", "-"]

@@ -70,8 +70,8 @@ pub(crate) async fn read(output: &Output, args: &RestoreArgs) -> Result<Option<B
         let plaintext =
             decryptor.decrypt(identities.iter().map(|identity| &**identity as &dyn Identity));
         let plaintext = plaintext.map_err(|error| failed(error_text(&error, by_passphrase)))?;
-        let damaged = |error: io::Error| failed(format!("it is damaged or incomplete: {error}"));
-        read_content(plaintext).map_err(damaged)?
+        read_content(plaintext)
+            .map_err(|error| failed(format!("it is damaged or incomplete: {error}")))?
     } else {
         content
     };
@@ -249,9 +249,11 @@ pub(crate) fn restored_text(backup: &Backup, node: &str) -> String {
     {
         text += "\nThe secrets are not locked; `fizz secret lock` locks them.";
     }
-    let is_cordoned =
-        |saved: &&SavedNode| saved.name == node && saved.availability != NodeAvailability::Open;
-    if let Some(saved) = backup.nodes.values().find(is_cordoned) {
+    let cordoned = backup
+        .nodes
+        .values()
+        .find(|saved| saved.name == node && saved.availability != NodeAvailability::Open);
+    if let Some(saved) = cordoned {
         text += &format!(
             "\nNode `{node}` is still {} and gets no containers; run `fizz uncordon {node}` to allow them.",
             saved.availability

@@ -111,8 +111,11 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
 
 /// Revokes all tokens that can be revoked, and fails if one cannot.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let revoke = async |id: &str| invocation.delete_change(&Route::new(&["tokens", id])).await;
-    invocation.remove_each(&args.ids, revoke).await
+    invocation
+        .remove_each(&args.ids, async |id: &str| {
+            invocation.delete_change(&Route::new(&["tokens", id])).await
+        })
+        .await
 }
 
 #[cfg(test)]
@@ -128,9 +131,8 @@ mod tests {
         }
     }
 
-    #[test]
-    fn tokens_are_listed_with_their_uses_and_their_expiry() {
-        let token = |state: &str, uses, used, expires_ms| Token {
+    fn token(state: &str, uses: u16, used: u32, expires_ms: u64) -> Token {
+        Token {
             id: "00ff".into(),
             state: state.into(),
             created_ms: 0,
@@ -139,7 +141,11 @@ mod tests {
             expires_ms,
             uses,
             used,
-        };
+        }
+    }
+
+    #[test]
+    fn tokens_are_listed_with_their_uses_and_their_expiry() {
         let tokens = [token("good", 0, 3, 3_600_000), token("expired", 1, 0, 60_000)];
         let expected = "\
 ID     STATE     USED       CREATED         EXPIRES         BY

@@ -168,15 +168,18 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_status_has_the_program_the_nodes_and_a_hint() {
-        let node = |name: &str, state| UpgradeNode {
+    fn node(name: &str, state: NodeUpgradeState) -> UpgradeNode {
+        UpgradeNode {
             node: String::new(),
             name: name.to_owned(),
             version: "0.2.0".to_owned(),
             state,
             reason: None,
-        };
+        }
+    }
+
+    #[test]
+    fn a_status_has_the_program_the_nodes_and_a_hint() {
         let upgrade = Upgrade {
             state: UpgradeState::Failed,
             reason: Some("cellar went back to what it ran before: it hangs".to_owned()),

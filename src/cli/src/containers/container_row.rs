@@ -1,7 +1,7 @@
 //! The rows of `fizz ps`. Their fields have the names of `docker compose ps`, as scripts use them.
 
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{Container, ContainerState, NodeState, OperationKind, Port, ReplicaRole};
+use fizz_wire::{Container, ContainerState, NodeState, OperationKind, ReplicaRole};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -107,8 +107,12 @@ pub(crate) fn created_at(created_ms: u64) -> String {
 
 /// The mounts of a container, in the format of `docker ps`.
 fn mounts_text(container: &Container, no_trunc: bool) -> String {
-    let text = |name: &String| if no_trunc { name.clone() } else { truncate(name, MOUNT_CHARS) };
-    container.mounts.iter().map(text).collect::<Vec<_>>().join(",")
+    container
+        .mounts
+        .iter()
+        .map(|name| if no_trunc { name.clone() } else { truncate(name, MOUNT_CHARS) })
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Whether a container was running when the container runtime of its node stopped answering (`runtime_away`).
@@ -162,11 +166,14 @@ fn exit_code(container: &Container) -> i64 {
 }
 
 fn publishers(container: &Container) -> Value {
-    let publisher = |port: &Port| {
-        json!({"URL": port.host_ip, "TargetPort": port.target, "PublishedPort": port.published,
+    container
+        .ports
+        .iter()
+        .map(|port| {
+            json!({"URL": port.host_ip, "TargetPort": port.target, "PublishedPort": port.published,
             "Protocol": port.protocol})
-    };
-    container.ports.iter().map(publisher).collect()
+        })
+        .collect()
 }
 
 /// A container's command in quotes and on one line, as in `docker compose`.

@@ -379,16 +379,17 @@ mod tests {
         assert_eq!(parse_endpoint("-"), CopyEndpoint::Stdio);
     }
 
-    #[test]
-    fn a_copy_concerns_all_replicas_or_the_one_with_an_index() {
-        let container = |id: &str, slot: u32, state: &str, one_off: bool| -> Container {
-            serde_json::from_value(serde_json::json!({
+    fn container(id: &str, slot: u32, state: &str, one_off: bool) -> Container {
+        serde_json::from_value(serde_json::json!({
                 "id": id, "name": id, "runtime_id": "r", "node": "n", "node_name": "n", "project": "p",
                 "service": "web", "slot": slot, "one_off": one_off, "image": "i", "state": state,
                 "restarts": 0, "revision": "r", "created_ms": 0, "since_ms": 0, "command": "",
                 "ports": [], "addresses": {}}))
             .unwrap()
-        };
+    }
+
+    #[test]
+    fn a_copy_concerns_all_replicas_or_the_one_with_an_index() {
         let containers = [
             container("replaced", 1, "stopped", false),
             container("a", 1, "healthy", false),

@@ -14,8 +14,14 @@ pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<String>, CliError> {
             fs::read(path).map_err(CliError::io(format!("can't read {}", path.display())))?;
         let mut problems = Problems::default();
         let source = problems.add_source(path.display().to_string());
-        let lookup = |name: &str| std::env::var(name).ok();
-        dotenv::parse(&bytes, source, &lookup, &mut variables, &mut BTreeSet::new(), &mut problems);
+        dotenv::parse(
+            &bytes,
+            source,
+            &|name: &str| std::env::var(name).ok(),
+            &mut variables,
+            &mut BTreeSet::new(),
+            &mut problems,
+        );
         if problems.has_errors() {
             return Err(CliError::Compose(Box::new(problems)));
         }

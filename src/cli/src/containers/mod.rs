@@ -174,15 +174,16 @@ pub(super) mod tests {
         serde_json::from_value(fields).unwrap()
     }
 
+    fn replicas() -> Vec<Container> {
+        vec![
+            container("web", 1, "stopped", json!({})),
+            container("web", 2, "running", json!({})),
+            container("web", 3, "running", json!({})),
+        ]
+    }
+
     #[test]
     fn an_index_selects_a_replica_and_without_one_the_first_that_runs_is_selected() {
-        let replicas = || {
-            vec![
-                container("web", 1, "stopped", json!({})),
-                container("web", 2, "running", json!({})),
-                container("web", 3, "running", json!({})),
-            ]
-        };
         assert_eq!(select_replica(replicas(), "web", None).unwrap().slot, 2);
         assert_eq!(select_replica(replicas(), "web", Some(3)).unwrap().slot, 3);
         let error = select_replica(replicas(), "web", Some(1)).unwrap_err().to_string();

@@ -170,15 +170,20 @@ async fn warn_of_missing_replicas(
     for service in services {
         let Some(reason) = &service.stuck else { continue };
         let rows = listed.iter().filter(|container| container.service == service.name).count();
-        let is_lost =
-            |data: &Data| data.state == DataState::Lost && data.services.contains(&service.name);
         if rows < service.replicas as usize
-            || data_plan::list_data(invocation, Some(project)).await?.iter().any(is_lost)
+            || data_plan::list_data(invocation, Some(project))
+                .await?
+                .iter()
+                .any(|data| is_lost_data_of(data, service))
         {
             invocation.output.warn(&format!("service {}: {reason}", service.name));
         }
     }
     Ok(())
+}
+
+fn is_lost_data_of(data: &Data, service: &Service) -> bool {
+    data.state == DataState::Lost && data.services.contains(&service.name)
 }
 
 /// Finds the ids of lost containers: their node is dead, they are still wanted, and no other node runs a replacement.
@@ -201,20 +206,24 @@ async fn find_lost_ids(
 
 /// Whether a container is lost. A service that runs on every node has no lost containers, as a dead node needs none.
 fn is_lost(container: &Container, service: &Service, containers: &[Container]) -> bool {
-    let is_dead = |container: &Container| container.node_state == Some(NodeState::Dead);
     let is_wanted = service.intent == ServiceIntent::Run
         && !service.mode.is_global()
         && container.slot <= service.replicas;
-    let replaces = |other: &Container| {
-        let is_same = (&other.service, other.slot) == (&container.service, container.slot);
-        let is_newer = (other.created_ms, &other.id) > (container.created_ms, &container.id);
-        is_same && !other.one_off && (!is_dead(other) || is_newer)
-    };
     is_dead(container)
         && container.state.is_up()
         && !container.one_off
         && is_wanted
-        && !containers.iter().any(replaces)
+        && !containers.iter().any(|other| replaces(other, container))
+}
+
+fn is_dead(container: &Container) -> bool {
+    container.node_state == Some(NodeState::Dead)
+}
+
+fn replaces(other: &Container, container: &Container) -> bool {
+    let is_same = (&other.service, other.slot) == (&container.service, container.slot);
+    let is_newer = (other.created_ms, &other.id) > (container.created_ms, &container.id);
+    is_same && !other.one_off && (!is_dead(other) || is_newer)
 }
 
 /// Removes the containers of services that the Compose files do not declare, if there are Compose files.

@@ -292,10 +292,6 @@ async fn end_container(invocation: &Invocation, id: &str, remove: bool) -> Resul
 /// The request for the container that the options describe.
 fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff, CliError> {
     let (publish, volumes) = long_syntax(&args.publish, &args.volume, &project.model)?;
-    let label = |text: &String| {
-        let (name, value) = text.split_once('=').unwrap_or((text, ""));
-        (name.to_owned(), value.to_owned())
-    };
     Ok(RunOneOff {
         command: args.command.clone(),
         entrypoint: args.entrypoint.as_deref().map(split_words).transpose()?,
@@ -304,7 +300,7 @@ fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff
             .concat(),
         cap_add: args.cap_add.clone(),
         cap_drop: args.cap_drop.clone(),
-        labels: args.label.iter().map(label).collect::<BTreeMap<_, _>>(),
+        labels: args.label.iter().map(|text| parse_label(text)).collect::<BTreeMap<_, _>>(),
         user: args.user.clone(),
         working_dir: args.workdir.clone(),
         tty,
@@ -319,6 +315,11 @@ fn run_request(args: &RunArgs, project: &Project, tty: bool) -> Result<RunOneOff
     })
 }
 
+fn parse_label(text: &str) -> (String, String) {
+    let (name, value) = text.split_once('=').unwrap_or((text, ""));
+    (name.to_owned(), value.to_owned())
+}
+
 /// Prepares the images of the service and its dependencies. Then it deploys those that are not deployed yet: the
 /// dependencies with all replicas, and the service itself without replicas. Returns whether the service is deployed
 /// afterwards, which it may not be in a dry run.
@@ -329,13 +330,6 @@ async fn deploy_missing(
 ) -> Result<bool, CliError> {
     let service_names = [args.service.clone()];
     let deployment = invocation.client.deployment(&project.name).await?;
-    // `intent` is a service's desired state: running, stopped or removed.
-    let is_deployed = |name: &str| {
-        deployment
-            .iter()
-            .flat_map(|deployment| &deployment.services)
-            .any(|service| service.name == name && service.intent != ServiceIntent::Remove)
-    };
     let mut watch = ProjectWatcher::begin(invocation, &project.name).await?;
     // With `--no-deps`, its init containers do not run either.
     let needed = if args.no_deps {
@@ -362,7 +356,8 @@ async fn deploy_missing(
     watch.display.finish();
     // Services that are deployed already keep their definitions and numbers of replicas.
     let names = needed.iter().map(|service| service.name.to_string());
-    let services: Vec<String> = names.filter(|name| !is_deployed(name)).collect();
+    let services: Vec<String> =
+        names.filter(|name| !is_deployed(deployment.as_ref(), name)).collect();
     if services.is_empty() {
         return Ok(true);
     }
@@ -377,16 +372,24 @@ async fn deploy_missing(
     project.check_errors(&plan.errors)?;
     if let Some(rehearsal) = &invocation.rehearsal {
         invocation.output.line(&plan::text(&plan, invocation.output.colour))?;
-        if !is_deployed(&args.service) {
+        if !is_deployed(deployment.as_ref(), &args.service) {
             rehearsal.add_step(format!("Fizz then runs {} once", args.service));
         }
-        return Ok(is_deployed(&args.service));
+        return Ok(is_deployed(deployment.as_ref(), &args.service));
     }
     let deployed = deploy::submit(client, &request).await?;
     let filter: ServiceFilter =
         services.into_iter().filter(|service| *service != args.service).collect();
     wait_for_dependencies(&mut watch, &needed, &filter, deployed.event).await?;
     Ok(true)
+}
+
+/// Whether a service is deployed. Its `intent` is its desired state: running, stopped or removed.
+fn is_deployed(deployment: Option<&fizz_wire::Deployment>, name: &str) -> bool {
+    deployment
+        .iter()
+        .flat_map(|deployment| &deployment.services)
+        .any(|service| service.name == name && service.intent != ServiceIntent::Remove)
 }
 
 /// Waits until the services of `filter` have started, and their init containers have completed.
@@ -404,18 +407,27 @@ async fn wait_for_dependencies(
     let init_containers = init_containers.map(|service| service.name.to_string());
     let init_containers: ServiceFilter =
         init_containers.filter(|name| filter.contains(name)).collect();
-    let init_status = |snapshot: &Snapshot| {
-        if init_containers.is_empty() {
-            ConditionStatus::Done
-        } else {
-            readiness::ready(snapshot, &init_containers)
-        }
+    watch
+        .wait_until(event, None, |snapshot| dependency_status(snapshot, &init_containers, filter))
+        .await?;
+    Ok(())
+}
+
+/// Whether the init containers are done, and then whether the services have started.
+fn dependency_status(
+    snapshot: &Snapshot,
+    init_containers: &ServiceFilter,
+    filter: &ServiceFilter,
+) -> ConditionStatus {
+    let init_status = if init_containers.is_empty() {
+        ConditionStatus::Done
+    } else {
+        readiness::ready(snapshot, init_containers)
     };
-    let condition = |snapshot: &Snapshot| match init_status(snapshot) {
+    match init_status {
         ConditionStatus::Done => readiness::started(snapshot, filter),
         status @ (ConditionStatus::Waiting | ConditionStatus::Failed { .. }) => status,
-    };
-    watch.wait_until(event, None, condition).await.map(|_| ())
+    }
 }
 
 /// Converts the values of `-p` and `-v` to the long syntax. For this, they are loaded as part of a Compose file with

@@ -63,13 +63,18 @@ pub(crate) async fn wait(invocation: &Invocation, args: WaitArgs) -> Result<(), 
 
 /// The containers to wait for. One of a dead node is left out if another has taken its slot.
 fn awaited(containers: &[Container]) -> Vec<&Container> {
-    let replicas = || containers.iter().filter(|container| !container.one_off);
-    let is_replaced = |lost: &Container| {
-        replicas().any(|other| {
-            !is_lost(other) && (&other.service, other.slot) == (&lost.service, lost.slot)
-        })
-    };
-    replicas().filter(|container| !(is_lost(container) && is_replaced(container))).collect()
+    let replicas = containers.iter().filter(|container| !container.one_off);
+    replicas
+        .filter(|container| !(is_lost(container) && is_replaced(container, containers)))
+        .collect()
+}
+
+fn is_replaced(lost: &Container, containers: &[Container]) -> bool {
+    containers.iter().any(|other| {
+        !other.one_off
+            && !is_lost(other)
+            && (&other.service, other.slot) == (&lost.service, lost.slot)
+    })
 }
 
 fn ended_text(container: &Container, code: i64) -> String {

@@ -72,9 +72,10 @@ pub(crate) fn given_up_copies(volume: &Volume) -> Vec<DataChange> {
     let holders = volume.standby.iter().flat_map(|standby| {
         standby.copies_ms.keys().chain(standby.outdated_ms.keys()).chain(standby.unready.keys())
     });
-    let line =
-        |holder: &String| deletion(&copies_name(&volume.name), copy_message(holder, &volume.name));
-    BTreeSet::from_iter(holders).into_iter().map(line).collect()
+    BTreeSet::from_iter(holders)
+        .into_iter()
+        .map(|holder| deletion(&copies_name(&volume.name), copy_message(holder, &volume.name)))
+        .collect()
 }
 
 /// The lines of `fizz volume rm` for one volume. None if it is known to have no data.

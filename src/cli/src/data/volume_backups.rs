@@ -169,9 +169,10 @@ impl RepositoryArgs {
 
 fn read_secret(path: &Path) -> Result<SecretValue, CliError> {
     let mut value = SecretValue::default();
-    let read = |file: File| file.take(CONTENT_BYTES_MAX as u64 + 1).read_to_end(&mut value.0);
     let name = path.display();
-    match File::open(path).and_then(read).map_err(CliError::io(format!("can't read {name}")))? {
+    let read = File::open(path)
+        .and_then(|file| file.take(CONTENT_BYTES_MAX as u64 + 1).read_to_end(&mut value.0));
+    match read.map_err(CliError::io(format!("can't read {name}")))? {
         0..=CONTENT_BYTES_MAX => Ok(value),
         _ => Err(CliError::Usage(format!("{name} is larger than {CONTENT_BYTES_MAX} bytes"))),
     }

@@ -59,9 +59,10 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
         )));
     }
     let mut current = same_name().filter(|data| data.state != DataState::Released).peekable();
-    let is_adopted =
-        |data: &Data| data.used && data.state == DataState::Available && is_on(data, &node);
-    if is_mounted && current.peek().is_some() && current.all(is_adopted) {
+    if is_mounted
+        && current.peek().is_some()
+        && current.all(|data| data.used && data.state == DataState::Available && is_on(data, &node))
+    {
         return Err(CliError::Failed(format!(
             "services already use {volume} on {node}, so nothing was changed"
         )));

@@ -202,15 +202,18 @@ async fn wait_for_services(invocation: &Invocation, services: &[String]) -> Resu
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_newest_copy_is_the_default_only_if_that_is_certain() {
-        let copy = |name: &str, node: &str| EarlierCopy {
+    fn copy(name: &str, node: &str) -> EarlierCopy {
+        EarlierCopy {
             name: name.to_owned(),
             node: node.to_owned(),
             node_name: node.to_owned(),
             time_ms: 0,
             missing_for: vec![],
-        };
+        }
+    }
+
+    #[test]
+    fn the_newest_copy_is_the_default_only_if_that_is_certain() {
         let copies = [copy("old", "a"), copy("new", "b")];
         let doubt = || Some("c is dead".to_owned());
         assert_eq!(choose("db", None, &copies, None), Ok(&copies[1]));

@@ -247,10 +247,11 @@ fn volumes_table(volumes: &[Volume]) -> String {
     ];
     let shown = || columns.iter().filter(|(_, is_shown, _)| *is_shown);
     let rows = volumes.iter().map(|volume| {
-        let text = |cell: &Cell| {
-            cell(volume).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into())
-        };
-        shown().map(|(.., cell)| text(cell)).collect::<Vec<_>>()
+        shown()
+            .map(|(.., cell)| {
+                cell(volume).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into())
+            })
+            .collect::<Vec<_>>()
     });
     table(shown().map(|(heading, ..)| (*heading).to_owned()).collect::<Vec<_>>(), rows)
 }
@@ -286,21 +287,12 @@ fn standby_text(standby: &Standby) -> String {
 async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
     let client = &invocation.client;
     let mut failure = None;
-    let mut note_refusal = |error: CliError| {
-        if !matches!(error, CliError::Refused(_)) {
-            return Err(error);
-        }
-        if let Some(earlier) = failure.replace(error) {
-            invocation.output.error(&earlier);
-        }
-        Ok(())
-    };
     let mut volumes: Vec<Volume> = vec![];
     for name in &args.names {
         let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
         match client.get(&route).await {
             Ok(volume) => volumes.push(volume),
-            Err(error) => note_refusal(error)?,
+            Err(error) => note_refusal(invocation, &mut failure, error)?,
         }
     }
     confirm_removal(invocation, &volumes, args.yes).await?;
@@ -309,10 +301,25 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
         match invocation.delete_change::<Value>(&route).await {
             Ok(Some(_)) => invocation.output.line(&volume.name)?,
             Ok(None) => {}
-            Err(error) => note_refusal(error)?,
+            Err(error) => note_refusal(invocation, &mut failure, error)?,
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+/// Keeps the daemon's latest refusal in `failure`, and prints the one before it. Any other error is returned.
+fn note_refusal(
+    invocation: &Invocation,
+    failure: &mut Option<CliError>,
+    error: CliError,
+) -> Result<(), CliError> {
+    if !matches!(error, CliError::Refused(_)) {
+        return Err(error);
+    }
+    if let Some(earlier) = failure.replace(error) {
+        invocation.output.error(&earlier);
+    }
+    Ok(())
 }
 
 /// Shows what `volume rm` does to data, and asks. A script may have meant to remove a mere copy, so without a terminal

@@ -107,14 +107,38 @@ pub(crate) async fn confirm_departure(
     let lost = on_node(invocation, &all, node).await?;
     let members = group_members(invocation, &lost).await;
     let changes = lost.into_iter().map(|data| {
-        let is_member = |service: &String| members.contains(&(data.project.clone(), service.clone()));
-        let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
-        let waits = "waits until you restore, adopt or reset it";
-        let consequence = if !data.services.is_empty() && data.services.iter().all(is_member) { format!("its member of {} starts empty once the others are healthy and a node is free for it",
-                users(data)) } else if !has_others && data.kind != DataKind::AnonymousVolume { format!("{} {waits}", users(data)) } else if data.replicas.is_empty() { format!("{} continues without it", users(data)) } else { format!("{} {waits}", data.replicas.join(", ")) };
+        let consequence = departure_consequence(data, &all, &members);
         change(data, DataEffect::LeftBehind, format!("stays on {}; {consequence}", data.node_name))
     });
     show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)
+}
+
+/// What happens to the users of data that stays on a departing node.
+fn departure_consequence(
+    data: &Data,
+    all: &[Data],
+    members: &BTreeSet<(String, String)>,
+) -> String {
+    let is_of_group = !data.services.is_empty()
+        && data
+            .services
+            .iter()
+            .all(|service| members.contains(&(data.project.clone(), service.clone())));
+    if is_of_group {
+        return format!(
+            "its member of {} starts empty once the others are healthy and a node is free for it",
+            users(data)
+        );
+    }
+    let has_others = all.iter().any(|other| other.name == data.name && other.node != data.node);
+    let waits = "waits until you restore, adopt or reset it";
+    if !has_others && data.kind != DataKind::AnonymousVolume {
+        format!("{} {waits}", users(data))
+    } else if data.replicas.is_empty() {
+        format!("{} continues without it", users(data))
+    } else {
+        format!("{} {waits}", data.replicas.join(", "))
+    }
 }
 
 /// The services of the data's projects that are in a group, each with its project.
@@ -199,14 +223,17 @@ pub(crate) fn confirm(
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_section_has_one_aligned_line_for_each_change() {
-        let change = |effect, subject: &str, message: &str| DataChange {
+    fn change(effect: DataEffect, subject: &str, message: &str) -> DataChange {
+        DataChange {
             effect,
             subject: subject.to_owned(),
             message: message.to_owned(),
             last_backup_ms: None,
-        };
+        }
+    }
+
+    #[test]
+    fn the_section_has_one_aligned_line_for_each_change() {
         let changes = [
             change(DataEffect::StartsEmpty, "volume shop_db2", "new and empty, for db"),
             change(

@@ -209,12 +209,6 @@ fn other_folder_warning(
     let mut services: Vec<&str> = plan.orphans.iter().map(String::as_str).collect();
     services.extend(plan::removed_services(plan));
     let services = services.join(", ");
-    let is_from_other_folder = |file: &&String| {
-        let path = Path::new(file.as_str());
-        path.is_absolute()
-            && !path.starts_with(&request.working_dir)
-            && !request.files.contains(file)
-    };
     let origin = if !folder.is_empty() && folder != request.working_dir {
         if services.is_empty() {
             format!("was deployed from {folder}, and this directory replaces it")
@@ -224,7 +218,7 @@ fn other_folder_warning(
     } else if services.is_empty() {
         return None;
     } else {
-        let file = files.iter().find(is_from_other_folder)?;
+        let file = files.iter().find(|file| is_from_other_folder(file, request))?;
         format!("was also deployed from {file}, and {services} may have come from there")
     };
     Some(format!(
@@ -232,6 +226,11 @@ fn other_folder_warning(
          its Compose file",
         plan.project
     ))
+}
+
+fn is_from_other_folder(file: &String, request: &Deploy) -> bool {
+    let path = Path::new(file.as_str());
+    path.is_absolute() && !path.starts_with(&request.working_dir) && !request.files.contains(file)
 }
 
 /// Prints which keys of a project are ignored.
@@ -297,11 +296,9 @@ fn confirm_plan(
 }
 
 fn differences(planned: &Plan, deployed: &Plan) -> Vec<String> {
-    let action = |name: &str| {
-        planned.services.iter().find(|plan| plan.service == name).map(|plan| &plan.action)
-    };
     let different = deployed.services.iter().filter(|plan| {
-        action(&plan.service) != Some(&plan.action) && plan.action != PlannedAction::Keep
+        let known = planned.services.iter().find(|known| known.service == plan.service);
+        known.map(|known| &known.action) != Some(&plan.action) && plan.action != PlannedAction::Keep
     });
     let warnings = deployed.services.iter().filter_map(|plan| {
         let mut known = planned.services.iter().filter(|known| known.rolled_back.is_some());

@@ -109,9 +109,11 @@ impl Foreground<'_> {
         filter: &ServiceFilter,
         rollout_wait: &RolloutWait,
     ) -> Result<(), CliError> {
-        let is_started =
-            |snapshot: &Snapshot| rollout_wait.check(snapshot, filter, readiness::started);
-        let mut start_result = watch.wait_until(deployed.event, None, is_started).await;
+        let mut start_result = watch
+            .wait_until(deployed.event, None, |snapshot| {
+                rollout_wait.check(snapshot, filter, readiness::started)
+            })
+            .await;
         let mut phase = Phase::Running;
         if let Err(CliError::Interrupted) = start_result {
             // Interrupting an update must not stop the services that ran before it.
@@ -313,21 +315,23 @@ async fn print_next_lines(
 
 /// Whether no container of these services runs or is about to run. A service's `intent` is its desired state.
 fn is_idle(snapshot: &Snapshot, filter: &ServiceFilter) -> bool {
-    let should_run = |name: &str| {
-        snapshot
-            .services
-            .iter()
-            .any(|service| service.name == name && service.intent == ServiceIntent::Run)
-    };
-    let is_changing = |container: &Container| {
-        let will_start =
-            container.state == ContainerState::Pending && should_run(&container.service);
-        filter.contains(&container.service)
-            && !container.one_off
-            && (operation::from_container(container).is_some() || will_start)
-    };
     readiness::stopped(snapshot, filter) == ConditionStatus::Done
-        && !snapshot.containers.iter().any(is_changing)
+        && !snapshot.containers.iter().any(|container| is_changing(container, snapshot, filter))
+}
+
+fn is_changing(container: &Container, snapshot: &Snapshot, filter: &ServiceFilter) -> bool {
+    let will_start =
+        container.state == ContainerState::Pending && should_run(snapshot, &container.service);
+    filter.contains(&container.service)
+        && !container.one_off
+        && (operation::from_container(container).is_some() || will_start)
+}
+
+fn should_run(snapshot: &Snapshot, name: &str) -> bool {
+    snapshot
+        .services
+        .iter()
+        .any(|service| service.name == name && service.intent == ServiceIntent::Run)
 }
 
 #[cfg(test)]
@@ -343,10 +347,8 @@ mod tests {
         assert!(AbortPolicy::OnFailure.aborts_on(1) && !AbortPolicy::OnFailure.aborts_on(0));
     }
 
-    #[test]
-    fn a_project_with_a_restarting_container_is_not_idle() {
-        let filter = ServiceFilter::from(["web".to_owned()]);
-        let snapshot = |intent: &str, state: &str, doing: serde_json::Value| Snapshot {
+    fn snapshot(intent: &str, state: &str, doing: serde_json::Value) -> Snapshot {
+        Snapshot {
             deployed: true,
             services: vec![service("web", json!({"intent": intent}))],
             containers: vec![
@@ -354,7 +356,12 @@ mod tests {
                 container("other", 1, "running", json!({})),
             ],
             ..Snapshot::default()
-        };
+        }
+    }
+
+    #[test]
+    fn a_project_with_a_restarting_container_is_not_idle() {
+        let filter = ServiceFilter::from(["web".to_owned()]);
         assert!(is_idle(&snapshot("run", "stopped", json!({})), &filter));
         assert!(!is_idle(
             &snapshot("run", "failed", json!({"doing": "restarting in 2s"})),

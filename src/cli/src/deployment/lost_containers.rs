@@ -35,13 +35,14 @@ fn warnings(
     filter: &ServiceFilter,
     consequence: impl Fn(&Container, Option<&ServiceIntent>) -> Option<&'static str>,
 ) -> Vec<String> {
-    let is_selected = |service: &str| filter.is_empty() || filter.contains(service);
     let mut names: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for container in &snapshot.lost {
         let service = snapshot.services.iter().find(|service| service.name == container.service);
+        let is_selected = containers::belongs_to(container, |service| {
+            filter.is_empty() || filter.contains(service)
+        });
         // A container of `fizz run` is removed only with its service.
-        let is_affected = containers::belongs_to(container, is_selected)
-            && (!container.one_off || service.is_none());
+        let is_affected = is_selected && (!container.one_off || service.is_none());
         let text = consequence(container, service.map(|service| &service.intent));
         if is_affected && let Some(text) = text {
             names.entry((&container.node_name, text)).or_default().push(&container.name);

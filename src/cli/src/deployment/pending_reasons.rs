@@ -141,12 +141,13 @@ fn container_reason(service: &Service, container: &Container) -> Option<String> 
     if let Some(operation) = operation::from_container(container) {
         return Some(operation::text(&operation));
     }
-    let reason_suffix =
-        || container.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let state = &container.state;
     if matches!(state, ContainerState::Pending | ContainerState::Unhealthy | ContainerState::Failed)
     {
-        return Some(format!("{state}{}", reason_suffix()));
+        return Some(match &container.reason {
+            Some(reason) => format!("{state}: {reason}"),
+            None => state.to_string(),
+        });
     }
     if is_running(container) && service.intent != ServiceIntent::Run {
         return Some("still running".into());
@@ -210,13 +211,16 @@ mod tests {
     #[test]
     fn the_status_says_why_a_service_lacks_containers() {
         let mut waiting = snapshot(json!({}), vec![]);
-        let subject = |service: &Service| fizz_wire::Subject {
-            name: format!("{}/{}", service.project, service.name),
-            state: SubjectState::Changing,
-            summary: "starting: web-1 waits for shop_data to be reverted".to_owned(),
-            ..fizz_wire::Subject::default()
-        };
-        let subjects = waiting.services.iter().map(subject).collect();
+        let subjects = waiting
+            .services
+            .iter()
+            .map(|service| fizz_wire::Subject {
+                name: format!("{}/{}", service.project, service.name),
+                state: SubjectState::Changing,
+                summary: "starting: web-1 waits for shop_data to be reverted".to_owned(),
+                ..fizz_wire::Subject::default()
+            })
+            .collect();
         let status = Status { subjects, ..Status::default() };
         waiting.missing_reasons = missing_reasons(&status, &waiting.services);
         assert_eq!(Vec::from_iter(waiting.missing_reasons.keys()), ["web"]);

@@ -36,7 +36,8 @@ fn lines_with_paths(plan: &Plan, exists_here: impl Fn(&str) -> bool) -> Vec<Stri
         let tie = Tie { node: &service.node, by_image: service.paths.is_empty(), has_no_data_yet };
         groups.entry(tie).or_default().push(service);
     }
-    let notes = groups.into_iter().map(|(tie, services)| { let Tie { node, by_image, has_no_data_yet } = tie;
+    let notes = groups.into_iter().map(|(tie, services)| {
+        let Tie { node, by_image, has_no_data_yet } = tie;
         let names = name_list(services.iter().map(|service| service.service.as_str()));
         let (run, their) = if services.len() == 1 { ("runs", "its") } else { ("run", "their") };
         if by_image {

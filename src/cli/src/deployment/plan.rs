@@ -37,11 +37,14 @@ pub(crate) fn text(plan: &Plan, colour: bool) -> String {
 /// The same if the images of some services are built first, which may replace their containers.
 #[must_use]
 pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -> String {
-    let may_change = |service: &&ServicePlan| {
-        to_build.contains(&service.service)
-            && !matches!(service.action, PlannedAction::Create | PlannedAction::Replace)
-    };
-    let rebuilt: Vec<&ServicePlan> = plan.services.iter().filter(may_change).collect();
+    let rebuilt: Vec<&ServicePlan> = plan
+        .services
+        .iter()
+        .filter(|service| {
+            to_build.contains(&service.service)
+                && !matches!(service.action, PlannedAction::Create | PlannedAction::Replace)
+        })
+        .collect();
     let mut lines = vec![styled(colour, BOLD, &heading(plan, to_build))];
     for (kind, names) in [("network", &plan.networks), ("volume", &plan.volumes)] {
         lines.extend(
@@ -203,16 +206,25 @@ mod tests {
         FieldChange { path: path.into(), before: some(before), after: some(after) }
     }
 
-    #[test]
-    fn a_plan_lists_each_service_and_its_changed_fields() {
-        let service = |name: &str, action: &str, before, after, changes| ServicePlan {
+    fn service(
+        name: &str,
+        action: &str,
+        before: u32,
+        after: u32,
+        changes: Vec<FieldChange>,
+    ) -> ServicePlan {
+        ServicePlan {
             service: name.into(),
             action: action.into(),
             replicas_before: before,
             replicas_after: after,
             changes,
             ..ServicePlan::default()
-        };
+        }
+    }
+
+    #[test]
+    fn a_plan_lists_each_service_and_its_changed_fields() {
         let plan = Plan {
             project: "shop".into(),
             version: 3,

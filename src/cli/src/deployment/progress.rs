@@ -205,15 +205,16 @@ fn canaries_are_updated(service: &Service) -> bool {
 #[must_use]
 pub(crate) fn canary_hints(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<String> {
     let canaries = snapshot.services(filter).filter(|service| canaries_are_updated(service));
-    let hint = |service: &Service| {
-        format!(
-            "Service {0} is waiting for its canaries to be promoted, {1}.\n  Run `fizz rollout promote {0}` to update \
+    canaries.map(canary_hint).collect()
+}
+
+fn canary_hint(service: &Service) -> String {
+    format!(
+        "Service {0} is waiting for its canaries to be promoted, {1}.\n  Run `fizz rollout promote {0}` to update \
              the other replicas, or `fizz rollout abort {0}` to roll back.",
-            service.name,
-            replicas_text(service)
-        )
-    };
-    canaries.map(hint).collect()
+        service.name,
+        replicas_text(service)
+    )
 }
 
 /// Warns of paused containers, which a start does not resume. They are no error, as copies of data pause them, too.
@@ -264,11 +265,14 @@ pub(crate) async fn failure_details(
 
 /// The nodes of a service's containers, like ` on one (2), two`.
 fn nodes_suffix(service: &Service) -> String {
-    let node = |node: &fizz_wire::ServiceNode| match node.containers {
-        1 => node.name.clone(),
-        count => format!("{} ({count})", node.name),
-    };
-    let nodes: Vec<String> = service.nodes.iter().map(node).collect();
+    let nodes: Vec<String> = service
+        .nodes
+        .iter()
+        .map(|node| match node.containers {
+            1 => node.name.clone(),
+            count => format!("{} ({count})", node.name),
+        })
+        .collect();
     if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) }
 }
 
@@ -350,22 +354,25 @@ mod tests {
         assert_eq!(status_of(&waiting, web(paused)), failed(reason));
     }
 
-    #[test]
-    fn an_earlier_failure_counts_only_after_a_new_rollout() {
-        let service = || web(json!({"stage": "done", "failed": failed_change()}));
-        let mut waiting = RolloutWait::from(&[service()]);
-        assert_eq!(status_of(&waiting, service()), ConditionStatus::Done);
-        let change = |action: &str| Plan {
+    fn plan_with(action: &str) -> Plan {
+        Plan {
             services: vec![ServicePlan {
                 service: "web".into(),
                 action: action.into(),
                 ..ServicePlan::default()
             }],
             ..Plan::default()
-        };
-        waiting.expect_changes(&change("keep"));
+        }
+    }
+
+    #[test]
+    fn an_earlier_failure_counts_only_after_a_new_rollout() {
+        let service = || web(json!({"stage": "done", "failed": failed_change()}));
+        let mut waiting = RolloutWait::from(&[service()]);
         assert_eq!(status_of(&waiting, service()), ConditionStatus::Done);
-        waiting.expect_changes(&change("replace"));
+        waiting.expect_changes(&plan_with("keep"));
+        assert_eq!(status_of(&waiting, service()), ConditionStatus::Done);
+        waiting.expect_changes(&plan_with("replace"));
         assert!(matches!(status_of(&waiting, service()), ConditionStatus::Failed { .. }));
     }
 

@@ -333,16 +333,19 @@ mod tests {
         assert_eq!(tracker.apply_event(&event(json!({"kind": "node.state", "name": "n"}))), None);
     }
 
-    #[test]
-    fn a_pull_shows_each_layer_and_the_bytes_of_all() {
-        let mut tracker = ImageTransferTracker::new("Pulling");
-        let report = |layer: &str, state: LayerState, current, total| Progress {
+    fn report(layer: &str, state: LayerState, current: u64, total: u64) -> Progress {
+        Progress {
             layer: Some(layer.into()),
             layer_state: Some(state),
             current_bytes: Some(current),
             total_bytes: Some(total),
             ..Progress::default()
-        };
+        }
+    }
+
+    #[test]
+    fn a_pull_shows_each_layer_and_the_bytes_of_all() {
+        let mut tracker = ImageTransferTracker::new("Pulling");
         assert_eq!(tracker.update(&Progress::default()), "Pulling");
         tracker.update(&report("a", LayerState::Transferring, 500, 1000));
         tracker.update(&report("b", LayerState::Transferring, 0, 3000));

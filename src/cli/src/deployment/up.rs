@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
 use fizz_client::{DeployOptions, Project, deploy::submit};
-use fizz_model::spec::ServiceSpec;
 use fizz_wire::Deployed;
 
 use super::{
@@ -241,21 +240,19 @@ async fn wait_until_up(
     rollout_wait: &RolloutWait,
 ) -> Result<Snapshot, CliError> {
     let timeout = if args.wait { args.wait_timeout.map(Duration::from_secs) } else { None };
-    let condition = |snapshot: &Snapshot| match (args.no_start, args.wait) {
-        (true, _) => readiness::created(snapshot, filter),
-        (false, true) if args.adopt => rollout_wait.check(snapshot, filter, readiness::adopted),
-        (false, true) => rollout_wait.check(snapshot, filter, readiness::ready_and_stable),
-        (false, false) => rollout_wait.check(snapshot, filter, readiness::started),
-    };
-    watch.wait_until(deployed.event, timeout, condition).await
+    watch
+        .wait_until(deployed.event, timeout, |snapshot| match (args.no_start, args.wait) {
+            (true, _) => readiness::created(snapshot, filter),
+            (false, true) if args.adopt => rollout_wait.check(snapshot, filter, readiness::adopted),
+            (false, true) => rollout_wait.check(snapshot, filter, readiness::ready_and_stable),
+            (false, false) => rollout_wait.check(snapshot, filter, readiness::started),
+        })
+        .await
 }
 
 /// The services whose output is shown.
 fn attached(project: &Project, args: &UpArgs) -> BTreeSet<String> {
     let needed = project.with_dependencies(&args.services).unwrap_or_default();
-    let is_dependency = |service: &ServiceSpec| {
-        args.attach_dependencies && needed.iter().any(|it| it.name == service.name)
-    };
     let services = project.spec.services.values();
     let attached = services.filter(|service| {
         let name = service.init_container_of().unwrap_or(service.name.as_str());
@@ -263,7 +260,9 @@ fn attached(project: &Project, args: &UpArgs) -> BTreeSet<String> {
         let is_selected = match (args.attach.is_empty(), args.services.is_empty()) {
             (false, _) => contains_name(&args.attach),
             (true, false) => {
-                (contains_name(&args.services) || is_dependency(service)) && service.attach
+                let is_dependency =
+                    args.attach_dependencies && needed.iter().any(|it| it.name == service.name);
+                (contains_name(&args.services) || is_dependency) && service.attach
             }
             (true, true) => service.attach,
         };

@@ -133,14 +133,13 @@ impl<'a> ProjectWatcher<'a> {
         self.last_notice.0 = Instant::now();
         loop {
             let mut snapshot = read_snapshot(self.invocation, &self.project).await?;
-            let ended_before = |container: &&Container| {
-                container.state.has_ended()
-                    && self.ended_before.get(&container.id) == Some(&container.since_ms)
-            };
             snapshot.ended_before = snapshot
                 .containers
                 .iter()
-                .filter(ended_before)
+                .filter(|container| {
+                    container.state.has_ended()
+                        && self.ended_before.get(&container.id) == Some(&container.since_ms)
+                })
                 .map(|container| container.id.clone())
                 .collect();
             self.show_changes(&snapshot);

@@ -20,7 +20,7 @@ use crate::{
     output::{
         format::decimal_bytes,
         progress_display::ProgressDisplay,
-        progress_row::{Row, Severity},
+        progress_row::Severity,
         rows::{Field, Rows},
         table::columns,
     },
@@ -165,16 +165,12 @@ async fn push(invocation: &Invocation, names: &[String]) -> Result<(), CliError>
             image_catalog::share(&transfers, &node, name, None).await?;
             continue;
         }
-        let row = |status: &str, severity| Row {
-            kind: "Image",
-            name: name.clone(),
-            status: status.into(),
-            severity,
-        };
-        display.show(&row("Sharing", Severity::Working));
+        display.show(&image_progress::row(name, "Sharing", Severity::Working));
         let uploaded = image_archive::upload_saved(&invocation.client, name).await;
-        uploaded.inspect_err(|_| display.show(&row("Failed", Severity::Failed)))?;
-        display.show(&row("Shared", Severity::Done));
+        uploaded.inspect_err(|_| {
+            display.show(&image_progress::row(name, "Failed", Severity::Failed))
+        })?;
+        display.show(&image_progress::row(name, "Shared", Severity::Done));
     }
     display.finish();
     Ok(())
@@ -187,13 +183,17 @@ async fn local_node_with(invocation: &Invocation, name: &str) -> Result<Option<S
         return Ok(None);
     }
     let version: wire::Version = client.get(&Route::new(&["version"])).await?;
-    let can_push =
-        |runtime: String| ["docker", "podman"].iter().any(|name| runtime.starts_with(name));
     let route = Route::new(&["images", "inspect"]).with_param("reference", name);
-    if !version.runtime.is_some_and(can_push) || client.get::<wire::Image>(&route).await.is_err() {
+    if !version.runtime.is_some_and(|runtime| can_push(&runtime))
+        || client.get::<wire::Image>(&route).await.is_err()
+    {
         return Ok(None);
     }
     Ok(Some(client.get::<wire::Cluster>(&Route::new(&["cluster"])).await?.node))
+}
+
+fn can_push(runtime: &str) -> bool {
+    ["docker", "podman"].iter().any(|name| runtime.starts_with(name))
 }
 
 async fn load(invocation: &Invocation, args: &LoadArgs) -> Result<(), CliError> {

@@ -39,12 +39,6 @@ pub(crate) fn show(
     let trackers = Mutex::new(BTreeMap::<String, ImageTransferTracker>::new());
     let prints_builds = !quiet.builds && output.progress == ProgressMode::Plain;
     move |image: &str, event: ImageEvent<'_>| {
-        let row = |status: &str, severity| Row {
-            kind: "Image",
-            name: image.to_owned(),
-            status: status.to_owned(),
-            severity,
-        };
         let mut trackers = lock(&trackers);
         match event {
             ImageEvent::TransferStarted(_)
@@ -54,33 +48,35 @@ pub(crate) fn show(
             ImageEvent::TransferStarted(direction) => {
                 let (in_progress, _) = participles(direction);
                 trackers.insert(image.to_owned(), ImageTransferTracker::new(in_progress));
-                display.show(&row(in_progress, Severity::Working));
+                display.show(&row(image, in_progress, Severity::Working));
             }
             ImageEvent::TransferProgress(progress) => {
                 if let Some(tracker) = trackers.get_mut(image) {
-                    display.step(&row(&tracker.update(progress), Severity::Working));
+                    display.step(&row(image, &tracker.update(progress), Severity::Working));
                 }
             }
             ImageEvent::TransferDone(direction) => {
-                display.show(&row(participles(direction).1, Severity::Done));
+                display.show(&row(image, participles(direction).1, Severity::Done));
             }
             ImageEvent::TransferFailed { direction, reason, has_fallback: true } => {
                 let done = participles(direction).1.to_lowercase();
                 let reason = reason.lines().next().unwrap_or_default();
-                display.show(&row(&format!("Not {done}: {reason}"), Severity::Warning));
+                display.show(&row(image, &format!("Not {done}: {reason}"), Severity::Warning));
             }
-            ImageEvent::TransferFailed { .. } => display.show(&row("Failed", Severity::Failed)),
-            ImageEvent::BuildStarted => display.show(&row("Building", Severity::Working)),
+            ImageEvent::TransferFailed { .. } => {
+                display.show(&row(image, "Failed", Severity::Failed))
+            }
+            ImageEvent::BuildStarted => display.show(&row(image, "Building", Severity::Working)),
             ImageEvent::BuildxStarted => display.finish(),
             ImageEvent::BuildOutput { service, line } => {
                 if prints_builds {
                     output.note(&format!("{service}  | {line}"));
                 }
-                display.step(&row(&format!("Building: {line}"), Severity::Working));
+                display.step(&row(image, &format!("Building: {line}"), Severity::Working));
             }
-            ImageEvent::BuildDone => display.show(&row("Built", Severity::Done)),
+            ImageEvent::BuildDone => display.show(&row(image, "Built", Severity::Done)),
             ImageEvent::BuildFailed(lines) => {
-                display.show(&row("Failed", Severity::Failed));
+                display.show(&row(image, "Failed", Severity::Failed));
                 display.finish();
                 if !prints_builds {
                     for line in lines.iter() {
@@ -90,6 +86,11 @@ pub(crate) fn show(
             }
         }
     }
+}
+
+/// The row of an image in the progress display.
+pub(super) fn row(image: &str, status: &str, severity: Severity) -> Row {
+    Row { kind: "Image", name: image.to_owned(), status: status.to_owned(), severity }
 }
 
 /// The status of a transfer while it runs, and when it is done.

@@ -109,13 +109,15 @@ fn hex_id(image: &Image) -> &str {
 /// for `docker compose` use it, too, and expect one entry for each container. So its entries have all fields of the
 /// image, and `includes_unused` adds the images without containers: scripts that expect images still find all of them.
 fn split_by_container(images: &[Image], includes_unused: bool) -> Vec<Image> {
-    let entries_of = |image: &Image| {
-        let used = image.containers.iter();
-        let used = used.map(|name| Image { containers: vec![name.clone()], ..image.clone() });
-        let unused = image.containers.is_empty() && includes_unused;
-        used.chain(unused.then(|| image.clone())).collect::<Vec<_>>()
-    };
-    let mut entries: Vec<Image> = images.iter().flat_map(entries_of).collect();
+    let mut entries = Vec::new();
+    for image in images {
+        for name in &image.containers {
+            entries.push(Image { containers: vec![name.clone()], ..image.clone() });
+        }
+        if image.containers.is_empty() && includes_unused {
+            entries.push(image.clone());
+        }
+    }
     // Images without containers come last.
     entries.sort_by_key(|image| (image.containers.is_empty(), image.containers.clone()));
     entries
@@ -162,6 +164,13 @@ fn repository_and_tag(image: &Image) -> (&str, &str) {
 mod tests {
     use super::*;
 
+    fn entries(images: &[Image], includes_unused: bool) -> Vec<String> {
+        split_by_container(images, includes_unused)
+            .iter()
+            .map(|entry| format!("{} {}", entry.id, entry.containers.join(",")))
+            .collect()
+    }
+
     #[test]
     fn images_have_one_entry_for_each_container_as_in_docker_compose() {
         let image = |id: &str, containers: &[&str]| Image {
@@ -170,15 +179,8 @@ mod tests {
             ..Image::default()
         };
         let images = [image("b", &["web-2", "db-1"]), image("a", &["web-1"]), image("c", &[])];
-        let entries = |includes_unused| -> Vec<String> {
-            let entries = split_by_container(&images, includes_unused);
-            entries
-                .iter()
-                .map(|entry| format!("{} {}", entry.id, entry.containers.join(",")))
-                .collect()
-        };
-        assert_eq!(entries(false), ["b db-1", "a web-1", "b web-2"]);
-        assert_eq!(entries(true), ["b db-1", "a web-1", "b web-2", "c "]);
+        assert_eq!(entries(&images, false), ["b db-1", "a web-1", "b web-2"]);
+        assert_eq!(entries(&images, true), ["b db-1", "a web-1", "b web-2", "c "]);
     }
 
     #[test]

@@ -76,18 +76,20 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let client = &invocation.client;
     let present = find_images(client, &services).await?;
     let now = now();
-    let needs_pull = |service: &ServiceSpec| {
-        let origin = ImageOrigin::of_service(&project, service);
-        let has_pull_policy = !matches!(service.pull, PullPolicy::Never | PullPolicy::Build);
-        let is_excluded =
-            origin == ImageOrigin::Build || (args.ignore_buildable && service.has_build);
-        let image = present.get(&service.container.image);
-        has_pull_policy
-            && !is_excluded
-            && select_action(service.pull, origin, &options, image, now) == ImageAction::Pull
-    };
-    let services_to_pull: Vec<&ServiceSpec> =
-        services.iter().filter(|service| needs_pull(service)).copied().collect();
+    let services_to_pull: Vec<&ServiceSpec> = services
+        .iter()
+        .filter(|service| {
+            let origin = ImageOrigin::of_service(&project, service);
+            let has_pull_policy = !matches!(service.pull, PullPolicy::Never | PullPolicy::Build);
+            let is_excluded =
+                origin == ImageOrigin::Build || (args.ignore_buildable && service.has_build);
+            let image = present.get(&service.container.image);
+            has_pull_policy
+                && !is_excluded
+                && select_action(service.pull, origin, &options, image, now) == ImageAction::Pull
+        })
+        .copied()
+        .collect();
     if !args.ignore_buildable {
         let only_built = services.iter().filter(|service| {
             service.init_container_of().is_none()
@@ -119,11 +121,10 @@ pub(crate) async fn pull(invocation: &Invocation, args: PullArgs) -> Result<(), 
     let mut results = puller.run(&services_to_pull).await;
     display.finish();
     results.retain(|(image, _)| !catalog.has(image));
-    let has_failed = |image: &str| {
-        results.iter().any(|(reference, result)| reference == image && result.is_err())
-    };
     let not_pulled = buildable.iter().filter(|service| service.init_container_of().is_none());
-    let not_pulled = not_pulled.filter(|service| has_failed(&service.container.image));
+    let not_pulled = not_pulled.filter(|service| {
+        results.iter().any(|(image, result)| *image == service.container.image && result.is_err())
+    });
     let not_pulled: Vec<&str> = not_pulled.map(|service| service.name.as_str()).collect();
     if !not_pulled.is_empty() {
         let names = not_pulled.join(" ");

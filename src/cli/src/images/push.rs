@@ -107,8 +107,10 @@ pub(crate) async fn push_all(
 /// The message that a service's image is not pushed. Init containers have none, as no Compose file names them.
 fn skip_message(service: &ServiceSpec, has_build: bool) -> Option<String> {
     let missing_key = if has_build { "image" } else { "build" };
-    let message = || format!(" Service {}  Skipped: it has no `{missing_key}`", service.name);
-    service.init_container_of().is_none().then(message)
+    service
+        .init_container_of()
+        .is_none()
+        .then(|| format!(" Service {}  Skipped: it has no `{missing_key}`", service.name))
 }
 
 #[cfg(test)]

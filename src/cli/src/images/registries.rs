@@ -40,31 +40,30 @@ pub(super) async fn outdated(invocation: &Invocation, args: &OutdatedArgs) -> Re
         .with_optional("project", invocation.globals.project_name.as_ref());
     let mut images: Vec<ImageStatus> = invocation.client.get(&route).await?;
     images.retain(|image| args.all || image.state != ImageFreshness::Current);
-    let rows = || {
-        images.iter().map(|image| {
-            let digest = image.newer_digest.as_ref().and_then(|it| it.get(7..19));
-            let newer = image
-                .newer_tag
-                .as_ref()
-                .zip(digest)
-                .map(|(tag, digest)| format!("{tag} ({digest})"));
-            let status = if image.detail.is_empty() {
-                image.state.to_string()
-            } else {
-                format!("{}: {}", image.state, image.detail)
-            };
-            [
-                image.project.clone(),
-                image.services.join(","),
-                image.image.clone(),
-                newer.unwrap_or_else(|| "-".to_owned()),
-                status,
-            ]
-        })
-    };
     invocation.output.listing(args.listing.format, &images, || {
-        columns(["PROJECT", "SERVICES", "IMAGE", "NEWER", "STATUS"], rows())
+        columns(
+            ["PROJECT", "SERVICES", "IMAGE", "NEWER", "STATUS"],
+            images.iter().map(outdated_row),
+        )
     })
+}
+
+fn outdated_row(image: &ImageStatus) -> [String; 5] {
+    let digest = image.newer_digest.as_ref().and_then(|it| it.get(7..19));
+    let newer =
+        image.newer_tag.as_ref().zip(digest).map(|(tag, digest)| format!("{tag} ({digest})"));
+    let status = if image.detail.is_empty() {
+        image.state.to_string()
+    } else {
+        format!("{}: {}", image.state, image.detail)
+    };
+    [
+        image.project.clone(),
+        image.services.join(","),
+        image.image.clone(),
+        newer.unwrap_or_else(|| "-".to_owned()),
+        status,
+    ]
 }
 
 pub(super) async fn log_in(

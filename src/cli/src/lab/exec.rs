@@ -52,24 +52,17 @@ pub(super) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
     let (pid_sender, pid_receiver) = oneshot::channel();
     // This reads /proc/self/exe, which can't be resolved in the node's namespaces.
     let path = search_path();
-    let run_on_node = move || {
+    let mut signals = ShutdownSignals::new()?;
+    let mut run_task = tokio::task::spawn_blocking(move || {
         namespaces::in_all(init, || {
             let mut command = Command::new(command_line.first().map_or("", String::as_str));
             command.args(command_line.get(1..).unwrap_or_default());
             command.env("PATH", path);
             command.env(HOST_VARIABLE, paths.host(node)).env_remove(CONTEXT_VARIABLE);
             command.envs(record.runtime.environment(&paths, node));
-            let run = |mut command: Command| {
-                let mut child = command.spawn()?;
-                // The receiver is gone if this process is ending.
-                let _ = pid_sender.send(child.id());
-                child.wait()
-            };
-            Ok(run(command))
+            Ok(spawn_and_wait(command, pid_sender))
         })
-    };
-    let mut signals = ShutdownSignals::new()?;
-    let mut run_task = tokio::task::spawn_blocking(run_on_node);
+    });
     let mut pid_receiver = Some(pid_receiver);
     let mut child = None;
     let status = loop {
@@ -86,6 +79,16 @@ pub(super) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), 
         }
     };
     exit_with_status(&invocation.output, &name, status)
+}
+
+fn spawn_and_wait(
+    mut command: Command,
+    pid_sender: oneshot::Sender<u32>,
+) -> std::io::Result<std::process::ExitStatus> {
+    let mut child = command.spawn()?;
+    // The receiver is gone if this process is ending.
+    let _ = pid_sender.send(child.id());
+    child.wait()
 }
 
 /// Forwards SIGTERM and SIGHUP to the command, given as the exit statuses

@@ -126,17 +126,18 @@ pub(super) fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), Cl
 
 fn node_rows(paths: &LabPaths, record: LabRecord) -> Result<Vec<NodeRow>, CliError> {
     let (init_processes, processes) = namespace_holders(paths)?;
-    let row = |node: LabNode| {
+    let mut rows = Vec::new();
+    for node in record.nodes() {
         let init = init_processes.get(&Role::Node(node)).copied();
         let (state, daemon) = inspect_node(paths, node, init, &processes);
-        NodeRow {
+        rows.push(NodeRow {
             name: node,
             state,
             address: node.address(record.number).to_string(),
             pid: init.map(|process| process.pid),
             daemon: daemon.map(|daemon| daemon.pid),
             host: paths.host(node),
-        }
-    };
-    Ok(record.nodes().into_iter().map(row).collect())
+        });
+    }
+    Ok(rows)
 }

@@ -88,18 +88,14 @@ fn request(entry: &AuditEntry) -> String {
         *id = name;
     }
     let mut words = vec![entry.method.clone(), segments.join("/")];
-    let is_implied = |project: &&String| {
-        entry.details.contains_key("container")
+    if let Some(project) = &entry.project {
+        let is_implied = entry.details.contains_key("container")
             || segments.contains(project)
-            || entry.versions.contains_key(*project)
-    };
-    words.extend(
-        entry
-            .project
-            .iter()
-            .filter(|project| !is_implied(project))
-            .map(|project| format!("project={project}")),
-    );
+            || entry.versions.contains_key(project);
+        if !is_implied {
+            words.push(format!("project={project}"));
+        }
+    }
     words.extend(details.iter().map(|(name, value)| format!("{name}={value}")));
     words.extend(
         entry.versions.iter().map(|(project, version)| format!("({project} version {version})")),

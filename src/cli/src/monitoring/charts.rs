@@ -96,10 +96,9 @@ fn charts_text(history: &UsageHistory, colour: bool) -> String {
     let heading =
         format!("{since} to {until}; each bar is the mean of {}", Millis(history.step_ms));
     let charts = history.series.iter().map(|series| {
-        let has_values =
-            |metric: &Metric| series.points.iter().any(|point| metric.1(&point.peak) > 0);
-        let shown =
-            METRICS.iter().enumerate().filter(|(index, metric)| *index < 2 || has_values(metric));
+        let shown = METRICS.iter().enumerate().filter(|(index, metric)| {
+            *index < 2 || series.points.iter().any(|point| metric.1(&point.peak) > 0)
+        });
         let lines: Vec<String> = shown.map(|(_, metric)| line(history, series, metric)).collect();
         format!("{}\n{}", styled(colour, BOLD, &series.name), lines.join("\n"))
     });
@@ -141,9 +140,14 @@ mod tests {
     #[test]
     fn a_chart_has_gaps_where_nothing_was_measured() {
         let usage = |cpu| Usage { cpu_hundredths_percent: cpu, ..Usage::default() };
-        let point =
-            |(at_ms, cpu)| UsagePoint { at_ms, samples: 1, mean: usage(cpu), peak: usage(2 * cpu) };
-        let points = [(0, 0), (10_000, 100), (30_000, 700)].map(point).into();
+        let points = [(0, 0), (10_000, 100), (30_000, 700)]
+            .map(|(at_ms, cpu)| UsagePoint {
+                at_ms,
+                samples: 1,
+                mean: usage(cpu),
+                peak: usage(2 * cpu),
+            })
+            .into();
         let series = vec![UsageSeries { node: None, name: "shop/web".into(), points }];
         let text = charts_text(
             &UsageHistory { since_ms: 0, until_ms: 35_000, step_ms: 10_000, series },

@@ -112,14 +112,12 @@ fn problem_text(alert: &Alert, colour: bool, now: WallTime) -> String {
 mod tests {
     use super::*;
 
+    fn subject(name: &str, state: SubjectState, summary: &str) -> Subject {
+        Subject { name: name.into(), state, summary: summary.into(), ..Subject::default() }
+    }
+
     #[test]
     fn only_a_cluster_without_changes_and_problems_is_all_right() {
-        let subject = |name: &str, state, summary: &str| Subject {
-            name: name.into(),
-            state,
-            summary: summary.into(),
-            ..Subject::default()
-        };
         let subjects = vec![subject("shop/db", SubjectState::Stopped, "it was stopped")];
         let mut status = Status {
             nodes: 1,

@@ -79,8 +79,9 @@ pub(crate) async fn run(invocation: &Invocation, command: AddressCommand) -> Res
         AddressCommand::Move { address, to } => {
             let route = Route::new(&["addresses", &address.to_string(), "move"]);
             let moving: FloatingAddress = client.post(&route, &MoveAddress { to }).await?;
-            let is_target = |it: &FloatingAddress| it.node.as_ref() == moving.candidates.first();
-            wait_until_held(invocation, &moving, is_target).await.map(drop)
+            wait_until_held(invocation, &moving, |it| it.node.as_ref() == moving.candidates.first())
+                .await
+                .map(drop)
         }
         AddressCommand::Rm { addresses } => {
             for address in addresses.iter().map(ToString::to_string) {
@@ -106,13 +107,13 @@ pub(crate) async fn wait_for_handovers(
         Err(error) if error.is_not_found() => vec![],
         addresses => addresses?,
     };
-    // Until its job has succeeded, a routed address may still lead to the node.
-    let is_affected = |it: &&FloatingAddress| {
+    // Until its job has succeeded, a routed address may still lead to thenode.
+    let affected = addresses.iter().filter(|it| {
         it.node.as_deref() == Some(node)
             || [AddressState::Moving, AddressState::JobFailed].contains(&it.state)
-    };
+    });
     let mut have_left = true;
-    for address in addresses.iter().filter(is_affected) {
+    for address in affected {
         let held = wait_until_held(invocation, address, |_| true).await?;
         if held.node.as_deref() == Some(node) {
             invocation.output.warn(&format!("no other node can take over {}", held.address));

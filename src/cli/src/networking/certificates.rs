@@ -223,11 +223,11 @@ async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError
     if args.detach {
         return Ok(());
     }
-    let is_requested = |certificate: &Certificate| {
-        certificate.name == host && certificate.kind == CertificateKind::Managed
-    };
     for polls in 0.. {
-        let Some(certificate) = list(invocation).await?.into_iter().find(is_requested) else {
+        let requested = list(invocation).await?.into_iter().find(|certificate| {
+            certificate.name == host && certificate.kind == CertificateKind::Managed
+        });
+        let Some(certificate) = requested else {
             break;
         };
         if let Some(problem) = problem_text(&certificate, now()) {

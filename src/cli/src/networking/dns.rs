@@ -123,16 +123,19 @@ fn explain_outcome(answer: &NameAnswer) -> Option<NoRecords> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_answer_without_records_is_explained() {
-        let answer = |outcome: &str, resolvers: &[&str]| NameAnswer {
+    fn answer(outcome: &str, resolvers: &[&str]) -> NameAnswer {
+        NameAnswer {
             name: "db".into(),
             kind: "A".into(),
             asker: "shop-web-1".into(),
             outcome: outcome.into(),
             records: vec![],
             resolvers: resolvers.iter().map(|&resolver| resolver.to_owned()).collect(),
-        };
+        }
+    }
+
+    #[test]
+    fn an_answer_without_records_is_explained() {
         assert_eq!(explain_outcome(&answer("found", &[])), None);
         let failure = |outcome| match explain_outcome(&answer(outcome, &[])) {
             Some(NoRecords::Failure(reason)) => reason,

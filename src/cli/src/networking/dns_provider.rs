@@ -202,21 +202,18 @@ pub(crate) async fn wait_for_records(invocation: &Invocation, node: &str) -> Res
 
 fn table(zones: &[DnsProvider]) -> String {
     let rows = zones.iter().flat_map(|zone| {
-        let row = |host: &str, addresses: String, status: &str| {
-            [
-                zone.zone.clone(),
-                zone.settings.kind.clone(),
-                host.to_owned(),
-                addresses,
-                status.to_owned(),
-            ]
-        };
         let hosts = zone.hosts.iter().map(|host| match &host.conflict {
-            Some(conflict) => row(&host.name, "-".to_owned(), &format!("left alone: {conflict}")),
-            None => row(&host.name, zone.addresses.join(","), &zone.summary),
+            Some(conflict) => {
+                row(zone, &host.name, "-".to_owned(), &format!("left alone: {conflict}"))
+            }
+            None => row(zone, &host.name, zone.addresses.join(","), &zone.summary),
         });
-        let empty = zone.hosts.is_empty().then(|| row("-", "-".to_owned(), &zone.summary));
+        let empty = zone.hosts.is_empty().then(|| row(zone, "-", "-".to_owned(), &zone.summary));
         hosts.chain(empty).collect::<Vec<_>>()
     });
     columns(["ZONE", "TYPE", "HOST", "ADDRESSES", "STATUS"], rows)
+}
+
+fn row(zone: &DnsProvider, host: &str, addresses: String, status: &str) -> [String; 5] {
+    [zone.zone.clone(), zone.settings.kind.clone(), host.to_owned(), addresses, status.to_owned()]
 }

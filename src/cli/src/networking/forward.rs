@@ -107,12 +107,15 @@ struct Forwarder<'a> {
 impl Forwarder<'_> {
     async fn serve(&self, listener: &TcpListener, port: u16) {
         let accepted = stream::unfold((), async |()| Some((self.accept(listener).await, ())));
-        let forward = async |mut local: TcpStream| match self.connect(port).await {
+        accepted.for_each_concurrent(CONNECTIONS_MAX, |local| self.forward(local, port)).await;
+    }
+
+    async fn forward(&self, mut local: TcpStream, port: u16) {
+        match self.connect(port).await {
             // Either side may reset its connection, which the other one then notices.
             Ok(mut remote) => drop(copy_bidirectional(&mut local, &mut remote).await),
             Err(error) => self.invocation.output.warn(&format!("closed a connection: {error}")),
-        };
-        accepted.for_each_concurrent(CONNECTIONS_MAX, forward).await;
+        }
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {

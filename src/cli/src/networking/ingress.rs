@@ -120,11 +120,11 @@ fn belongs_to(port: &IngressPort, project: &str) -> bool {
 /// Warnings about nodes that route by firewall rules because they cannot use the eBPF programs, and about port
 /// conflicts.
 fn port_warnings(nodes: &[NodeIngress]) -> Vec<String> {
-    let degraded = |ingress: &NodeIngress| {
+    let degraded = nodes.iter().filter_map(|ingress| {
         let reason = ingress.degraded.as_ref()?;
         Some(format!("{}: ports are routed by its firewall: {reason}", ingress.node_name))
-    };
-    nodes.iter().filter_map(degraded).chain(port_conflicts(nodes)).collect()
+    });
+    degraded.chain(port_conflicts(nodes)).collect()
 }
 
 /// Warnings about published ports that another program on the node uses.
@@ -273,11 +273,14 @@ impl Row {
 
     /// The state as text. If the nodes report several, it names the nodes of each.
     fn state(&self) -> String {
-        let text = |(state, nodes): (&IngressReplicaState, &Vec<String>)| match self.states.len() {
-            1 => state.to_string(),
-            _ => format!("{state} by {}", nodes.join(",")),
-        };
-        let states: Vec<String> = self.states.iter().map(text).collect();
+        let states: Vec<String> = self
+            .states
+            .iter()
+            .map(|(state, nodes)| match self.states.len() {
+                1 => state.to_string(),
+                _ => format!("{state} by {}", nodes.join(",")),
+            })
+            .collect();
         if states.is_empty() { "-".to_owned() } else { states.join("; ") }
     }
 }
@@ -344,8 +347,7 @@ PORT       SERVICE    REPLICA   NODE   ADDRESS         STATE                    
     #[test]
     fn a_watched_table_has_the_connections_per_second() {
         let rows_with = |routed: &[(&str, u64)]| {
-            let replica = |pair: &(&str, u64)| replica(pair.0, "open", pair.1);
-            rows(&[node("a", routed.iter().map(replica).collect())])
+            rows(&[node("a", routed.iter().map(|pair| replica(pair.0, "open", pair.1)).collect())])
         };
         let previous = rows_with(&[("1", 5), ("2", 9)]);
         let current = rows_with(&[("1", 12), ("2", 0), ("3", 4)]);

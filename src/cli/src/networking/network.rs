@@ -39,7 +39,13 @@ pub(crate) async fn network(
         None => invocation.project_name()?,
     };
     let route = Route::new(&["deployments", &project, "migrate"]);
-    let request = |dry_run, if_version| Migrate { if_version, dry_run };
     let options = PlanOptions { detach: args.detach, yes: false, force: <_>::default() };
-    plan_and_apply(invocation, &project, &route, request, options).await
+    plan_and_apply(
+        invocation,
+        &project,
+        &route,
+        |dry_run, if_version| Migrate { if_version, dry_run },
+        options,
+    )
+    .await
 }

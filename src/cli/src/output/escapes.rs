@@ -37,8 +37,8 @@ fn control_sequence(text: &str) -> Option<&str> {
 }
 
 fn sets_colour(sequence: &str) -> bool {
-    let is_parameter = |character: char| character.is_ascii_digit() || ";:".contains(character);
-    sequence[2..].trim_start_matches(is_parameter) == "m"
+    let rest = sequence[2..].trim_start_matches(|c: char| c.is_ascii_digit() || ";:".contains(c));
+    rest == "m"
 }
 
 #[cfg(test)]

@@ -157,8 +157,10 @@ fn select_lines(severities: &[Severity], rows: usize) -> Vec<bool> {
         return vec![true; severities.len()];
     }
     let mut shown = vec![false; severities.len()];
-    let is_problem = |severity: &Severity| matches!(severity, Severity::Failed | Severity::Warning);
-    let problems = severities.iter().enumerate().filter(|(_, severity)| is_problem(severity));
+    let problems = severities
+        .iter()
+        .enumerate()
+        .filter(|(_, severity)| matches!(severity, Severity::Failed | Severity::Warning));
     let working =
         severities.iter().enumerate().filter(|(_, severity)| **severity == Severity::Working);
     for (index, _) in problems.chain(working).take(rows.saturating_sub(1)) {

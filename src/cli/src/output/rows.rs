@@ -173,10 +173,12 @@ impl RowTemplate {
 /// A table with the fields that have the given names.
 #[must_use]
 pub(crate) fn columns<T>(fields: &[Field<T>], names: &[&str], rows: &[T]) -> String {
-    let find_field = |name: &&str| fields.iter().find(|field| field.0 == *name);
-    let selected: Vec<&Field<T>> = names.iter().filter_map(find_field).collect();
-    let cells = |row| selected.iter().map(|Field(_, _, value)| printf::text(&value(row))).collect();
-    table(selected.iter().map(|field| field.1.to_owned()).collect(), rows.iter().map(cells))
+    let selected: Vec<&Field<T>> =
+        names.iter().filter_map(|name| fields.iter().find(|field| field.0 == *name)).collect();
+    let cells = rows
+        .iter()
+        .map(|row| selected.iter().map(|Field(_, _, value)| printf::text(&value(row))).collect());
+    table(selected.iter().map(|field| field.1.to_owned()).collect(), cells)
 }
 
 /// The values of a row's fields, by name.
@@ -242,21 +244,22 @@ mod tests {
         assert!(printed("yaml", &[]).unwrap_err().contains("use table, json, or a template"));
     }
 
+    fn printed_with(fields: &[Field<Row>], format: &str) -> String {
+        let Ok(RowFormat::Template(template)) = RowFormat::parse(format) else {
+            panic!("`{format}` is no template")
+        };
+        template.text(fields, &ROWS[..1]).unwrap()
+    }
+
     #[test]
     fn one_label_can_be_a_column_but_is_in_no_document() {
         let fields = [
             Field("Name", "NAME", |row: &Row| row.name.into()),
             Field(LABEL_FIELD, "", |row: &Row| json!({"org.tier-of": row.id.to_string()})),
         ];
-        let printed = |format: &str| {
-            let Ok(RowFormat::Template(template)) = RowFormat::parse(format) else {
-                panic!("`{format}` is no template")
-            };
-            template.text(&fields, &ROWS[..1]).unwrap()
-        };
         let table = r#"table {{.Name}}\t{{.Label "org.tier-of"}}"#;
-        assert_eq!(printed(table), "NAME   tier of\nweb    1");
-        assert_eq!(printed("{{json .}}"), r#"{"Name":"web"}"#);
+        assert_eq!(printed_with(&fields, table), "NAME   tier of\nweb    1");
+        assert_eq!(printed_with(&fields, "{{json .}}"), r#"{"Name":"web"}"#);
         assert_eq!(document(&fields, &ROWS[0]).unwrap()["Label"], Value::Null);
     }
 

@@ -128,8 +128,10 @@ impl Function {
     /// Calls the function with headings of a table. `printf` formats them; all others return the first one unchanged.
     pub(crate) fn call_with_headings(&self, values: &[Value]) -> Value {
         let formatted = if self.0 == "printf" { printf(values, true) } else { None };
-        let first_heading = || values.iter().find(|value| value.is_string()).cloned();
-        formatted.map(Value::from).or_else(first_heading).unwrap_or_default()
+        formatted
+            .map(Value::from)
+            .or_else(|| values.iter().find(|value| value.is_string()).cloned())
+            .unwrap_or_default()
     }
 }
 

@@ -412,8 +412,11 @@ impl<'a> Parser<'a> {
             self.rest = after;
             let fields = self.fields();
             let is_label = name.is_empty() && fields == ["Label"];
-            let variable = || Operand::Variable(name.to_owned(), fields);
-            return Ok(if is_label { Operand::Label } else { variable() });
+            return Ok(if is_label {
+                Operand::Label
+            } else {
+                Operand::Variable(name.to_owned(), fields)
+            });
         }
         if let Some(after) = rest.strip_prefix('(') {
             self.rest = after;
@@ -428,8 +431,9 @@ impl<'a> Parser<'a> {
             return self.quoted(position).map(|text| Operand::Literal(text.into()));
         }
         if let Some(after) = rest.strip_prefix('`') {
-            let no_end = || self.error_at(position, "unterminated string");
-            let (text, after) = after.split_once('`').ok_or_else(no_end)?;
+            let (text, after) = after
+                .split_once('`')
+                .ok_or_else(|| self.error_at(position, "unterminated string"))?;
             self.rest = after;
             return Ok(Operand::Literal(unescaped(text).into()));
         }
@@ -487,8 +491,8 @@ impl<'a> Parser<'a> {
 
     /// Parses a number.
     fn number(&mut self, position: usize) -> Result<Operand, String> {
-        let is_part = |letter: char| letter.is_ascii_alphanumeric() || "+-.".contains(letter);
-        let end = self.rest.find(|letter: char| !is_part(letter)).unwrap_or(self.rest.len());
+        let end =
+            self.rest.find(|letter: char| !is_part_of_number(letter)).unwrap_or(self.rest.len());
         let (digits, after) = self.rest.split_at(end);
         self.rest = after;
         let integer = digits.parse::<i64>().ok().map(Number::from);
@@ -504,6 +508,10 @@ impl<'a> Parser<'a> {
         self.rest = after;
         word
     }
+}
+
+fn is_part_of_number(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "+-.".contains(letter)
 }
 
 /// Splits a text after the name at its beginning.

@@ -213,14 +213,18 @@ pub(crate) async fn start(invocation: &Invocation, args: StartArgs) -> Result<()
 /// `fizz stop`.
 pub(crate) async fn stop(invocation: &Invocation, args: StopArgs) -> Result<(), CliError> {
     let Some(selected) = Selected::find(invocation, &args.services).await? else { return Ok(()) };
-    let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
         index: args.index,
         ..selected.action(ServiceVerb::Stop)
     };
     force_and_wait(invocation, &selected, (&action, args.force), None, |snapshot, filter| {
-        let containers = snapshot.containers.iter().filter(|it| is_chosen(it)).cloned().collect();
+        let containers = snapshot
+            .containers
+            .iter()
+            .filter(|it| args.index.is_none_or(|index| index == it.slot))
+            .cloned()
+            .collect();
         stopped(&Snapshot { containers, ..Snapshot::default() }, filter)
     })
     .await?;
@@ -236,10 +240,9 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
     let Some(selected) = selected.and_then(|it| it.without_removed(invocation)) else {
         return Ok(());
     };
-    let is_chosen = |container: &Container| args.index.is_none_or(|index| index == container.slot);
     let mut previous =
         containers::list(&invocation.client, &selected.deployment.name, false).await?;
-    previous.retain(is_chosen);
+    previous.retain(|container| args.index.is_none_or(|index| index == container.slot));
     let action = ServiceAction {
         timeout_ms: to_millis(args.timeout),
         // Without names, every dependent that the Compose files select restarts anyway, and no other one may.
@@ -248,33 +251,34 @@ pub(crate) async fn restart(invocation: &Invocation, args: RestartArgs) -> Resul
         rolling: args.rolling,
         ..selected.action(ServiceVerb::Restart)
     };
-    let is_restarting = |snapshot: &Snapshot, filter: &ServiceFilter| {
-        let old_containers = previous
-            .iter()
-            .filter(|container| !container.one_off && containers::is_running(container));
-        // Init containers do not restart with their service.
-        let mut old_containers = old_containers.filter(|container| {
-            if filter.is_empty() {
-                containers::init_container_service(container).is_none()
-            } else {
-                filter.contains(&container.service)
-            }
-        });
-        old_containers.any(|old| {
-            snapshot
-                .containers
-                .iter()
-                .any(|container| container.id == old.id && !has_restarted(old, container))
-        })
-    };
     force_and_wait(invocation, &selected, (&action, args.force), None, |snapshot, filter| {
-        if is_restarting(snapshot, filter) {
+        if is_restarting(&previous, snapshot, filter) {
             ConditionStatus::Waiting
         } else {
             restarted(snapshot, filter, &args)
         }
     })
     .await
+}
+
+/// Whether one of the containers that ran before the request has not restarted yet.
+fn is_restarting(previous: &[Container], snapshot: &Snapshot, filter: &ServiceFilter) -> bool {
+    let old_containers =
+        previous.iter().filter(|container| !container.one_off && containers::is_running(container));
+    // Init containers do not restart with their service.
+    let mut old_containers = old_containers.filter(|container| {
+        if filter.is_empty() {
+            containers::init_container_service(container).is_none()
+        } else {
+            filter.contains(&container.service)
+        }
+    });
+    old_containers.any(|old| {
+        snapshot
+            .containers
+            .iter()
+            .any(|container| container.id == old.id && !has_restarted(old, container))
+    })
 }
 
 /// Whether a restart is complete, once each container that ran has restarted. One that goes through the replicas in
@@ -387,26 +391,25 @@ fn removable<'a>(
     containers: &'a [Container],
     args: &RmArgs,
 ) -> Vec<&'a Container> {
-    let should_run = |name: &str| {
-        services.iter().any(|service| service.name == name && service.intent == ServiceIntent::Run)
-    };
     let running_services = containers.iter().filter(|container| {
         containers::is_running(container)
-            || (container.state.is_up() && should_run(&container.service))
+            || (container.state.is_up() && should_run(services, &container.service))
     });
     let running_services: BTreeSet<&str> =
         running_services.map(|container| container.service.as_str()).collect();
-    let is_named = |service: &str| {
-        args.services.is_empty() || args.services.iter().any(|name| name == service)
-    };
-    let is_removable = |container: &&Container| {
+    let removable = containers.iter().filter(|container| {
+        let is_named = containers::belongs_to(container, |service| {
+            args.services.is_empty() || args.services.iter().any(|name| name == service)
+        });
         let is_service_running =
-            || containers::belongs_to(container, |service| running_services.contains(service));
-        !container.one_off
-            && containers::belongs_to(container, is_named)
-            && (args.stop || !is_service_running())
-    };
-    containers.iter().filter(is_removable).collect()
+            containers::belongs_to(container, |service| running_services.contains(service));
+        !container.one_off && is_named && (args.stop || !is_service_running)
+    });
+    removable.collect()
+}
+
+fn should_run(services: &[Service], name: &str) -> bool {
+    services.iter().any(|service| service.name == name && service.intent == ServiceIntent::Run)
 }
 
 /// `fizz scale`.
@@ -437,19 +440,24 @@ async fn start_stopped_dependencies(
     invocation: &Invocation,
     selected: &Selected,
 ) -> Result<(), CliError> {
-    let is_stopped =
-        |name: &String| {
-            selected.deployment.services.iter().any(|it| {
-                it.name == *name && (it.intent != ServiceIntent::Run || it.stuck.is_some())
-            })
-        };
-    let services: Vec<String> =
-        selected.dependencies(invocation).into_iter().filter(is_stopped).collect();
+    let services: Vec<String> = selected
+        .dependencies(invocation)
+        .into_iter()
+        .filter(|name| is_stopped(selected, name))
+        .collect();
     if !services.is_empty() {
         let action = ServiceAction { services, ..selected.action(ServiceVerb::Start) };
         request_action(invocation, &selected.deployment.name, &action).await?;
     }
     Ok(())
+}
+
+fn is_stopped(selected: &Selected, name: &str) -> bool {
+    selected
+        .deployment
+        .services
+        .iter()
+        .any(|it| it.name == *name && (it.intent != ServiceIntent::Run || it.stuck.is_some()))
 }
 
 /// Prints the warnings of scaling, and returns what it would do to data. A daemon before version 0.4 has no such plan,
@@ -478,16 +486,17 @@ async fn plan_scale(
 
 /// Whether no service has more running containers than its new number of replicas.
 fn is_scaled(snapshot: &Snapshot, scale: &BTreeMap<String, u32>) -> bool {
-    let running_count = |name: &str| {
-        let containers = snapshot
-            .containers
-            .iter()
-            .filter(|container| container.service == name && !container.one_off);
-        containers.filter(|container| containers::is_running(container)).count()
-    };
     scale.iter().all(|(name, count)| {
-        u32::try_from(running_count(name)).is_ok_and(|replicas| replicas <= *count)
+        u32::try_from(running_count(snapshot, name)).is_ok_and(|replicas| replicas <= *count)
     })
+}
+
+fn running_count(snapshot: &Snapshot, name: &str) -> usize {
+    let containers = snapshot
+        .containers
+        .iter()
+        .filter(|container| container.service == name && !container.one_off);
+    containers.filter(|container| containers::is_running(container)).count()
 }
 
 #[cfg(test)]
@@ -496,26 +505,23 @@ mod tests {
     use crate::containers::tests::container;
     use serde_json::json;
 
+    fn removed_services(web: &str, services: &[&str], stop: bool) -> Vec<String> {
+        let services = services.iter().map(|service| (*service).to_owned()).collect();
+        let args = RmArgs { services, stop, ..RmArgs::default() };
+        let labels = json!({"labels": {"fizz.init-of": "web"}});
+        let containers = [
+            container("db", 1, "stopped", json!({})),
+            container("web", 1, web, json!({})),
+            container("web-pre_start-0", 1, "stopped", labels),
+        ];
+        removable(&[], &containers, &args)
+            .into_iter()
+            .map(|container| container.service.clone())
+            .collect()
+    }
+
     #[test]
     fn init_containers_are_removed_with_their_service_and_stay_while_it_runs() {
-        let init_container = json!({"labels": {"fizz.init-of": "web"}});
-        let containers = |web: &str| {
-            let init_container = container("web-pre_start-0", 1, "stopped", init_container.clone());
-            [
-                container("db", 1, "stopped", json!({})),
-                container("web", 1, web, json!({})),
-                init_container,
-            ]
-        };
-        let removed_services = |web: &str, services: &[&str], stop: bool| -> Vec<String> {
-            let services = services.iter().map(|service| (*service).to_owned()).collect();
-            let args = RmArgs { services, stop, ..RmArgs::default() };
-            let containers = containers(web);
-            removable(&[], &containers, &args)
-                .into_iter()
-                .map(|container| container.service.clone())
-                .collect()
-        };
         assert_eq!(removed_services("running", &[], false), ["db"]);
         assert_eq!(removed_services("stopped", &["web"], false), ["web", "web-pre_start-0"]);
         assert_eq!(removed_services("running", &["web"], true), ["web", "web-pre_start-0"]);

@@ -334,12 +334,11 @@ fn table(references: &BTreeMap<String, VariableReference>) -> String {
     let width =
         |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0) + 3;
     let widths = [width(0), width(1), width(2)];
-    let line = |[name, required, default, alternative]: &[String; 4]| {
+    lines(rows.iter().map(|[name, required, default, alternative]| {
         let [name_width, required_width, default_width] = widths;
         let line = format!(
             "{name:name_width$}{required:required_width$}{default:default_width$}{alternative}"
         );
         line.trim_end().to_owned()
-    };
-    lines(rows.iter().map(line))
+    }))
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use fizz_client::{Client, Route, project::no_such_service};
 use fizz_compose::{init, suggest};
-use fizz_wire::{Deployment, Service, ServiceIntent};
+use fizz_wire::{Deployment, ServiceIntent};
 
 use crate::{
     error::CliError,
@@ -128,13 +128,11 @@ fn status(deployment: &Deployment) -> String {
     }
     let running: u32 = deployment.services.iter().map(|service| service.running).sum();
     // A completed job is ready without running replicas.
-    let expected =
-        |service: &Service| if service.ready { service.running } else { service.replicas };
     let expected: u32 = deployment
         .services
         .iter()
         .filter(|service| service.intent == ServiceIntent::Run)
-        .map(expected)
+        .map(|service| if service.ready { service.running } else { service.replicas })
         .sum();
     let stuck = deployment.services.iter().any(|service| service.stuck.is_some());
     match (running, expected) {
@@ -150,10 +148,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    #[test]
-    fn the_status_has_the_number_of_running_containers() {
-        let project = |name: &str, intent: &str, running| -> Deployment {
-            serde_json::from_value(json!({
+    fn project(name: &str, intent: &str, running: u32) -> Deployment {
+        serde_json::from_value(json!({
                 "name": name, "version": 1, "working_dir": "/x", "files": ["/x/compose.yaml", "/x/b.yaml"],
                 "updated_ms": 0, "removing": false, "services": [{
                     "project": name, "name": "web", "intent": intent, "image": "x",
@@ -161,7 +157,10 @@ mod tests {
                     "ready": false, "revision": "r", "definition": {}}],
             }))
             .unwrap()
-        };
+    }
+
+    #[test]
+    fn the_status_has_the_number_of_running_containers() {
         let deployments = [project("a", "run", 2), project("b", "run", 1), project("c", "stop", 0)];
         let expected = "\
 NAME   STATUS            CONFIG FILES

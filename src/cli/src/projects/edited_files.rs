@@ -4,19 +4,19 @@
 
 use fizz_client::{DeployOptions, deploy};
 use fizz_compose::files::STDIN;
-use fizz_wire::{Deployment, Plan, ReplaceCause, Service, ServicePlan};
+use fizz_wire::{Deployment, Plan, ReplaceCause, ServicePlan};
 
 use crate::{error::CliError, invocation::Invocation};
 
 /// Warns if the files of these services (none means all) differ from the copies that their containers have. It says
 /// nothing if the project's files are not here or cannot be compared: the command works without them.
 pub(crate) async fn warn(invocation: &Invocation, deployment: &Deployment, services: &[String]) {
-    let has_copies = |service: &Service| {
+    let reads_stdin = invocation.globals.file.iter().any(|file| file == STDIN);
+    let has_copies = deployment.services.iter().any(|service| {
         (services.is_empty() || services.contains(&service.name))
             && ["configs", "secrets"].iter().any(|key| service.definition.get(key).is_some())
-    };
-    let reads_stdin = invocation.globals.file.iter().any(|file| file == STDIN);
-    if reads_stdin || !deployment.services.iter().any(has_copies) {
+    });
+    if reads_stdin || !has_copies {
         return;
     }
     let Ok(plan) = plan(invocation, deployment, services).await else { return };
@@ -43,9 +43,10 @@ async fn plan(
 }
 
 fn warning(service: &ServicePlan) -> Option<String> {
-    let is_file =
-        |cause: &ReplaceCause| matches!(cause, ReplaceCause::Config | ReplaceCause::Secret);
-    let edited = service.reasons.iter().filter(|reason| is_file(&reason.cause));
+    let edited = service
+        .reasons
+        .iter()
+        .filter(|reason| matches!(reason.cause, ReplaceCause::Config | ReplaceCause::Secret));
     let edited: Vec<&str> = edited.filter_map(|reason| reason.target.as_deref()).collect();
     // A file that was added to a copied folder, or removed from it, changes the list of configs.
     let has_other_files = service.changes.iter().any(|change| change.path.starts_with("configs"));

@@ -234,17 +234,18 @@ mod tests {
         args: EventsArgs,
     }
 
+    fn shows(line: &str, kind: &str, state: &str) -> bool {
+        let event = Event {
+            kind: kind.into(),
+            state: Some(state.into()),
+            service: Some("web".into()),
+            ..Event::default()
+        };
+        TestCli::parse_from(line.split_whitespace()).args.matches(&event)
+    }
+
     #[test]
     fn passed_health_checks_are_shown_only_with_their_option() {
-        let shows = |line: &str, kind: &str, state: &str| {
-            let event = Event {
-                kind: kind.into(),
-                state: Some(state.into()),
-                service: Some("web".into()),
-                ..Event::default()
-            };
-            TestCli::parse_from(line.split_whitespace()).args.matches(&event)
-        };
         assert!(!shows("events", "container.health", "passed"));
         assert!(shows("events", "container.health", "failed"));
         assert!(shows("events", "container.state", "healthy"));
@@ -285,24 +286,25 @@ mod tests {
         assert!(!args.matches(&event_of("api-pre_start-0")));
     }
 
+    fn json_of_event(overrides: Value) -> Value {
+        let mut event = json!({"id": 7, "at_ms": 1000, "kind": "container.state", "service": "web",
+                "container": "c", "runtime_id": "e", "name": "shop-web-1"});
+        event.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+        event_json(&serde_json::from_value(event).unwrap())
+    }
+
     #[test]
     fn the_json_of_a_containers_event_also_has_the_fields_of_docker_compose() {
-        let event = |overrides: Value| {
-            let mut event = json!({"id": 7, "at_ms": 1000, "kind": "container.state", "service": "web",
-                "container": "c", "runtime_id": "e", "name": "shop-web-1"});
-            event.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
-            event_json(&serde_json::from_value(event).unwrap())
-        };
         assert_eq!(
-            event(json!({"state": "failed", "exit_code": 1})),
+            json_of_event(json!({"state": "failed", "exit_code": 1})),
             json!({"id": 7, "at_ms": 1000, "kind": "container.state", "service": "web", "container": "c",
                 "runtime_id": "e", "name": "shop-web-1", "state": "failed", "exit_code": 1,
                 "time": "1970-01-01T00:00:01.000Z", "type": "container", "action": "die",
                 "attributes": {"name": "shop-web-1", "exitCode": "1"}})
         );
-        assert_eq!(event(json!({"state": "healthy"}))["action"], "health_status: healthy");
-        assert_eq!(event(json!({"kind": "container.removed"}))["action"], "destroy");
-        let doing = event(json!({"kind": "container.doing", "state": "stopping"}));
+        assert_eq!(json_of_event(json!({"state": "healthy"}))["action"], "health_status: healthy");
+        assert_eq!(json_of_event(json!({"kind": "container.removed"}))["action"], "destroy");
+        let doing = json_of_event(json!({"kind": "container.doing", "state": "stopping"}));
         assert_eq!(doing.get("action"), None);
     }
 

@@ -6,9 +6,7 @@ use clap::Args;
 use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
-use fizz_wire::{
-    ContainerExit, Cron, Explanation, NodeVerdict, ReplicaPlace, Status, SubjectState,
-};
+use fizz_wire::{ContainerExit, Cron, Explanation, ReplicaPlace, Status, SubjectState};
 use serde_json::json;
 
 use super::deployments;
@@ -131,9 +129,12 @@ fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
             .as_ref()
             .map(|reason| format!("The service is waiting for its data: {reason}.")),
     );
-    let is_other = |name: &&String| init::service_of(name) != Some(explanation.service.as_str());
-    let colocated: Vec<&str> =
-        explanation.with.iter().filter(is_other).map(String::as_str).collect();
+    let colocated: Vec<&str> = explanation
+        .with
+        .iter()
+        .filter(|name| init::service_of(name) != Some(explanation.service.as_str()))
+        .map(String::as_str)
+        .collect();
     if !colocated.is_empty() {
         sections.push(format!("It always runs on the same node as {}.", colocated.join(", ")));
     }
@@ -144,11 +145,13 @@ fn explanation_text(explanation: &Explanation, now: WallTime) -> String {
 fn schedule_table(cron: &Cron, now: WallTime) -> String {
     let last = cron.last_ms.map_or_else(|| "-".to_owned(), |last_ms| format::ago(now, last_ms));
     let zone = cron.zone.parse().unwrap_or_else(|_| TimeZone::utc());
-    let format_next = |next_ms: u64| {
-        let duration = format::human_duration(Millis(next_ms.saturating_sub(now.0)));
-        format!("{} {zone}, in {duration}", zone.local_time(WallTime(next_ms)))
-    };
-    let next = cron.next_ms.map_or_else(|| "suspended".to_owned(), format_next);
+    let next = cron.next_ms.map_or_else(
+        || "suspended".to_owned(),
+        |next_ms| {
+            let duration = format::human_duration(Millis(next_ms.saturating_sub(now.0)));
+            format!("{} {zone}, in {duration}", zone.local_time(WallTime(next_ms)))
+        },
+    );
     columns(["SCHEDULE", "LAST RUN", "NEXT RUN"], [[cron.schedule.clone(), last, next]])
 }
 
@@ -170,15 +173,18 @@ fn replica_reason(replica: &ReplicaPlace) -> String {
 #[must_use]
 pub(crate) fn unmovable_reason(explanation: &Explanation, node: &str, slot: u32) -> Option<String> {
     // A replica that no node can run also stays where it runs.
-    let stays = |placement: &&ReplicaPlace| placement.node.as_deref().is_none_or(|id| id == node);
-    let placement =
-        explanation.replicas.iter().filter(|placement| placement.slot == slot).find(stays)?;
+    let placement = explanation
+        .replicas
+        .iter()
+        .filter(|placement| placement.slot == slot)
+        .find(|placement| placement.node.as_deref().is_none_or(|id| id == node))?;
     if placement.node.is_none() {
         return Some(format!("no other node is eligible ({})", placement.why));
     }
-    let is_excluded =
-        |verdict: &&NodeVerdict| verdict.node != node && !verdict.objections.is_empty();
-    let objections = explanation.nodes.iter().filter(is_excluded);
+    let objections = explanation
+        .nodes
+        .iter()
+        .filter(|verdict| verdict.node != node && !verdict.objections.is_empty());
     let objections: Vec<String> =
         objections.map(|node| format!("{}: {}", node.name, node.objections.join(", "))).collect();
     Some(if objections.is_empty() {

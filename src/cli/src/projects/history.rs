@@ -67,13 +67,16 @@ pub(crate) async fn list_revisions(
 
 /// The versions of a service: those that changed it, the oldest one that has it, and the one that it runs now.
 fn revisions_of_service(revisions: Vec<Revision>, service: &str) -> Vec<Revision> {
-    let has_service = |revision: &Revision| revision.services.iter().any(|name| name == service);
-    let oldest = revisions.iter().rposition(has_service);
-    let is_relevant = |(index, revision): &(usize, Revision)| {
+    let oldest =
+        revisions.iter().rposition(|revision| revision.services.iter().any(|name| name == service));
+    let mut relevant = Vec::new();
+    for (index, revision) in revisions.into_iter().enumerate() {
         let changed = revision.changes.iter().any(|change| change.service == service);
-        changed || Some(*index) == oldest || revision.runs.iter().any(|name| name == service)
-    };
-    revisions.into_iter().enumerate().filter(is_relevant).map(|(_, revision)| revision).collect()
+        if changed || oldest == Some(index) || revision.runs.iter().any(|name| name == service) {
+            relevant.push(revision);
+        }
+    }
+    relevant
 }
 
 fn history_table(revisions: &[Revision], now: WallTime) -> String {
@@ -113,15 +116,16 @@ fn changes(revision: &Revision) -> String {
     if revision.changes.is_empty() {
         return "-".into();
     }
-    let change = |change: &RevisionChange| {
-        let sign = match change.change {
-            ChangeKind::Added => "+",
-            ChangeKind::Removed => "-",
-            ChangeKind::Changed | ChangeKind::Other(_) => "~",
-        };
-        format!("{sign}{}", change.service)
+    revision.changes.iter().map(change_text).collect::<Vec<_>>().join(" ")
+}
+
+fn change_text(change: &RevisionChange) -> String {
+    let sign = match change.change {
+        ChangeKind::Added => "+",
+        ChangeKind::Removed => "-",
+        ChangeKind::Changed | ChangeKind::Other(_) => "~",
     };
-    revision.changes.iter().map(change).collect::<Vec<_>>().join(" ")
+    format!("{sign}{}", change.service)
 }
 
 fn runs(revision: &Revision) -> String {
@@ -143,13 +147,18 @@ pub(crate) async fn changes_since(
 
 fn later_versions(revisions: &[Revision], version: u64, now: WallTime) -> Vec<String> {
     let later_revisions = revisions.iter().rev().filter(|revision| revision.version > version);
-    let line = |revision: &Revision| {
-        let name = &revision.name;
-        let author = &revision.by_name;
-        let age = ago(now, revision.at_ms).to_lowercase();
-        format!("  version {name}, {age} by {author}, {}: {}", origin(revision), changes(revision))
-    };
-    later_revisions.map(line).collect()
+    later_revisions
+        .map(|revision| {
+            let name = &revision.name;
+            let author = &revision.by_name;
+            let age = ago(now, revision.at_ms).to_lowercase();
+            format!(
+                "  version {name}, {age} by {author}, {}: {}",
+                origin(revision),
+                changes(revision)
+            )
+        })
+        .collect()
 }
 
 /// The name of the version that a service runs now, if it is stored.
@@ -204,16 +213,17 @@ VERSION             WHEN            BY    WHAT        CHANGES      RUNS
         assert_eq!(history_table(&revisions(), WallTime(120_000)), expected);
     }
 
+    fn revision_names(service: &str) -> Vec<String> {
+        revisions_of_service(revisions(), service)
+            .into_iter()
+            .map(|revision| revision.name)
+            .collect()
+    }
+
     #[test]
     fn a_service_has_the_versions_that_changed_it_and_the_first() {
-        let names = |service: &str| -> Vec<String> {
-            revisions_of_service(revisions(), service)
-                .into_iter()
-                .map(|revision| revision.name)
-                .collect()
-        };
-        assert_eq!(names("db"), ["4", "3.ab12", "2"]);
-        assert_eq!(names("mail"), ["3.9f00"]);
+        assert_eq!(revision_names("db"), ["4", "3.ab12", "2"]);
+        assert_eq!(revision_names("mail"), ["3.9f00"]);
         assert_eq!(current_version_name(&revisions(), "web"), Some("3.ab12".into()));
         assert_eq!(current_version_name(&revisions(), "mail"), None);
     }

@@ -6,16 +6,17 @@ use crate::error::CliError;
 
 /// Parses several values of `SERVICE=REPLICAS`.
 pub(crate) fn parse_scale(texts: &[String]) -> Result<BTreeMap<String, u32>, CliError> {
-    let parse_one = |text: &String| {
-        let (name, count) = text.split_once('=')?;
-        (!name.is_empty()).then_some((name.to_owned(), count.parse().ok()?))
-    };
     let parsed = texts.iter().map(|text| {
         parse_one(text).ok_or_else(|| {
             CliError::Usage(format!("invalid scale `{text}`: use SERVICE=REPLICAS, such as web=3"))
         })
     });
     parsed.collect()
+}
+
+fn parse_one(text: &str) -> Option<(String, u32)> {
+    let (name, count) = text.split_once('=')?;
+    (!name.is_empty()).then_some((name.to_owned(), count.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -102,14 +102,16 @@ fn parse_version(text: &str) -> Result<Version, String> {
         Some((number, content)) => (number, Some(content)),
         None => (text, None),
     };
-    let is_hash =
-        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let invalid = || format!("invalid version `{text}`: use 3 or 3.1a2b, as in `fizz history`");
     let number = number.parse().map_err(|_| invalid())?;
     if content.is_some_and(|content| !is_hash(content)) {
         return Err(invalid());
     }
     Ok(Version { number, content: content.map(str::to_lowercase) })
+}
+
+fn is_hash(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// `fizz rollout`.
@@ -154,8 +156,10 @@ async fn read_services(
 fn status_table(services: &[Service], containers: &[Container]) -> String {
     let rows = services.iter().map(|service| {
         let failure = service.failed.as_ref().map(|change| change.why.clone());
-        let pending = || pending_reasons::container_reasons(service, containers).join(", ");
-        let reason = service.stuck.clone().or(failure).unwrap_or_else(pending);
+        let reason =
+            service.stuck.clone().or(failure).unwrap_or_else(|| {
+                pending_reasons::container_reasons(service, containers).join(", ")
+            });
         [
             service.name.clone(),
             stage(service).to_owned(),
@@ -226,9 +230,15 @@ pub(crate) async fn rollback(invocation: &Invocation, args: RollbackArgs) -> Res
         with_data: args.with_data,
         ..Rollback::default()
     };
-    let request_for = |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() };
     let options = PlanOptions { detach: args.detach, yes: args.yes, force: args.force };
-    plan_and_apply(invocation, project, &route, request_for, options).await
+    plan_and_apply(
+        invocation,
+        project,
+        &route,
+        |dry_run, if_version| Rollback { dry_run, if_version, ..request.clone() },
+        options,
+    )
+    .await
 }
 
 /// The options of commands that show a plan before they apply it.
@@ -286,10 +296,12 @@ pub(crate) async fn wait_for_plan(
     let filter: ServiceFilter = plan.services.iter().map(|plan| plan.service.clone()).collect();
     watch.filter.clone_from(&filter);
     watch.set_continues_after_interrupt();
-    let condition = |snapshot: &readiness::Snapshot| {
-        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
-    };
-    watch.wait_until(event, None, condition).await.map(|_| ())
+    watch
+        .wait_until(event, None, |snapshot| {
+            rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+        })
+        .await
+        .map(|_| ())
 }
 
 /// `fizz watch`.
@@ -304,10 +316,11 @@ pub(crate) async fn watch(invocation: &Invocation, args: WatchArgs) -> Result<()
     let mut watch = ProjectWatcher::begin(invocation, &project).await?;
     watch.set_continues_after_interrupt();
     let filter = ServiceFilter::new();
-    let condition = |snapshot: &readiness::Snapshot| {
-        rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
-    };
-    let snapshot = watch.wait_from_now_until(condition).await?;
+    let snapshot = watch
+        .wait_from_now_until(|snapshot| {
+            rollout_wait.check(snapshot, &filter, readiness::ready_and_stable)
+        })
+        .await?;
     for hint in progress::canary_hints(&snapshot, &filter) {
         invocation.output.note(&hint);
     }

@@ -98,16 +98,15 @@ impl Selected {
 
     /// These services without those whose containers `fizz rm` has removed, with a warning for each. `None` if none is left.
     pub(super) fn without_removed(mut self, invocation: &Invocation) -> Option<Self> {
-        let is_removed = |name: &String| {
-            let mut services = self.deployment.services.iter();
-            services.any(|it| it.name == *name && it.intent == ServiceIntent::Remove)
-        };
         let names = if self.services.is_empty() {
             main_services(&self.deployment).into_iter().map(str::to_owned).collect()
         } else {
             self.services.clone()
         };
-        let (removed, kept): (Vec<String>, Vec<String>) = names.into_iter().partition(is_removed);
+        let (removed, kept): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| {
+            let mut services = self.deployment.services.iter();
+            services.any(|it| it.name == *name && it.intent == ServiceIntent::Remove)
+        });
         if removed.is_empty() {
             return Some(self);
         }
@@ -123,11 +122,6 @@ impl Selected {
     /// The deployed services that these depend on, directly or not, without these themselves. An optional dependency counts
     /// only if its profile is active.
     pub(super) fn dependencies(&self, invocation: &Invocation) -> Vec<String> {
-        let read = || Selection::read(invocation, &[], OnInvalidFile::UseName).ok();
-        let is_active = |name: &str| {
-            let selection = self.selection.get_or_init(read).as_ref();
-            selection.is_some_and(|selection| selection.standing(name) == Standing::Active)
-        };
         let deployed = main_services(&self.deployment);
         let mut pending = self.services.clone();
         let mut found = vec![];
@@ -139,13 +133,21 @@ impl Selected {
                 let is_new = deployed.contains(&name.as_str())
                     && !self.services.contains(name)
                     && !found.contains(name);
-                if is_new && (dependency["required"] != false || is_active(name)) {
+                if is_new && (dependency["required"] != false || self.is_active(invocation, name)) {
                     found.push(name.clone());
                     pending.push(name.clone());
                 }
             }
         }
         found
+    }
+
+    fn is_active(&self, invocation: &Invocation, name: &str) -> bool {
+        let selection = self
+            .selection
+            .get_or_init(|| Selection::read(invocation, &[], OnInvalidFile::UseName).ok())
+            .as_ref();
+        selection.is_some_and(|selection| selection.standing(name) == Standing::Active)
     }
 
     /// The containers of these services, without those of `fizz run`.

@@ -83,8 +83,9 @@ impl Selection {
 /// The services of a deployed project without its init containers, which follow their services.
 pub(crate) fn main_services(deployment: &Deployment) -> Vec<&str> {
     let names = || deployment.services.iter().map(|service| service.name.as_str());
-    let is_init_container = |name: &str| {
-        init::service_of(name).is_some_and(|owner| names().any(|other| other == owner))
-    };
-    names().filter(|name| !is_init_container(name)).collect()
+    names()
+        .filter(|name| {
+            !init::service_of(name).is_some_and(|owner| names().any(|other| other == owner))
+        })
+        .collect()
 }

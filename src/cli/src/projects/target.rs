@@ -54,12 +54,10 @@ fn select(
         service: service.map(str::to_owned),
     };
     let projects = || deployments.iter().map(|deployment| deployment.name.as_str());
-    let services = || {
-        current_project
-            .into_iter()
-            .flat_map(|deployment| &deployment.services)
-            .map(|service| service.name.as_str())
-    };
+    let services = current_project
+        .into_iter()
+        .flat_map(|deployment| &deployment.services)
+        .map(|service| service.name.as_str());
     match (project_with_service, project) {
         (Some(current_project), None) => Ok(target(current_project, Some(name))),
         (Some(current_project), Some(_)) if has_project_option => {
@@ -71,14 +69,14 @@ fn select(
             current_project.name
         ))),
         (None, Some(_)) if has_project_option && current != Some(name) => {
-            Err(no_such_service(name, services()))
+            Err(no_such_service(name, services))
         }
         (None, Some(project)) => Ok(target(project, None)),
         (None, None) if current_project.is_some() => {
             if has_project_option {
-                Err(no_such_service(name, services()))
+                Err(no_such_service(name, services))
             } else {
-                Err(no_such_service(name, services().chain(projects())))
+                Err(no_such_service(name, services.chain(projects())))
             }
         }
         (None, None) => Err(CliError::Failed(format!(
@@ -94,13 +92,13 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn service(project: &str, name: &str) -> serde_json::Value {
+        json!({"project": project, "name": name, "intent": "run", "image": "x", "mode": "replicated",
+            "replicas": 1, "running": 1, "healthy": 1, "ready": true, "revision": "r", "definition": {}})
+    }
+
     fn project(name: &str, services: &[&str]) -> Deployment {
-        let service = |text: &&str| {
-            json!({"project": name, "name": text, "intent": "run", "image": "x", "mode": "replicated",
-                "replicas": 1, "running": 1, "healthy": 1, "ready": true, "revision": "r",
-                "definition": {}})
-        };
-        let services: Vec<_> = services.iter().map(service).collect();
+        let services: Vec<_> = services.iter().map(|it| service(name, it)).collect();
         serde_json::from_value(json!({"name": name, "version": 1, "working_dir": "", "files": [],
             "updated_ms": 0, "removing": false, "services": services}))
         .unwrap()

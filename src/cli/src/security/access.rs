@@ -143,8 +143,11 @@ fn grants_table(grants: &[Grant], now: WallTime) -> String {
 
 /// Revokes each token. A token that cannot be revoked does not stop the others, but the command fails.
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
-    let revoke = async |name: &str| invocation.delete_change(&Route::new(&["grants", name])).await;
-    invocation.remove_each(&args.names, revoke).await
+    invocation
+        .remove_each(&args.names, async |name: &str| {
+            invocation.delete_change(&Route::new(&["grants", name])).await
+        })
+        .await
 }
 
 async fn authority(invocation: &Invocation) -> Result<(), CliError> {
@@ -160,9 +163,8 @@ const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 mod tests {
     use super::*;
 
-    #[test]
-    fn tokens_are_listed_with_their_permissions_and_expiry() {
-        let grant = |name: &str, projects: &[&str], expires_ms| Grant {
+    fn grant(name: &str, projects: &[&str], expires_ms: u64) -> Grant {
+        Grant {
             name: name.into(),
             role: AccessRole::Deploy,
             projects: projects.iter().map(|pattern| (*pattern).to_owned()).collect(),
@@ -171,7 +173,11 @@ mod tests {
             by: "n".into(),
             by_name: "a".into(),
             expires_ms,
-        };
+        }
+    }
+
+    #[test]
+    fn tokens_are_listed_with_their_permissions_and_expiry() {
         let grants = [grant("ci", &["shop", "shop-*"], 3_600_000), grant("old", &["*"], 60_000)];
         let table = grants_table(&grants, WallTime(120_000));
         let lines: Vec<Vec<&str>> =

@@ -243,11 +243,12 @@ async fn show(invocation: &Invocation, name: &str, scope: &Scope) -> Result<(), 
 /// Removes each secret. A secret that cannot be removed does not stop the others, but the command fails.
 async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
-    let remove = async |name: &str| {
-        let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-        invocation.delete_change(&route).await
-    };
-    invocation.remove_each(&args.names, remove).await
+    invocation
+        .remove_each(&args.names, async |name: &str| {
+            let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
+            invocation.delete_change(&route).await
+        })
+        .await
 }
 
 /// Shows the plan (the services that would be replaced), rotates the secret unless `--dry-run` is set, and waits for
@@ -303,14 +304,17 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
 mod tests {
     use super::*;
 
-    #[test]
-    fn secrets_are_listed_with_who_may_and_who_does_use_them() {
-        let secret = |name: &str, scope: &str, used_by: &[&str]| Secret {
+    fn secret(name: &str, scope: &str, used_by: &[&str]) -> Secret {
+        Secret {
             name: name.into(),
             scope: scope.into(),
             changed_ms: 0,
             used_by: used_by.iter().map(|text| (*text).to_owned()).collect(),
-        };
+        }
+    }
+
+    #[test]
+    fn secrets_are_listed_with_who_may_and_who_does_use_them() {
         let list = [secret("db", "*", &["blog/db", "shop/db"]), secret("key", "shop/web", &[])];
         let expected = "\
 NAME   SCOPE          CHANGED         USED BY

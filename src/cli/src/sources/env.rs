@@ -56,12 +56,12 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
             let path = ["variables", &project, "values"];
             let variables: Vec<Variable> =
                 client.get(&Route::new(&path[..2 + usize::from(show)])).await?;
-            let value = |it: &Variable| {
-                it.value.as_ref().map_or("(hidden)".to_owned(), |text| text.replace('\n', "\\n"))
-            };
-            let rows = || variables.iter().map(|it| [it.name.clone(), value(it)]);
-            return output
-                .listing(listing.format, &variables, || columns(["NAME", "VALUE"], rows()));
+            return output.listing(listing.format, &variables, || {
+                columns(
+                    ["NAME", "VALUE"],
+                    variables.iter().map(|it| [it.name.clone(), value_text(it)]),
+                )
+            });
         }
         EnvCommand::Set { variables } => assignments(invocation, variables).await?,
         EnvCommand::Unset { names } => names.into_iter().map(|name| (name, None)).collect(),
@@ -90,6 +90,10 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
         Err(error) => return Err(error),
     });
     Ok(())
+}
+
+fn value_text(variable: &Variable) -> String {
+    variable.value.as_ref().map_or("(hidden)".to_owned(), |text| text.replace('\n', "\\n"))
 }
 
 async fn assignments(

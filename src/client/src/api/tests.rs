@@ -122,11 +122,13 @@ async fn a_broken_event_stream_resumes_after_its_last_event() {
 
 #[tokio::test]
 async fn a_tar_stream_arrives_complete() {
-    let receive = async |body: axum::body::Body| {
-        let bytes = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-        axum::Json(json!(bytes.len()))
-    };
-    let app = Router::new().route("/v1/containers/{id}/archive", put(receive));
+    let app = Router::new().route(
+        "/v1/containers/{id}/archive",
+        put(async |body: axum::body::Body| {
+            let bytes = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+            axum::Json(json!(bytes.len()))
+        }),
+    );
     let length: usize = with_server("tar", app, async |client| {
         let body = tar_stream(|tar| {
             let mut header = tar::Header::new_gnu();
@@ -294,6 +296,18 @@ async fn serve_node(listener: TcpListener, status: &str, document: &Value) -> In
     }
 }
 
+/// The result of a request to these nodes with the token in `file`, and the refusal of that token.
+async fn get_nodes(
+    nodes: &[String],
+    file: &std::path::Path,
+) -> (Result<Value, String>, Option<Error>) {
+    let endpoint = TlsEndpoint::new(nodes, Some(file.display().to_string()), None).unwrap();
+    let client =
+        Client { daemon: Daemon::Tls(Arc::new(endpoint)), notifier: None, is_read_only: false };
+    let result = client.get::<Value>(&Route::new(&["nodes"])).await;
+    (result.map_err(|error| error.to_string()), client.token_refusal().await)
+}
+
 #[tokio::test]
 async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_names_its_file() {
     let authority = 0x145d_01d2_8cca_75a0_55e9_2516_49fb_4092_u128;
@@ -312,17 +326,14 @@ async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_n
         addresses.push(listener.local_addr().unwrap().to_string());
         listeners.push(listener);
     }
-    let get_nodes = async |nodes: &[String]| {
-        let endpoint = TlsEndpoint::new(nodes, Some(file.display().to_string()), None).unwrap();
-        let client =
-            Client { daemon: Daemon::Tls(Arc::new(endpoint)), notifier: None, is_read_only: false };
-        let result = client.get::<Value>(&Route::new(&["nodes"])).await;
-        (result.map_err(|error| error.to_string()), client.token_refusal().await.is_some())
-    };
     let [first, second, third] = <[TcpListener; 3]>::try_from(listeners).unwrap();
     let requests = async {
-        let not_ready = get_nodes(&addresses[..1]).await;
-        (not_ready, get_nodes(&addresses[..2]).await, get_nodes(&addresses[2..]).await)
+        let not_ready = get_nodes(&addresses[..1], &file).await;
+        (
+            not_ready,
+            get_nodes(&addresses[..2], &file).await,
+            get_nodes(&addresses[2..], &file).await,
+        )
     };
     let (not_ready, skipped, revoked) = tokio::select! {
         results = requests => results,
@@ -331,12 +342,13 @@ async fn a_node_that_is_not_ready_is_skipped_and_the_error_for_a_revoked_token_n
         never = serve_node(third, "401 Unauthorized", &revoked_problem) => match never {},
     };
     std::fs::remove_file(&file).unwrap();
-    assert_eq!(not_ready, (Err("wait\n  hint: ?".to_owned()), false));
-    assert_eq!(skipped, (Ok(nodes), false));
+    assert_eq!(not_ready.0, Err("wait\n  hint: ?".to_owned()));
+    assert_eq!(skipped.0, Ok(nodes));
+    assert!(not_ready.1.is_none() && skipped.1.is_none() && revoked.1.is_some());
     let error = revoked.0.unwrap_err();
     assert!(
         error.starts_with("the access token was revoked\n  hint: create a new token"),
         "{error}"
     );
-    assert!(error.ends_with(&format!("save it to {}", file.display())) && revoked.1, "{error}");
+    assert!(error.ends_with(&format!("save it to {}", file.display())), "{error}");
 }

@@ -30,10 +30,10 @@ impl FromStr for NodeAddress {
         let invalid = |reason: &str| format!("`{text}` is not a valid node address; {reason}");
         let invalid_form = || invalid("use HOST, HOST:PORT or [IPV6]:PORT");
         let (host, port) = match text.strip_prefix('[') {
-            Some(rest) => {
-                let is_address = |(host, _): &(&str, &str)| host.parse::<Ipv6Addr>().is_ok();
-                rest.split_once(']').filter(is_address).ok_or_else(invalid_form)?
-            }
+            Some(rest) => rest
+                .split_once(']')
+                .filter(|(host, _)| host.parse::<Ipv6Addr>().is_ok())
+                .ok_or_else(invalid_form)?,
             None if text.parse::<Ipv6Addr>().is_ok() => {
                 return Err(invalid(&format!("put an IPv6 address in brackets: `[{text}]`")));
             }

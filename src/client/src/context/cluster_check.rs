@@ -164,8 +164,7 @@ impl ClusterCheck {
         if found == ContextCluster::Standalone {
             // Several addresses are those of a cluster, unless they all lead to one machine.
             state.standalone_names.insert(node.to_owned(), answer.node.clone());
-            let is_same = |it: &String| state.standalone_names.get(it) == Some(&answer.node);
-            if !self.nodes.iter().all(is_same) {
+            if !self.nodes.iter().all(|it| state.standalone_names.get(it) == Some(&answer.node)) {
                 return Err(self.no_cluster(node));
             }
             if self.nodes.len() == 1 {

@@ -344,16 +344,21 @@ impl ControlMaster {
     /// The error for a node where the login has succeeded, but no daemon answers.
     async fn explain_silence(&self, node: &str) -> Error {
         let socket = self.context.socket();
-        let test_socket =
-            async |flag: &str| match self.run_ssh(self.files.test_args(flag, socket)).await {
-                Some(0) => Some(true),
-                Some(1) => Some(false),
-                Some(_) | None => None,
-            };
-        let state =
-            SocketState { exists: test_socket("-S").await, is_writable: test_socket("-w").await };
+        let state = SocketState {
+            exists: self.test_socket("-S", socket).await,
+            is_writable: self.test_socket("-w", socket).await,
+        };
         let (message, hint) = explain_unresponsive_daemon(node, socket, state);
         Error::Daemon { message, hint }
+    }
+
+    /// Runs `test` with a flag on the node's socket. `None` if that gives no answer.
+    async fn test_socket(&self, flag: &str, socket: &str) -> Option<bool> {
+        match self.run_ssh(self.files.test_args(flag, socket)).await {
+            Some(0) => Some(true),
+            Some(1) => Some(false),
+            Some(_) | None => None,
+        }
     }
 
     /// Ends the control master, and removes the files that it left. A control master that was killed leaves files, too.

@@ -262,27 +262,26 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
     for (key, entry) in keys {
         let path = path.key(key);
         let node = &entry.node;
-        let mut checked_text = |node: &Node, check: fn(&str) -> Result<(), String>| {
-            let text = node.as_text().unwrap_or_default();
-            if let Err(reason) = check(text) {
-                problems.error(node.position, path.clone(), reason);
-            }
-            text.to_owned()
-        };
         match key.as_str() {
             "ssh" | "at" => {
                 let nodes = node.as_list().unwrap_or(std::slice::from_ref(node)).iter();
                 if key == "ssh" {
-                    context.ssh_nodes =
-                        nodes.map(|node| checked_text(node, check_destination)).collect();
+                    context.ssh_nodes = nodes
+                        .map(|node| checked_text(node, check_destination, &path, problems))
+                        .collect();
                 } else {
-                    context.tls_nodes =
-                        nodes.map(|node| checked_text(node, check_address)).collect();
+                    context.tls_nodes = nodes
+                        .map(|node| checked_text(node, check_address, &path, problems))
+                        .collect();
                 }
             }
-            "token_file" => context.token_file = Some(checked_text(node, check_file)),
-            "socket" => context.socket = Some(checked_text(node, check_socket)),
-            "ssh_config" => context.ssh_config = Some(checked_text(node, check_file)),
+            "token_file" => {
+                context.token_file = Some(checked_text(node, check_file, &path, problems))
+            }
+            "socket" => context.socket = Some(checked_text(node, check_socket, &path, problems)),
+            "ssh_config" => {
+                context.ssh_config = Some(checked_text(node, check_file, &path, problems))
+            }
             _ => {}
         }
     }
@@ -293,15 +292,30 @@ fn parse_context(node: &Node, path: &Path, problems: &mut Problems) -> Context {
     context
 }
 
+/// The text of a node. It is reported as a problem if it fails the check.
+fn checked_text(
+    node: &Node,
+    check: fn(&str) -> Result<(), String>,
+    path: &Path,
+    problems: &mut Problems,
+) -> String {
+    let text = node.as_text().unwrap_or_default();
+    if let Err(reason) = check(text) {
+        problems.error(node.position, path.clone(), reason);
+    }
+    text.to_owned()
+}
+
 /// Checks the name of a context.
 pub fn check_name(name: &str) -> Result<(), String> {
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
     if name == DEFAULT_CONTEXT {
         return Err(format!(
             "`{DEFAULT_CONTEXT}` is reserved for the local daemon; use another name"
         ));
     }
-    if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(is_valid) {
+    if !name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        || !name.chars().all(is_name_character)
+    {
         return Err(format!(
             "`{name}` is not a valid context name; use letters, digits, `_`, `.` and `-`, starting with a letter or \
              digit"
@@ -310,16 +324,19 @@ pub fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-')
+}
+
 /// Checks a node for ssh(1). `ssh` would take a text that begins with a dash for an option.
 pub fn check_destination(text: &str) -> Result<(), String> {
     let invalid = |reason: &str| Err(format!("`{text}` is not a valid SSH destination; {reason}"));
     let address = text.strip_prefix("ssh://");
     let host = address.unwrap_or(text).rsplit('@').next().unwrap_or_default();
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "_.-@:%+=[]\\".contains(c);
     if host.is_empty() || text.starts_with('-') || host.starts_with('-') {
         return invalid("use HOST, USER@HOST or ssh://USER@HOST:PORT");
     }
-    if !address.unwrap_or(text).chars().all(is_valid) {
+    if !address.unwrap_or(text).chars().all(is_destination_character) {
         return invalid(
             "use HOST, USER@HOST or ssh://USER@HOST:PORT, and put the socket path in `socket`",
         );
@@ -328,6 +345,10 @@ pub fn check_destination(text: &str) -> Result<(), String> {
         return invalid(&format!("for a port, use `ssh://{text}` or set it in ssh_config(5)"));
     }
     Ok(())
+}
+
+fn is_destination_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "_.-@:%+=[]\\".contains(c)
 }
 
 /// Checks the path of a daemon's socket. ssh(1) expands `%` and `$` in it, and splits it at `:`.

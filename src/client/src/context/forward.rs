@@ -84,8 +84,9 @@ impl SshEndpoint {
             None => None,
         };
         let mut current = self.tunnel.lock().await;
-        let is_new = |tunnel: &Arc<Tunnel>| !known.iter().any(|old| Arc::ptr_eq(old, tunnel));
-        let tunnel = match current.clone().filter(is_new) {
+        let new_tunnel =
+            current.clone().filter(|tunnel| !known.iter().any(|old| Arc::ptr_eq(old, tunnel)));
+        let tunnel = match new_tunnel {
             Some(tunnel) => tunnel,
             None => Arc::clone(current.insert(Arc::new(self.open_tunnel(shared_node).await?))),
         };
@@ -146,8 +147,8 @@ impl SshEndpoint {
 
     /// The `ssh` command line for the daemon's node, to which the user can add a command.
     pub(crate) fn ssh_command(&self) -> String {
-        let first = || self.context.ssh_nodes.first().cloned().unwrap_or_default();
-        ssh_command(&self.context, &self.node().unwrap_or_else(first))
+        let node = self.node().or_else(|| self.context.ssh_nodes.first().cloned());
+        ssh_command(&self.context, &node.unwrap_or_default())
     }
 
     /// Ends the shared SSH connection, if there is one.

@@ -89,12 +89,15 @@ pub(super) fn ssh_command(context: &Context, node: &str) -> String {
 
 /// The reason why a login failed, from the log of `ssh`.
 pub(super) fn login_error(log: &str) -> String {
-    let is_relevant = |line: &&str| {
-        !line.trim().is_empty()
-            && !line.starts_with("Warning: Permanently added ")
-            && !line.starts_with("debug")
-    };
-    let lines: Vec<&str> = log.lines().map(str::trim_end).filter(is_relevant).collect();
+    let lines: Vec<&str> = log
+        .lines()
+        .map(str::trim_end)
+        .filter(|line| {
+            !line.trim().is_empty()
+                && !line.starts_with("Warning: Permanently added ")
+                && !line.starts_with("debug")
+        })
+        .collect();
     let last_lines = lines.get(lines.len().saturating_sub(LOG_LINES_MAX)..).unwrap_or_default();
     if last_lines.is_empty() { "ssh gave no reason".to_owned() } else { last_lines.join("\n    ") }
 }

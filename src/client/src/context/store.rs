@@ -125,14 +125,13 @@ mod tests {
     use super::*;
     use crate::context::file::Context;
 
+    fn path_for(config: &str, home: &str) -> Option<PathBuf> {
+        let value = |name: &str| if name == "HOME" { home } else { config };
+        contexts_path(|name| Some(OsString::from(value(name))).filter(|value| !value.is_empty()))
+    }
+
     #[test]
     fn the_file_is_in_the_users_configuration_directory() {
-        let path_for = |config: &str, home: &str| {
-            let value = |name: &str| if name == "HOME" { home } else { config };
-            contexts_path(|name| {
-                Some(OsString::from(value(name))).filter(|value| !value.is_empty())
-            })
-        };
         assert_eq!(path_for("/c", "/home/a"), Some("/c/fizz/contexts.yaml".into()));
         assert_eq!(path_for("", "/home/a"), Some("/home/a/.config/fizz/contexts.yaml".into()));
         assert_eq!(path_for("c", "/home/a"), path_for("", "/home/a"));
@@ -146,10 +145,9 @@ mod tests {
         assert_eq!(store.read().unwrap().names().count(), 0);
         let names: Vec<String> = (0..20).map(|number| format!("c{number:02}")).collect();
         let context = Context { ssh_nodes: vec!["node1".into()], ..Context::default() };
-        let add = |name: &str| store.update(|contexts| contexts.add(name, &context)).unwrap();
         std::thread::scope(|scope| {
             for name in &names {
-                scope.spawn(move || add(name));
+                scope.spawn(|| store.update(|contexts| contexts.add(name, &context)).unwrap());
             }
         });
         assert_eq!(store.read().unwrap().names().collect::<Vec<_>>(), names);

@@ -84,8 +84,11 @@ impl TlsEndpoint {
         let nodes: Result<Vec<NodeAddress>, String> =
             nodes.iter().map(|node| node.parse()).collect();
         let nodes = nodes.map_err(Error::Usage)?;
-        let variable = || std::env::var_os(TOKEN_FILE_VARIABLE).filter(|value| !value.is_empty());
-        let file = token_file.map(PathBuf::from).or_else(|| variable().map(PathBuf::from));
+        let file = token_file.map(PathBuf::from).or_else(|| {
+            std::env::var_os(TOKEN_FILE_VARIABLE)
+                .filter(|value| !value.is_empty())
+                .map(PathBuf::from)
+        });
         let token_file = file.ok_or_else(|| {
             Error::Usage(format!(
                 "no access token for {}; create one on a node with `fizz access create`, and set {TOKEN_FILE_VARIABLE} \
@@ -228,8 +231,9 @@ impl TlsEndpoint {
     }
 
     fn node(&self, index: usize) -> Result<&NodeAddress, Error> {
-        let no_node = || Error::Usage("no node to connect to; specify one".to_owned());
-        self.nodes.get(index).ok_or_else(no_node)
+        self.nodes
+            .get(index)
+            .ok_or_else(|| Error::Usage("no node to connect to; specify one".to_owned()))
     }
 
     /// Opens a connection to a node. The error is a message and a hint.

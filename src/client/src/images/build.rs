@@ -82,10 +82,13 @@ struct Builds<'a> {
 impl<'a> Builds<'a> {
     fn result_of(&self, service: &ServiceSpec) -> Option<&String> {
         let definition = |it: &ServiceSpec| self.project.build_of(it.name.as_str());
-        let is_same = |it: &ServiceSpec| {
-            it.container.image == service.container.image && definition(it) == definition(service)
-        };
-        self.finished.iter().rfind(|(built, _)| is_same(built)).map(|(_, id)| id)
+        self.finished
+            .iter()
+            .rfind(|(built, _)| {
+                built.container.image == service.container.image
+                    && definition(built) == definition(service)
+            })
+            .map(|(_, id)| id)
     }
 
     /// Builds the image of a service, unless that is done. `required` is the builder of a build that needs the image.

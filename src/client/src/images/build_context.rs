@@ -218,17 +218,17 @@ pub fn tar_stream(
     write: impl FnOnce(&mut tar::Builder<ChunkWriter>) -> io::Result<()> + Send + 'static,
 ) -> Result<RequestBody, Error> {
     let (sender, receiver) = mpsc::channel(CHUNKS_QUEUED_MAX);
-    let write_archive = move || {
-        let mut tar = tar::Builder::new(ChunkWriter { sender: sender.clone(), chunk: Vec::new() });
-        let result = write(&mut tar).and_then(|()| tar.into_inner()?.flush());
-        if let Err(error) = result {
-            // This fails only if the request has ended already.
-            drop(sender.blocking_send(Err(error)));
-        }
-    };
     std::thread::Builder::new()
         .name("tar".into())
-        .spawn(write_archive)
+        .spawn(move || {
+            let mut tar =
+                tar::Builder::new(ChunkWriter { sender: sender.clone(), chunk: Vec::new() });
+            let result = write(&mut tar).and_then(|()| tar.into_inner()?.flush());
+            if let Err(error) = result {
+                // This fails only if the request has ended already.
+                drop(sender.blocking_send(Err(error)));
+            }
+        })
         .map_err(Error::io("can't start a thread to read files"))?;
     let chunks = ReceiverStream::new(receiver).map(|chunk| chunk.map(Frame::data));
     Ok(StreamBody::new(chunks).boxed_unsync())
@@ -415,26 +415,31 @@ mod tests {
         fs::remove_dir_all(root).unwrap();
     }
 
+    fn rules_sent(root: &Path, dockerfile: &Dockerfile, rules: &str) -> Option<String> {
+        fs::write(root.join(DOCKERIGNORE), rules).unwrap();
+        let files = unpacked(&BuildContext::open(root, dockerfile).unwrap());
+        assert!(files.contains_key("Dockerfile"), "{rules}");
+        files.get(DOCKERIGNORE).map(|pair| pair.1.clone())
+    }
+
     #[test]
     fn an_excluded_dockerfile_is_sent_with_the_rule_that_keeps_it_out_of_the_image() {
         let root = directory("excluded");
         fs::write(root.join("Dockerfile"), "FROM scratch").unwrap();
         let dockerfile = Dockerfile::Path("Dockerfile".into());
-        let rules_sent = |rules: &str| {
-            fs::write(root.join(DOCKERIGNORE), rules).unwrap();
-            let files = unpacked(&BuildContext::open(&root, &dockerfile).unwrap());
-            assert!(files.contains_key("Dockerfile"), "{rules}");
-            files.get(DOCKERIGNORE).map(|pair| pair.1.clone())
-        };
         for rules in ["Dockerfile\n.dockerignore\n", "*", "**ile\n**ignore"] {
             assert_eq!(
-                rules_sent(rules).as_deref(),
+                rules_sent(&root, &dockerfile, rules).as_deref(),
                 Some(".dockerignore\nDockerfile\n"),
                 "{rules}"
             );
         }
-        assert_eq!(rules_sent("Dockerfile\n").as_deref(), Some("Dockerfile\n"));
-        assert_eq!(rules_sent(".dockerignore\n"), None, "and the Dockerfile is copied");
+        assert_eq!(rules_sent(&root, &dockerfile, "Dockerfile\n").as_deref(), Some("Dockerfile\n"));
+        assert_eq!(
+            rules_sent(&root, &dockerfile, ".dockerignore\n"),
+            None,
+            "and the Dockerfile is copied"
+        );
         fs::remove_dir_all(root).unwrap();
     }
 

@@ -138,42 +138,47 @@ pub(crate) fn string_list(build: &Value, key: &str) -> Vec<String> {
 
 /// A mapping of names to values. Null becomes `None`.
 fn string_map(build: &Value, key: &str) -> BTreeMap<String, Option<String>> {
-    let to_string = |value: &Value| match value {
+    let entries = build.get(key).and_then(Value::as_object).into_iter().flatten();
+    entries.map(|(name, value)| (name.clone(), value_text(value))).collect()
+}
+
+fn value_text(value: &Value) -> Option<String> {
+    match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
             Some(value.to_string())
         }
-    };
-    let entries = build.get(key).and_then(Value::as_object).into_iter().flatten();
-    entries.map(|(name, value)| (name.clone(), to_string(value))).collect()
+    }
 }
 
 /// The entries of `extra_hosts`, as names and addresses.
 fn extra_hosts(build: &Value) -> Result<Vec<(String, String)>, String> {
-    let parse_entry = |entry: &String| {
-        let pair = entry.split_once('=').or_else(|| entry.split_once(':'));
-        pair.map(|(name, address)| (name.to_owned(), address.to_owned()))
-            .ok_or_else(|| format!("extra_hosts: `{entry}` is not NAME=ADDRESS"))
-    };
-    string_list(build, "extra_hosts").iter().map(parse_entry).collect()
+    string_list(build, "extra_hosts").iter().map(|entry| parse_extra_host(entry)).collect()
+}
+
+fn parse_extra_host(entry: &str) -> Result<(String, String), String> {
+    let pair = entry.split_once('=').or_else(|| entry.split_once(':'));
+    pair.map(|(name, address)| (name.to_owned(), address.to_owned()))
+        .ok_or_else(|| format!("extra_hosts: `{entry}` is not NAME=ADDRESS"))
 }
 
 /// The soft and the hard limit of each entry of `ulimits`. A single number is both.
 fn ulimits(build: &Value) -> Result<BTreeMap<String, (i64, i64)>, String> {
     let entries = build.get("ulimits").and_then(Value::as_object).into_iter().flatten();
-    let parse_limit = |(name, value): (&String, &Value)| {
-        let number = |value: Option<&Value>| value.and_then(Value::as_i64);
-        let limits = if value.is_object() {
-            number(value.get("soft")).zip(number(value.get("hard")))
-        } else {
-            number(Some(value)).map(|limit| (limit, limit))
-        };
-        limits
-            .map(|limits| (name.clone(), limits))
-            .ok_or_else(|| format!("ulimits.{name}: both `soft` and `hard` are required"))
+    entries.map(|(name, value)| parse_ulimit(name, value)).collect()
+}
+
+fn parse_ulimit(name: &str, value: &Value) -> Result<(String, (i64, i64)), String> {
+    let number = |value: Option<&Value>| value.and_then(Value::as_i64);
+    let limits = if value.is_object() {
+        number(value.get("soft")).zip(number(value.get("hard")))
+    } else {
+        number(Some(value)).map(|limit| (limit, limit))
     };
-    entries.map(parse_limit).collect()
+    limits
+        .map(|limits| (name.to_owned(), limits))
+        .ok_or_else(|| format!("ulimits.{name}: both `soft` and `hard` are required"))
 }
 
 #[cfg(test)]

@@ -65,9 +65,10 @@ impl ImageCatalog {
         }
         let name =
             format!("{}:{}", registry::familiar_name(reference), registry::split_tag(reference).1);
-        let is_same = |text: &str| text == name || text.strip_prefix("localhost/") == Some(&name);
         let named = self.images.iter().flat_map(|image| {
-            let names = image.names.iter().filter(|name| is_same(&name.name));
+            let names = image.names.iter().filter(|known| {
+                known.name == name || known.name.strip_prefix("localhost/") == Some(&name)
+            });
             names.map(move |name| (image, name.named_ms))
         });
         named.max_by_key(|(_, named_ms)| *named_ms)
@@ -76,11 +77,8 @@ impl ImageCatalog {
     /// The cluster's image with this name and the time it was tagged, unless the node's engine has a newer one.
     fn select(&self, reference: &str, local: Option<&Image>) -> Option<(&wire::ClusterImage, u64)> {
         let (image, named_ms) = self.latest_with_name(reference)?;
-        let is_newer = |local: &Image| {
-            !has_id(image, &local.id)
-                && local.created_ms.max(local.pulled_ms.unwrap_or(0)) > named_ms
-        };
-        let is_replaced = local.is_some_and(|local| self.is_lost(image) || is_newer(local));
+        let is_replaced =
+            local.is_some_and(|local| self.is_lost(image) || is_newer(local, image, named_ms));
         (!is_replaced).then_some((image, named_ms))
     }
 
@@ -119,11 +117,11 @@ impl ImageCatalog {
         for service in self.pin_to_cluster_images(services, local, &BTreeSet::new(), pins) {
             let id = pins.get(service.name.as_str());
             let stored = self.images.iter().find(|image| id.is_some_and(|id| has_id(image, id)));
-            let placeholder = || ClusterImage::default().to_string();
-            pins.insert(
-                service.name.to_string(),
-                stored.map_or_else(placeholder, |image| image.reference.clone()),
-            );
+            let pin = match stored {
+                Some(image) => image.reference.clone(),
+                None => ClusterImage::default().to_string(),
+            };
+            pins.insert(service.name.to_string(), pin);
         }
     }
 
@@ -155,12 +153,12 @@ impl ImageCatalog {
             let Some(id) = id else { continue };
             let pin = match shared.get(&(name, id.as_str())) {
                 Some(pin) => pin.clone(),
-                None => {
-                    let warn = |error: &Error| {
+                None => share(transfers, node, name, Some(id))
+                    .await
+                    .inspect_err(|error| {
                         transfers.client.warn(&format!("{error}\n  {name} is on this node only"));
-                    };
-                    share(transfers, node, name, Some(id)).await.inspect_err(warn).ok()
-                }
+                    })
+                    .ok(),
             };
             pins.extend(pin.clone().map(|pin| (service.name.to_string(), pin)));
             shared.insert((name, id), pin);
@@ -194,6 +192,11 @@ impl ImageCatalog {
         }
         to_share
     }
+}
+
+/// Whether a node's own image is another one than the cluster's, and has arrived after that got its name.
+fn is_newer(local: &Image, image: &wire::ClusterImage, named_ms: u64) -> bool {
+    !has_id(image, &local.id) && local.created_ms.max(local.pulled_ms.unwrap_or(0)) > named_ms
 }
 
 /// Whether the result of a build is an image of the cluster already.
@@ -246,12 +249,10 @@ mod tests {
         service: &ServiceSpec,
         local: Option<(&str, u64)>,
     ) -> Option<String> {
-        let image = |(id, at): (&str, u64)| Image {
-            id: id.into(),
-            pulled_ms: Some(at),
-            ..Image::default()
-        };
-        let images = local.map(|local| (service.container.image.clone(), image(local)));
+        let images = local.map(|(id, at)| {
+            let image = Image { id: id.into(), pulled_ms: Some(at), ..Image::default() };
+            (service.container.image.clone(), image)
+        });
         let mut pins =
             local.map(|(pin, _)| ("web".to_owned(), pin.to_owned())).into_iter().collect();
         catalog.pin_for_plan(&[service], &images.into_iter().collect(), &mut pins);

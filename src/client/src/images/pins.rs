@@ -19,28 +19,33 @@ pub(crate) fn pin_images(
     let built_images =
         services.iter().filter(|service| service.has_build).map(|service| &service.container.image);
     let built_images: BTreeSet<&String> = built_images.collect();
-    let pin_service = |service: &&ServiceSpec| {
+    let mut pins = BTreeMap::new();
+    for service in services {
         let reference = &service.container.image;
-        let image = present.get(reference)?;
+        let Some(image) = present.get(reference) else { continue };
         let pinned = pin_image(reference, image);
         // Docker's containerd image store gives each image a digest, though no registry may have it.
         let is_local = pinned.ends_with(&image.id) && !is_from_registry(reference, image);
         let needs_id =
             service.pull == PullPolicy::Never || (built_images.contains(reference) && is_local);
-        Some((service.name.to_string(), if needs_id { image.id.clone() } else { pinned }))
-    };
-    services.iter().filter_map(pin_service).collect()
+        pins.insert(service.name.to_string(), if needs_id { image.id.clone() } else { pinned });
+    }
+    pins
 }
 
 /// The reference that means an image on every node: its digest in the reference's repository, or else its id. Other
 /// nodes know the id only if the same image was loaded there.
 fn pin_image(reference: &str, image: &Image) -> String {
-    let is_in_repository = |text: &&String| {
-        text.split_once('@').is_some_and(|(repository, _)| {
-            registry::familiar_name(repository) == registry::familiar_name(reference)
+    image
+        .digests
+        .iter()
+        .find(|text| {
+            text.split_once('@').is_some_and(|(repository, _)| {
+                registry::familiar_name(repository) == registry::familiar_name(reference)
+            })
         })
-    };
-    image.digests.iter().find(is_in_repository).unwrap_or(&image.id).clone()
+        .unwrap_or(&image.id)
+        .clone()
 }
 
 /// Whether the container runtime knows that the image was pulled from the reference's repository, or pushed to it.
@@ -76,16 +81,16 @@ mod tests {
         assert_eq!(pin_image("redis", &image(&[])), "sha256:1");
     }
 
+    fn pinned(reference: &str, has_build: bool, repositories: &[&str]) -> String {
+        let digest = format!("{}@sha256:1", registry::familiar_name(reference));
+        let repositories = repositories.iter().map(|repository| (*repository).to_owned()).collect();
+        let present = Image { repositories, ..image(&[&digest]) };
+        let present = BTreeMap::from([(reference.to_owned(), present)]);
+        pin_images(&[&service("web", reference, has_build)], &present)["web"].clone()
+    }
+
     #[test]
     fn a_built_image_is_pinned_to_a_digest_only_after_it_was_pushed() {
-        let pinned = |reference: &str, has_build, repositories: &[&str]| {
-            let digest = format!("{}@sha256:1", registry::familiar_name(reference));
-            let repositories =
-                repositories.iter().map(|repository| (*repository).to_owned()).collect();
-            let present = Image { repositories, ..image(&[&digest]) };
-            let present = BTreeMap::from([(reference.to_owned(), present)]);
-            pin_images(&[&service("web", reference, has_build)], &present)["web"].clone()
-        };
         let app = "app";
         let hosted = "r.example:5000/team/app:1";
         assert_eq!(pinned(app, false, &[]), "app@sha256:1");

@@ -177,12 +177,14 @@ pub async fn prepare(
     let present = |service: &ServiceSpec| {
         catalog.available_image(service, local.get(&service.container.image))
     };
-    let action_for = |service: &ServiceSpec| action_of(project, service, options, catalog, &local);
     let may_build = |service: &ServiceSpec| service.has_build && !options.no_build;
-    let with_action =
-        |action| services.iter().copied().filter(move |service| action_for(service) == action);
-    let mut to_pull: Vec<_> = with_action(ImageAction::Pull).collect();
-    let mut to_build: Vec<_> = with_action(ImageAction::Build).collect();
+    let with_action = |action: ImageAction| -> Vec<&ServiceSpec> {
+        let all = services.iter().copied();
+        all.filter(|service| action_of(project, service, options, catalog, &local) == action)
+            .collect()
+    };
+    let mut to_pull = with_action(ImageAction::Pull);
+    let mut to_build = with_action(ImageAction::Build);
     if has_no_runtime(client, services).await {
         let missing =
             to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
@@ -219,14 +221,16 @@ pub async fn prepare(
     let local = find_images(client, services).await?;
     let mut images = pin_images(services, &local);
     // Two services may build images of the same name. Then each runs its own image, which only its id identifies.
-    let has_name = |(service, id): &(String, String)| {
-        let service = services.iter().find(|spec| spec.name.as_str() == service);
+    for (name, id) in &built {
+        let service = services.iter().find(|spec| spec.name.as_str() == name);
         let image_of_name = service.and_then(|service| local.get(&service.container.image));
-        image_of_name.is_some_and(|image| image.id == *id)
-    };
-    images.extend(built.clone().into_iter().filter(|built| !has_name(built)));
+        if image_of_name.is_none_or(|image| image.id != *id) {
+            images.insert(name.clone(), id.clone());
+        }
+    }
     catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
-    keep_deployed_images(client, project, with_action(ImageAction::Keep), &mut images).await?;
+    let kept = with_action(ImageAction::Keep);
+    keep_deployed_images(client, project, &kept, &mut images).await?;
     Ok(images)
 }
 

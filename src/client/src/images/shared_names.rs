@@ -32,10 +32,11 @@ pub(crate) fn warn(client: &Client, project: &Project, services: &[&ServiceSpec]
 pub(crate) async fn keep_deployed_images(
     client: &Client,
     project: &Project,
-    services: impl Iterator<Item = &ServiceSpec>,
+    services: &[&ServiceSpec],
     pins: &mut BTreeMap<String, String>,
 ) -> Result<(), Error> {
-    let affected: Vec<_> = services.filter(|service| rival(project, service).is_some()).collect();
+    let affected: Vec<_> =
+        services.iter().filter(|service| rival(project, service).is_some()).collect();
     if affected.is_empty() {
         return Ok(());
     }

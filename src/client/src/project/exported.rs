@@ -37,13 +37,6 @@ impl Project {
         let mut tracked = ProjectFiles::default();
         let mut problems = self.warnings.empty_for_same_files();
         let base = self.folder.clone();
-        let relocate = |path: &mut Value| {
-            if let Some(own) =
-                path.as_str().map(Path::new).filter(|path| path.starts_with(&export.scope))
-            {
-                *path = rebase(own, &base, folder).into();
-            }
-        };
         for (name, service) in entries(&mut self.model, "services") {
             let keys = ["services".to_owned(), name.clone(), "volumes".to_owned()];
             let at = position(&self.tree, &keys);
@@ -53,7 +46,9 @@ impl Project {
                 let source = mount["source"].as_str().unwrap_or_default().to_owned();
                 let relative = Path::new(&source).strip_prefix(&export.root).ok();
                 match relative.map(|path| (path.display(), tracked.add_tracked(&source))) {
-                    None | Some((_, Ok(false))) => relocate(&mut mount["source"]),
+                    None | Some((_, Ok(false))) => {
+                        relocate(&mut mount["source"], export, &base, folder)
+                    }
                     Some((_, Ok(true))) if mount["read_only"] == true => {}
                     Some((path, Ok(true))) => {
                         let message = format!(
@@ -73,7 +68,7 @@ impl Project {
         let devices = entries(&mut self.model, "volumes")
             .filter_map(|(_, it)| it.pointer_mut("/driver_opts/device"));
         for device in devices {
-            relocate(device);
+            relocate(device, export, &base, folder);
         }
         if let Some(model) = tracked.attach_to(&self.model, &export.root)? {
             self.model = model;
@@ -87,6 +82,13 @@ impl Project {
         self.files = self.files.iter().map(|file| rebase(file, &base, folder).into()).collect();
         folder.clone_into(&mut self.folder);
         Ok(())
+    }
+}
+
+/// Moves a path from `base` to `folder`, if it is inside the export.
+fn relocate(path: &mut Value, export: &Export, base: &Path, folder: &Path) {
+    if let Some(own) = path.as_str().map(Path::new).filter(|path| path.starts_with(&export.scope)) {
+        *path = rebase(own, base, folder).into();
     }
 }
 

@@ -147,8 +147,12 @@ impl Project {
             .as_ref()
             .map(|project| ProjectFiles::select(project, &on_node))
             .unwrap_or_default();
-        let why_not_sent = |path: &str| project_files.why_not_sent(path);
-        support::check_project_files(&model, &on_node, &why_not_sent, &mut ignored_with_overlay);
+        support::check_project_files(
+            &model,
+            &on_node,
+            &|path: &str| project_files.why_not_sent(path),
+            &mut ignored_with_overlay,
+        );
         if is_strict {
             problems.make_strict();
             ignored_with_overlay.make_strict();
@@ -321,11 +325,12 @@ pub fn working_dir() -> std::io::Result<PathBuf> {
         return Ok(lexical::clean_local(&working_dir.to_string_lossy()).into());
     }
     let shell_path = std::env::var_os("PWD").map(PathBuf::from).filter(|path| path.is_absolute());
-    let is_same = |path: &PathBuf| {
-        path.canonicalize()
-            .is_ok_and(|canonical| Ok(canonical) == working_dir.canonicalize().map_err(drop))
-    };
-    Ok(shell_path.filter(is_same).unwrap_or(working_dir))
+    Ok(shell_path.filter(|path| is_same_directory(path, &working_dir)).unwrap_or(working_dir))
+}
+
+fn is_same_directory(path: &Path, working_dir: &Path) -> bool {
+    path.canonicalize()
+        .is_ok_and(|canonical| Ok(canonical) == working_dir.canonicalize().map_err(drop))
 }
 
 /// Loads the project's files. Fails early if there is no Compose file at all.
@@ -367,8 +372,11 @@ fn has_file_in_parents(request: &LoadRequest, files: &impl Files) -> bool {
 /// The services that are not in the model, as their profiles are inactive or they do not exist.
 fn inactive_services<'a>(model: &Node, services: &'a [String]) -> BTreeSet<&'a str> {
     let known = model.get("services");
-    let is_known = |name: &str| known.is_some_and(|node| node.get(name).is_some());
-    services.iter().map(String::as_str).filter(|name| !is_known(name)).collect()
+    services
+        .iter()
+        .map(String::as_str)
+        .filter(|name| !known.is_some_and(|node| node.get(name).is_some()))
+        .collect()
 }
 
 /// The profiles of inactive services. Fails if one of the services does not exist.
@@ -396,8 +404,11 @@ fn profiles_of(
 /// The name of the selected project: from an option or a
 /// variable, else from the Compose files, else from the folder's name.
 pub fn name(options: &ProjectOptions) -> Result<String, Error> {
-    let variable = || std::env::var("COMPOSE_PROJECT_NAME").ok().filter(|name| !name.is_empty());
-    if let Some(name) = options.project_name.clone().or_else(variable) {
+    let given_name = options
+        .project_name
+        .clone()
+        .or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok().filter(|name| !name.is_empty()));
+    if let Some(name) = given_name {
         return Ok(name);
     }
     let request = load_request(options)?;
@@ -419,8 +430,10 @@ pub fn name(options: &ProjectOptions) -> Result<String, Error> {
 #[must_use]
 pub fn normalize(folder: &str) -> String {
     let lower = folder.to_lowercase();
-    let allowed = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
-    let name: String = lower.chars().filter(allowed).collect();
+    let name: String = lower
+        .chars()
+        .filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_'))
+        .collect();
     name.trim_start_matches(['-', '_']).to_owned()
 }
 
@@ -447,31 +460,33 @@ mod tests {
         }
     }
 
+    fn load_service(service: &str) -> Result<Project, Error> {
+        let text = format!("services:\n  web: {{image: 'web:$TAG', {service}}}\n");
+        let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
+        let environment = [("TAG".to_owned(), "7".to_owned())].into();
+        let request =
+            LoadRequest { working_dir: "/p".into(), environment, ..LoadRequest::default() };
+        Project::load_from(request, &files, &[], false)
+    }
+
     #[test]
     fn a_project_sees_only_the_variables_and_files_that_it_is_given() {
-        let load = |service: &str| {
-            let text = format!("services:\n  web: {{image: 'web:$TAG', {service}}}\n");
-            let files = MemoryFiles([("/p/compose.yaml".into(), text.into())].into());
-            let environment = [("TAG".to_owned(), "7".to_owned())].into();
-            let request =
-                LoadRequest { working_dir: "/p".into(), environment, ..LoadRequest::default() };
-            Project::load_from(request, &files, &[], false)
-        };
-        let web = &load("hostname: '${PATH:-unset}'").unwrap().model["services"]["web"];
+        let web = &load_service("hostname: '${PATH:-unset}'").unwrap().model["services"]["web"];
         assert_eq!([&web["image"], &web["hostname"]], ["web:7", "unset"]);
         let own_file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-        let error = load(&format!("env_file: '{own_file}'")).unwrap_err();
+        let error = load_service(&format!("env_file: '{own_file}'")).unwrap_err();
         assert!(format!("{error:?}").contains("not found"), "{error:?}");
     }
 
     /// The names of `docker compose` variables that a text has between two marks.
     fn variables(text: &str, mark: char) -> BTreeSet<&str> {
-        let is_name = |text: &&str| {
-            text.strip_prefix("COMPOSE_").is_some_and(|rest| {
-                !rest.is_empty() && rest.chars().all(|c| matches!(c, 'A'..='Z' | '_'))
-            })
-        };
-        text.split(mark).filter(is_name).collect()
+        text.split(mark).filter(|text| is_variable_name(text)).collect()
+    }
+
+    fn is_variable_name(text: &str) -> bool {
+        text.strip_prefix("COMPOSE_").is_some_and(|rest| {
+            !rest.is_empty() && rest.chars().all(|c| matches!(c, 'A'..='Z' | '_'))
+        })
     }
 
     #[test]

@@ -98,9 +98,10 @@ impl ProjectFiles {
     pub(super) fn add_tracked(&mut self, path: &str) -> Result<bool, &'static str> {
         let mut files = vec![];
         collect_files((Path::new(path), Path::new("")), 0, tracked_ownership, &mut files)?;
-        let is_placeholder =
-            |file: &ProjectFile| PLACEHOLDERS.iter().any(|name| file.relative_path.ends_with(name));
-        if files.iter().all(is_placeholder) {
+        let has_only_placeholders = files
+            .iter()
+            .all(|file| PLACEHOLDERS.iter().any(|name| file.relative_path.ends_with(name)));
+        if has_only_placeholders {
             return Ok(false);
         }
         self.mounts.insert(path.to_owned(), files);
@@ -294,18 +295,25 @@ fn config_name(
     names: &BTreeMap<(&str, &Path), (String, &ProjectFile)>,
     model: &Value,
 ) -> String {
-    let replace_invalid =
-        |c: char| if c.is_ascii_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };
-    let base_name: String = path.to_string_lossy().chars().map(replace_invalid).collect();
-    let is_taken = |name: &str| {
-        model.get("configs").is_some_and(|configs| configs.get(name).is_some())
-            || names.values().any(|pair| pair.0 == name)
-    };
+    let base_name: String = path
+        .to_string_lossy()
+        .chars()
+        .map(|c| if c.is_ascii_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' })
+        .collect();
     let numbered = (2..).map(|number| format!("{base_name}-{number}"));
     std::iter::once(base_name.clone())
         .chain(numbered)
-        .find(|name| !is_taken(name))
+        .find(|name| !is_config_name_taken(name, names, model))
         .unwrap_or(base_name)
+}
+
+fn is_config_name_taken(
+    name: &str,
+    names: &BTreeMap<(&str, &Path), (String, &ProjectFile)>,
+    model: &Value,
+) -> bool {
+    model.get("configs").is_some_and(|configs| configs.get(name).is_some())
+        || names.values().any(|pair| pair.0 == name)
 }
 
 /// Reads the files of configs, and returns the configs with their contents.

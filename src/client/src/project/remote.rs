@@ -30,10 +30,9 @@ impl Checkout {
     /// Exports the repository that the first file of the options names, if it names one, and makes the options select the
     /// project in the export.
     pub async fn of(options: &mut ProjectOptions) -> Result<Option<Self>, Error> {
-        let is_url = |text: &&String| {
-            (text.contains("://") || text.starts_with("git@")) && !Path::new(text).exists()
+        let Some(text) = options.files.first().filter(|text| is_url(text)).cloned() else {
+            return Ok(None);
         };
-        let Some(text) = options.files.first().filter(is_url).cloned() else { return Ok(None) };
         let (url, fragment) = text.split_once('#').unwrap_or((&text, ""));
         let (reference, path) = fragment.split_once(':').unwrap_or((fragment, ""));
         let url: GitUrl = url.parse().map_err(|why| Error::Usage(format!("--file: {why}")))?;
@@ -56,23 +55,29 @@ impl Checkout {
         } else {
             Some(target).filter(|file| file.exists())
         };
-        let missing = || {
-            Error::Failed(format!("{text} has no Compose file; name one as `URL#REFERENCE:PATH`"))
+        let Some(file) = file else {
+            return Err(Error::Failed(format!(
+                "{text} has no Compose file; name one as `URL#REFERENCE:PATH`"
+            )));
         };
-        options.files.splice(..1, [file.ok_or_else(missing)?.display().to_string()]);
+        options.files.splice(..1, [file.display().to_string()]);
         Ok(Some(Self { export, commit, _lock: lock }))
     }
+}
+
+fn is_url(text: &str) -> bool {
+    (text.contains("://") || text.starts_with("git@")) && !Path::new(text).exists()
 }
 
 fn cache_folder() -> Result<PathBuf, Error> {
     let folder = |name| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")));
-    let missing = || {
-        Error::Usage(
+    let Some(cache) = cache else {
+        return Err(Error::Usage(
             "no directory for a copy of the repository; set HOME or XDG_CACHE_HOME".to_owned(),
-        )
+        ));
     };
-    Ok(cache.ok_or_else(missing)?.join("fizz/git"))
+    Ok(cache.join("fizz/git"))
 }
 
 /// Returns its lock. Another command that uses the export keeps this one from replacing it.

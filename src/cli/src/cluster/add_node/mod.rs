@@ -351,11 +351,12 @@ impl Adder<'_> {
     async fn join(&self, machine: &Machine, cluster: &Cluster) -> Result<(), CliError> {
         let client = &self.invocation.client;
         let member: Node = client.get(&Route::new(&["nodes", &cluster.node])).await?;
-        let is_address = |text: &&String| {
-            text.chars()
-                .all(|character| character.is_ascii_alphanumeric() || ".:[]_-".contains(character))
-        };
-        let address = self.args.join.as_ref().or(member.address.as_ref()).filter(is_address);
+        let address = self
+            .args
+            .join
+            .as_ref()
+            .or(member.address.as_ref())
+            .filter(|text| is_plain_address(text));
         let address = address.ok_or_else(|| {
             CliError::Failed("specify the address of a member with `--join HOST[:PORT]`".to_owned())
         })?;
@@ -386,6 +387,10 @@ impl Adder<'_> {
     }
 }
 
+fn is_plain_address(text: &str) -> bool {
+    text.chars().all(|character| character.is_ascii_alphanumeric() || ".:[]_-".contains(character))
+}
+
 /// What does not work yet between the machine and the other members.
 async fn mesh_problem(machine: &Machine) -> Result<Option<String>, CliError> {
     let nodes: Vec<Node> = machine.fizz_json("nodes").await?;
@@ -395,11 +400,13 @@ async fn mesh_problem(machine: &Machine) -> Result<Option<String>, CliError> {
     let examinations: Vec<Examination> = machine.fizz_json("doctor").await?;
     let mesh_checks =
         [CheckName::Udp, CheckName::Mtu, CheckName::Range, CheckName::Forwarding, CheckName::Dns];
-    let has_failed = |examination: &&Examination| {
-        let mut checks =
-            examination.checks.iter().filter(|check| mesh_checks.contains(&check.check));
-        checks.any(|check| check.state == CheckState::Failed)
-    };
-    let problems = examinations.iter().find(has_failed).and_then(problems_text);
+    let problems = examinations
+        .iter()
+        .find(|examination| {
+            let mut checks =
+                examination.checks.iter().filter(|check| mesh_checks.contains(&check.check));
+            checks.any(|check| check.state == CheckState::Failed)
+        })
+        .and_then(problems_text);
     Ok(problems.map(|text| format!("its network does not work\n{text}")))
 }

@@ -93,13 +93,15 @@ impl Snapshot {
         &'a self,
         service: &'a str,
     ) -> impl Iterator<Item = &'a Container> {
-        let belongs_to_service = move |container: &&Container| {
-            !container.one_off && containers::belongs_to(container, |name| name == service)
-        };
-        self.containers.iter().filter(belongs_to_service).filter(|container| {
-            matches!(container.state, ContainerState::Failed | ContainerState::Unhealthy)
-                || container.exit_code.is_some_and(|code| code != 0)
-        })
+        self.containers
+            .iter()
+            .filter(move |container| {
+                !container.one_off && containers::belongs_to(container, |name| name == service)
+            })
+            .filter(|container| {
+                matches!(container.state, ContainerState::Failed | ContainerState::Unhealthy)
+                    || container.exit_code.is_some_and(|code| code != 0)
+            })
     }
 
     /// How to read the log of a failed init container that keeps a service from starting. Empty if there is none.
@@ -107,13 +109,14 @@ impl Snapshot {
         let failed = self
             .failing_containers(service)
             .find(|container| containers::init_container_service(container).is_some());
-        let hint = |container: &Container| {
-            format!(
-                "\n  hint: `fizz logs {} -p {}` shows the full output of this `pre_start` step",
-                container.service, container.project
-            )
-        };
-        failed.map(hint).unwrap_or_default()
+        failed
+            .map(|container| {
+                format!(
+                    "\n  hint: `fizz logs {} -p {}` shows the full output of this `pre_start` step",
+                    container.service, container.project
+                )
+            })
+            .unwrap_or_default()
     }
 
     /// The containers of a service, without those of `fizz run`.
@@ -169,14 +172,11 @@ pub(crate) fn adopted(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
 }
 
 fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> ConditionStatus {
-    let is_just_started = |container: &Container| {
-        container.state == ContainerState::Running
-            && !container.one_off
-            && snapshot.taken_at.0.abs_diff(container.since_ms) < min_ready_ms
-    };
-    let has_just_started = snapshot
-        .services(filter)
-        .any(|service| snapshot.containers_of(&service.name).any(is_just_started));
+    let has_just_started = snapshot.services(filter).any(|service| {
+        snapshot
+            .containers_of(&service.name)
+            .any(|container| is_just_started(container, snapshot, min_ready_ms))
+    });
     let has_just_failed = snapshot.services(filter).any(|service| lacks_replica(snapshot, service));
     let status = ready(snapshot, filter);
     if status == ConditionStatus::Done && (has_just_started || has_just_failed) {
@@ -186,26 +186,35 @@ fn ready_for(snapshot: &Snapshot, filter: &ServiceFilter, min_ready_ms: u64) -> 
     }
 }
 
+fn is_just_started(container: &Container, snapshot: &Snapshot, min_ready_ms: u64) -> bool {
+    container.state == ContainerState::Running
+        && !container.one_off
+        && snapshot.taken_at.0.abs_diff(container.since_ms) < min_ready_ms
+}
+
 /// Whether a replica of a long-running service is failing or between two runs, or that of a job has failed. The service may
 /// still be reported as ready, because its containers are read after it.
 fn lacks_replica(snapshot: &Snapshot, service: &Service) -> bool {
-    let is_working = |container: &&Container| match container.state {
+    let (working, others): (Vec<&Container>, Vec<&Container>) = snapshot
+        .containers_of(&service.name)
+        .filter(|container| is_current(service, container))
+        .partition(|container| is_working(container));
+    let is_long_running = matches!(service.mode, ServiceMode::Replicated | ServiceMode::Global);
+    service.intent == ServiceIntent::Run
+        && service.cron.is_none()
+        && others.iter().any(|it| is_long_running || it.state == ContainerState::Failed)
+        && !has_enough(service, working.len())
+}
+
+fn is_working(container: &Container) -> bool {
+    match container.state {
         ContainerState::Running | ContainerState::Healthy | ContainerState::Other(_) => true,
         ContainerState::Stopped => {
             container.exit_code.is_none_or(|code| code == 0)
                 && operation::from_container(container).is_none()
         }
         ContainerState::Pending | ContainerState::Unhealthy | ContainerState::Failed => false,
-    };
-    let (working, others): (Vec<&Container>, Vec<&Container>) = snapshot
-        .containers_of(&service.name)
-        .filter(|container| is_current(service, container))
-        .partition(is_working);
-    let is_long_running = matches!(service.mode, ServiceMode::Replicated | ServiceMode::Global);
-    service.intent == ServiceIntent::Run
-        && service.cron.is_none()
-        && others.iter().any(|it| is_long_running || it.state == ContainerState::Failed)
-        && !has_enough(service, working.len())
+    }
 }
 
 /// All containers of the selected services were created, whether they run or not.
@@ -225,18 +234,18 @@ pub(crate) fn created(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionS
 /// No container of the selected services runs or is being started or stopped, and none of their init containers.
 #[must_use]
 pub(crate) fn stopped(snapshot: &Snapshot, filter: &ServiceFilter) -> ConditionStatus {
-    let is_starting_or_stopping = |container: &Container| {
-        operation::from_container(container).is_some_and(|operation| {
-            matches!(operation.kind, OperationKind::Starting | OperationKind::Stopping)
-        })
-    };
-    let is_active = |container: &Container| {
-        let is_selected = |service: &str| filter.is_empty() || filter.contains(service);
-        containers::belongs_to(container, is_selected)
+    let is_any_active = snapshot.containers.iter().any(|container| {
+        containers::belongs_to(container, |service| filter.is_empty() || filter.contains(service))
             && !container.one_off
             && (containers::is_running(container) || is_starting_or_stopping(container))
-    };
-    ConditionStatus::waiting_if(snapshot.containers.iter().any(is_active))
+    });
+    ConditionStatus::waiting_if(is_any_active)
+}
+
+fn is_starting_or_stopping(container: &Container) -> bool {
+    operation::from_container(container).is_some_and(|operation| {
+        matches!(operation.kind, OperationKind::Starting | OperationKind::Stopping)
+    })
 }
 
 /// The selected services and their containers were removed, and without a filter also all networks and volumes.
@@ -296,11 +305,9 @@ fn has_enough(service: &Service, count: usize) -> bool {
 fn status(waiting: &mut dyn Iterator<Item = &Service>) -> ConditionStatus {
     let waiting: Vec<&Service> = waiting.collect();
     let stuck = || waiting.iter().filter_map(|service| Some((*service, service.stuck.as_ref()?)));
-    let waits_for_another = |service: &Service| {
-        let dependencies = service.definition.get("depends_on");
-        stuck().any(|(other, _)| dependencies.is_some_and(|list| list.get(&other.name).is_some()))
-    };
-    let cause = stuck().find(|(service, _)| !waits_for_another(service)).or_else(|| stuck().next());
+    let cause = stuck()
+        .find(|(service, _)| !waits_for_another(service, &waiting))
+        .or_else(|| stuck().next());
     match cause {
         Some((service, reason)) => {
             ConditionStatus::Failed { service: service.name.clone(), reason: reason.clone() }
@@ -308,6 +315,12 @@ fn status(waiting: &mut dyn Iterator<Item = &Service>) -> ConditionStatus {
         None if waiting.is_empty() => ConditionStatus::Done,
         None => ConditionStatus::Waiting,
     }
+}
+
+/// Whether a service depends on one that is stuck.
+fn waits_for_another(service: &Service, waiting: &[&Service]) -> bool {
+    let Some(dependencies) = service.definition.get("depends_on") else { return false };
+    waiting.iter().any(|other| other.stuck.is_some() && dependencies.get(&other.name).is_some())
 }
 
 /// Services of a test.

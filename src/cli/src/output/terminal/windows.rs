@@ -60,7 +60,6 @@ impl Resizes {
 /// Reads until the input pauses. Returns whether it had more than white space and control characters.
 pub(super) fn discard_pending_input(pause: Duration) -> bool {
     let Ok(console) = Handle::current_in_handle().map(Console::from) else { return false };
-    let is_text = |record: &InputRecord| matches!(record, InputRecord::KeyEvent(key) if key.key_down && key.u_char > u16::from(b' '));
     let mut has_text = false;
     loop {
         std::thread::sleep(pause);
@@ -69,4 +68,8 @@ pub(super) fn discard_pending_input(pause: Duration) -> bool {
             Ok(_) | Err(_) => return has_text,
         }
     }
+}
+
+fn is_text(record: &InputRecord) -> bool {
+    matches!(record, InputRecord::KeyEvent(key) if key.key_down && key.u_char > u16::from(b' '))
 }

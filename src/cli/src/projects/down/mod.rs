@@ -161,10 +161,10 @@ fn check_names(
     inventory: &Inventory,
     names: &[String],
 ) -> Result<(), CliError> {
-    let declared = || selection.outline.iter().flat_map(|outline| outline.services.keys());
-    let known = || declared().chain(&inventory.services).map(String::as_str);
-    match names.iter().find(|name| !known().any(|known| known == *name)) {
-        Some(name) => Err(no_such_service(name, known())),
+    let declared = selection.outline.iter().flat_map(|outline| outline.services.keys());
+    let known: Vec<&str> = declared.chain(&inventory.services).map(String::as_str).collect();
+    match names.iter().find(|name| !known.contains(&name.as_str())) {
+        Some(name) => Err(no_such_service(name, known.into_iter())),
         None => Ok(()),
     }
 }
@@ -255,12 +255,11 @@ fn images_of(
     selection: RemoveImages,
 ) -> BTreeSet<String> {
     let init_containers = deployments::init_containers_of(deployment, services);
-    let is_selected = |service: &&Service| {
+    let selected = deployment.services.iter().filter(|service| {
         let is_named = services.contains(&service.name) || init_containers.contains(&service.name);
         let has_own_name = service.definition.get("image").is_some();
         is_named && (selection == RemoveImages::All || !has_own_name)
-    };
-    let selected = deployment.services.iter().filter(is_selected);
+    });
     selected.map(|service| service.image.clone()).collect()
 }
 
@@ -310,10 +309,10 @@ async fn remove_volumes(
     watch: &ProjectWatcher<'_>,
 ) -> Result<(), CliError> {
     let client = &invocation.client;
-    let is_reachable = |volume: &&Volume| {
+    let reachable = volumes.iter().filter(|volume| {
         volume.data.as_ref().is_none_or(|data| data.state != DataState::Unreachable)
-    };
-    for volume in volumes.iter().filter(is_reachable) {
+    });
+    for volume in reachable {
         let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
         let (status, severity) = match client.delete::<Value>(&route).await {
             Ok(_) => ("Removed".to_owned(), Severity::Done),

@@ -125,8 +125,13 @@ async fn find_in_config(
         let [username, password, identity_token] = login.into_parts();
         return Ok(Some(RegistryCredentials { registry, username, password, identity_token }));
     }
-    let auth_by_url = || config.auths.iter().find(|(name, _)| canonical_domain(name) == registry);
-    let auth = config.auths.get(key).or_else(|| auth_by_url().map(|(_, auth)| auth));
+    let auth = config.auths.get(key).or_else(|| {
+        config
+            .auths
+            .iter()
+            .find(|(name, _)| canonical_domain(name) == registry)
+            .map(|(_, auth)| auth)
+    });
     auth.map(|auth| from_auth(registry, auth)).transpose().map(Option::flatten)
 }
 
@@ -218,14 +223,17 @@ mod tests {
         assert!(error.contains("docker-credential-fizz-test-no-such-helper"), "{error}");
     }
 
-    #[test]
-    fn the_warning_about_a_login_says_when_it_expires() {
-        let credentials = |username: &str| RegistryCredentials {
+    fn credentials(username: &str) -> RegistryCredentials {
+        RegistryCredentials {
             registry: "r.example".into(),
             username: username.into(),
             password: "x".into(),
             identity_token: String::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn the_warning_about_a_login_says_when_it_expires() {
         let warning = expiry_warning(&credentials("AWS")).unwrap();
         assert!(
             warning.starts_with("the login to r.example expires within 12 hours,"),
@@ -235,10 +243,10 @@ mod tests {
     }
 
     fn logins(texts: &[&str]) -> Logins {
-        let config = |text: &&str| {
+        let configs = texts.iter().map(|text| {
             (Source::Variable((*text).to_owned()), serde_json::from_str(text).unwrap())
-        };
-        Logins { configs: texts.iter().map(config).collect(), warnings: Vec::new() }
+        });
+        Logins { configs: configs.collect(), warnings: Vec::new() }
     }
 
     #[tokio::test]
