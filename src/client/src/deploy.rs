@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use fizz_compose::problem::Problems;
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::{Deploy, Deployed, Plan, ProblemKind};
+use futures_util::future::BoxFuture;
 
 use crate::{
     api::{Client, Route},
@@ -130,54 +131,65 @@ pub async fn plan<'a>(
     project: &'a Project,
     options: &DeployOptions,
 ) -> Result<PlannedDeployment<'a>, Error> {
-    let services = options.affected_services(project)?;
-    let mut request = options.request(project);
-    request.credentials = pull::credentials_for(client, &services).await?;
-    credentials::warn_of_expiry(client, &request.credentials).await?;
-    let local_images = pull::find_images(client, &services).await?;
-    request.images = pins::pin_images(&services, &local_images);
-    let catalog = ImageCatalog::read(client, &services).await?;
-    catalog.pin_for_plan(&services, &local_images, &mut request.images);
-    shared_names::warn(client, project, &services);
-    shared_names::keep_deployed_images(
-        client,
-        project,
-        services.iter().copied(),
-        &mut request.images,
-    )
-    .await?;
-    request.inactive = deployed_inactive(client, project).await?;
-    let mut plan_result = plan_with_files(client, project, &mut request).await;
-    // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
-    if !request.inactive.is_empty()
-        && plan_result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Body))
-    {
-        request.inactive.clear();
-        if std::mem::take(&mut request.remove_orphans) {
-            client.warn(
+    plan_boxed(client, project, options).await
+}
+
+#[inline(never)]
+fn plan_boxed<'a: 'f, 'f>(
+    client: &'f Client,
+    project: &'a Project,
+    options: &'f DeployOptions,
+) -> BoxFuture<'f, Result<PlannedDeployment<'a>, Error>> {
+    Box::pin(async move {
+        let services = options.affected_services(project)?;
+        let mut request = options.request(project);
+        request.credentials = pull::credentials_for(client, &services).await?;
+        credentials::warn_of_expiry(client, &request.credentials).await?;
+        let local_images = pull::find_images(client, &services).await?;
+        request.images = pins::pin_images(&services, &local_images);
+        let catalog = ImageCatalog::read(client, &services).await?;
+        catalog.pin_for_plan(&services, &local_images, &mut request.images);
+        shared_names::warn(client, project, &services);
+        shared_names::keep_deployed_images(
+            client,
+            project,
+            services.iter().copied(),
+            &mut request.images,
+        )
+        .await?;
+        request.inactive = deployed_inactive(client, project).await?;
+        let mut plan_result = plan_with_files(client, project, &mut request).await;
+        // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
+        if !request.inactive.is_empty()
+            && plan_result.as_ref().is_err_and(|error| error.is_kind(&ProblemKind::Body))
+        {
+            request.inactive.clear();
+            if std::mem::take(&mut request.remove_orphans) {
+                client.warn(
                 "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
             );
+            }
+            plan_result = plan_with_files(client, project, &mut request).await;
         }
-        plan_result = plan_with_files(client, project, &mut request).await;
-    }
-    let mut plan = plan_result?;
-    let to_build: Vec<String> = services
-        .iter()
-        .filter(|service| {
-            pull::action_of(project, service, &options.images, &catalog, &local_images)
-                == ImageAction::Build
+        let mut plan = plan_result?;
+        let to_build: Vec<String> = services
+            .iter()
+            .filter(|service| {
+                pull::action_of(project, service, &options.images, &catalog, &local_images)
+                    == ImageAction::Build
+            })
+            .map(|it| it.name.to_string())
+            .collect();
+        forget_images(&mut plan, |name| to_build.iter().any(|built| built == name));
+        Ok(PlannedDeployment {
+            plan,
+            request,
+            project,
+            services,
+            images: options.images,
+            catalog,
+            to_build,
         })
-        .map(|it| it.name.to_string())
-        .collect();
-    forget_images(&mut plan, |name| to_build.iter().any(|built| built == name));
-    Ok(PlannedDeployment {
-        plan,
-        request,
-        project,
-        services,
-        images: options.images,
-        catalog,
-        to_build,
     })
 }
 
@@ -214,7 +226,15 @@ pub async fn prepare(
 
 /// The second half of [`deploy`]: sends a complete request.
 pub async fn submit(client: &Client, request: &Deploy) -> Result<Deployed, Error> {
-    client.post(&Route::new(&["deployments"]), request).await
+    submit_boxed(client, request).await
+}
+
+#[inline(never)]
+fn submit_boxed<'a>(
+    client: &'a Client,
+    request: &'a Deploy,
+) -> BoxFuture<'a, Result<Deployed, Error>> {
+    Box::pin(async move { client.post(&Route::new(&["deployments"]), request).await })
 }
 
 /// Plans a request as it is, without pinning images. If the project's networks span several nodes, the content of its
@@ -237,10 +257,13 @@ pub async fn plan_with_files(
     }
 }
 
-async fn request_plan(client: &Client, request: &Deploy) -> Result<Plan, Error> {
-    let request = Deploy { dry_run: true, ..request.clone() };
-    let result = client.post(&Route::new(&["deployments"]), &request).await;
-    result.map(|plan| relative_to_client(client, plan))
+#[inline(never)]
+fn request_plan<'a>(client: &'a Client, request: &'a Deploy) -> BoxFuture<'a, Result<Plan, Error>> {
+    Box::pin(async move {
+        let request = Deploy { dry_run: true, ..request.clone() };
+        let result = client.post(&Route::new(&["deployments"]), &request).await;
+        result.map(|plan| relative_to_client(client, plan))
+    })
 }
 
 /// The deployed services whose profiles are now inactive.

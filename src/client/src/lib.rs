@@ -6,6 +6,10 @@
 //! This crate never prints or prompts. Warnings go to the client's [`Notifier`], and the progress of images to a
 //! function of the caller. Only the programs that it runs may use the terminal: `ssh`, `docker` and `podman`.
 
+// The body of an `async fn` is compiled again in every codegen unit of another crate that awaits it. So the large ones
+// are functions that return a `BoxFuture` and are never inlined: those are compiled once, here. A public function stays
+// an `async fn`, and awaits its `_boxed` counterpart.
+
 mod api;
 pub mod context;
 pub mod deploy;

@@ -10,6 +10,7 @@ use fizz_io::{
     early_response::ClientStream,
     http_client::{self, ResponseBody},
 };
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, StatusCode, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;
@@ -42,23 +43,26 @@ impl std::fmt::Debug for HttpResponse {
 }
 
 /// Sends a request on a new connection, and waits for the status and the headers of the response.
-pub(crate) async fn exchange(
+#[inline(never)]
+pub(crate) fn exchange(
     daemon: &Daemon,
     stream: Box<dyn Stream>,
     mut request: Request<RequestBody>,
-) -> Result<HttpResponse, CliError> {
-    daemon.authorize(request.headers_mut());
-    let response = http_client::send(ClientStream::new(stream), request).await;
-    let response = response.map_err(|error| not_a_daemon(daemon, &error))?;
-    let content_type = response.headers().get(hyper::header::CONTENT_TYPE);
-    Ok(HttpResponse {
-        status: response.status(),
-        content_type: content_type
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default()
-            .to_owned(),
-        response,
-        daemon: daemon.clone(),
+) -> BoxFuture<'_, Result<HttpResponse, CliError>> {
+    Box::pin(async move {
+        daemon.authorize(request.headers_mut());
+        let response = http_client::send(ClientStream::new(stream), request).await;
+        let response = response.map_err(|error| not_a_daemon(daemon, &error))?;
+        let content_type = response.headers().get(hyper::header::CONTENT_TYPE);
+        Ok(HttpResponse {
+            status: response.status(),
+            content_type: content_type
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default()
+                .to_owned(),
+            response,
+            daemon: daemon.clone(),
+        })
     })
 }
 
@@ -82,17 +86,24 @@ impl HttpResponse {
 
     /// Reads the whole body. A body longer than `bytes_max` is an error.
     pub async fn read_body(&mut self, bytes_max: usize) -> Result<Vec<u8>, CliError> {
-        let mut body = Vec::new();
-        while let Some(chunk) = self.chunk().await? {
-            if body.len() + chunk.len() > bytes_max {
-                return Err(CliError::Daemon {
-                    message: format!("the daemon's response is larger than {bytes_max} bytes"),
-                    hint: "limit the request to one project, service or container".into(),
-                });
+        self.read_body_boxed(bytes_max).await
+    }
+
+    #[inline(never)]
+    fn read_body_boxed(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Vec<u8>, CliError>> {
+        Box::pin(async move {
+            let mut body = Vec::new();
+            while let Some(chunk) = self.chunk().await? {
+                if body.len() + chunk.len() > bytes_max {
+                    return Err(CliError::Daemon {
+                        message: format!("the daemon's response is larger than {bytes_max} bytes"),
+                        hint: "limit the request to one project, service or container".into(),
+                    });
+                }
+                body.extend_from_slice(&chunk);
             }
-            body.extend_from_slice(&chunk);
-        }
-        Ok(body)
+            Ok(body)
+        })
     }
 
     /// The upgraded connection, after `101 Switching Protocols`.

@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf, sync::Arc};
 
 use fizz_wire::{Problem, ProblemKind};
+use futures_util::future::BoxFuture;
 use hyper::HeaderMap;
 
 use crate::{
@@ -82,17 +83,20 @@ impl Daemon {
     }
 
     /// Opens a connection to the daemon.
-    pub(super) async fn connect(&self) -> Result<Box<dyn Stream>, Error> {
-        Ok(match self {
-            Self::Local(socket) => connect_socket(socket).await?,
-            Self::Ssh(endpoint) => endpoint.connect().await?,
-            Self::Tls(endpoint) => match endpoint.connect().await {
-                Err(Error::Refused(problem)) => {
-                    return Err(Error::Refused(Box::new(self.adapt_hint(*problem))));
-                }
-                result => Box::new(result?),
-            },
-            Self::Unknown(reason) => return Err(Error::Usage(reason.clone())),
+    #[inline(never)]
+    pub(super) fn connect(&self) -> BoxFuture<'_, Result<Box<dyn Stream>, Error>> {
+        Box::pin(async move {
+            Ok(match self {
+                Self::Local(socket) => connect_socket(socket).await?,
+                Self::Ssh(endpoint) => endpoint.connect().await?,
+                Self::Tls(endpoint) => match endpoint.connect().await {
+                    Err(Error::Refused(problem)) => {
+                        return Err(Error::Refused(Box::new(self.adapt_hint(*problem))));
+                    }
+                    result => Box::new(result?),
+                },
+                Self::Unknown(reason) => return Err(Error::Usage(reason.clone())),
+            })
         })
     }
 

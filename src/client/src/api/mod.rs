@@ -12,6 +12,7 @@ mod stream;
 use std::{pin::pin, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use futures_util::future::BoxFuture;
 use hyper::{Method, Request, StatusCode, body::Body, header, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
@@ -132,22 +133,30 @@ impl Client {
 
     /// The error with which the daemon refuses the access token, if that is why a connection ended.
     pub async fn token_refusal(&self) -> Option<Error> {
-        let Daemon::Tls(endpoint) = &self.daemon else { return None };
-        let request =
-            self.request(Method::GET, &Route::new(&["version"])).body(full_body("")).ok()?;
-        let fetch = async {
-            let stream = Box::new(endpoint.reconnect().await?);
-            let mut response = connection::exchange(&self.daemon, stream, request).await.ok()?;
-            let is_refused = response.status == StatusCode::UNAUTHORIZED;
-            let body = if is_refused {
-                response.read_body(RESPONSE_BYTES_MAX).await.ok()?
-            } else {
-                vec![]
+        self.token_refusal_boxed().await
+    }
+
+    #[inline(never)]
+    fn token_refusal_boxed(&self) -> BoxFuture<'_, Option<Error>> {
+        Box::pin(async move {
+            let Daemon::Tls(endpoint) = &self.daemon else { return None };
+            let request =
+                self.request(Method::GET, &Route::new(&["version"])).body(full_body("")).ok()?;
+            let fetch = async {
+                let stream = Box::new(endpoint.reconnect().await?);
+                let mut response =
+                    connection::exchange(&self.daemon, stream, request).await.ok()?;
+                let is_refused = response.status == StatusCode::UNAUTHORIZED;
+                let body = if is_refused {
+                    response.read_body(RESPONSE_BYTES_MAX).await.ok()?
+                } else {
+                    vec![]
+                };
+                serde_json::from_slice(&body).ok()
             };
-            serde_json::from_slice(&body).ok()
-        };
-        let problem = timeout(PROBE_TIMEOUT, fetch).await.ok()??;
-        Some(Error::Refused(Box::new(self.daemon.adapt_hint(problem))))
+            let problem = timeout(PROBE_TIMEOUT, fetch).await.ok()??;
+            Some(Error::Refused(Box::new(self.daemon.adapt_hint(problem))))
+        })
     }
 
     /// A deployed project. `None` if it is not deployed.
@@ -359,32 +368,35 @@ impl Client {
         self.send_with_failover(request, body).await
     }
 
-    async fn send_with_failover(
+    #[inline(never)]
+    fn send_with_failover(
         &self,
         request: hyper::http::request::Builder,
         body: RequestBody,
-    ) -> Result<HttpResponse, Error> {
-        let request = request
-            .body(body)
-            .map_err(|error| Error::Usage(format!("can't build the request: {error}")))?;
-        let (parts, body) = request.into_parts();
-        // A request with a body can't be repeated. Commands begin with a request that has none.
-        let mut remaining_nodes =
-            if body.is_end_stream() { self.daemon.other_node_count() } else { 0 };
-        let mut request = Request::from_parts(parts.clone(), body);
-        loop {
-            match self.send_once(request).await {
-                // A node that has just started refuses all requests for a moment.
-                Err(Error::Refused(problem))
-                    if remaining_nodes > 0 && problem.kind == ProblemKind::NotReady =>
-                {
-                    remaining_nodes -= 1;
-                    self.daemon.switch_node(&problem.detail);
-                    request = Request::from_parts(parts.clone(), full_body(""));
+    ) -> BoxFuture<'_, Result<HttpResponse, Error>> {
+        Box::pin(async move {
+            let request = request
+                .body(body)
+                .map_err(|error| Error::Usage(format!("can't build the request: {error}")))?;
+            let (parts, body) = request.into_parts();
+            // A request with a body can't be repeated. Commands begin with a request that has none.
+            let mut remaining_nodes =
+                if body.is_end_stream() { self.daemon.other_node_count() } else { 0 };
+            let mut request = Request::from_parts(parts.clone(), body);
+            loop {
+                match self.send_once(request).await {
+                    // A node that has just started refuses all requests for a moment.
+                    Err(Error::Refused(problem))
+                        if remaining_nodes > 0 && problem.kind == ProblemKind::NotReady =>
+                    {
+                        remaining_nodes -= 1;
+                        self.daemon.switch_node(&problem.detail);
+                        request = Request::from_parts(parts.clone(), full_body(""));
+                    }
+                    result => return result,
                 }
-                result => return result,
             }
-        }
+        })
     }
 
     async fn send_once(&self, request: Request<RequestBody>) -> Result<HttpResponse, Error> {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
 use super::{
@@ -153,10 +154,17 @@ impl SshEndpoint {
 
     /// Ends the shared SSH connection, if there is one.
     pub async fn close(&self, notifier: &Notifier) -> Result<(), Error> {
-        match &self.master {
-            Some(master) => master.close(notifier).await,
-            None => Ok(()),
-        }
+        self.close_boxed(notifier).await
+    }
+
+    #[inline(never)]
+    fn close_boxed<'a>(&'a self, notifier: &'a Notifier) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            match &self.master {
+                Some(master) => master.close(notifier).await,
+                None => Ok(()),
+            }
+        })
     }
 
     /// The node of the last login, if that succeeded.

@@ -2,6 +2,7 @@
 
 use std::process::{ExitStatus, Output, Stdio};
 
+use futures_util::future::BoxFuture;
 use tokio::{io::AsyncWriteExt, process::Command};
 
 use super::{
@@ -33,9 +34,16 @@ impl RemoteShell {
 
     /// Replaces the shared login, so that commands get the groups that the user has joined since.
     pub async fn log_in_again(&self) -> Result<(), Error> {
-        let Some(master) = &self.master else { return Ok(()) };
-        master.end_control_master().await;
-        master.start(&self.destination).await
+        self.log_in_again_boxed().await
+    }
+
+    #[inline(never)]
+    fn log_in_again_boxed(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(master) = &self.master else { return Ok(()) };
+            master.end_control_master().await;
+            master.start(&self.destination).await
+        })
     }
 
     /// Ends the shared login.
@@ -47,23 +55,34 @@ impl RemoteShell {
 
     /// Runs a command with this standard input. Only a failure of `ssh` itself is an error.
     pub async fn run(&self, command: &str, input: &[u8]) -> Result<Output, Error> {
-        let mut ssh = self.command(command, false).await;
-        ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = ssh.spawn().map_err(Error::io(CANNOT_RUN))?;
-        let stdin = child.stdin.take();
-        let write = async {
-            if let Some(mut stdin) = stdin {
-                // If the command has ended early, its status is the better error.
-                drop(stdin.write_all(input).await);
+        self.run_boxed(command, input).await
+    }
+
+    #[inline(never)]
+    fn run_boxed<'a>(
+        &'a self,
+        command: &'a str,
+        input: &'a [u8],
+    ) -> BoxFuture<'a, Result<Output, Error>> {
+        Box::pin(async move {
+            let mut ssh = self.command(command, false).await;
+            ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+            let mut child = ssh.spawn().map_err(Error::io(CANNOT_RUN))?;
+            let stdin = child.stdin.take();
+            let write = async {
+                if let Some(mut stdin) = stdin {
+                    // If the command has ended early, its status is the better error.
+                    drop(stdin.write_all(input).await);
+                }
+            };
+            let ((), output) = tokio::join!(write, child.wait_with_output());
+            let output = output.map_err(Error::io(CANNOT_RUN))?;
+            if output.status.code() == Some(SSH_FAILED) {
+                let log = String::from_utf8_lossy(&output.stderr);
+                return Err(ssh::login_failed(&self.context, &self.destination, &log));
             }
-        };
-        let ((), output) = tokio::join!(write, child.wait_with_output());
-        let output = output.map_err(Error::io(CANNOT_RUN))?;
-        if output.status.code() == Some(SSH_FAILED) {
-            let log = String::from_utf8_lossy(&output.stderr);
-            return Err(ssh::login_failed(&self.context, &self.destination, &log));
-        }
-        Ok(output)
+            Ok(output)
+        })
     }
 
     /// Runs a command on the user's terminal, where it can ask for a password.

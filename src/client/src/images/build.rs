@@ -10,6 +10,7 @@ use std::{
 
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::Progress;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use super::{
@@ -43,26 +44,40 @@ pub async fn build_all(
     flags: &BuildFlags,
     on_event: OnImageEvent<'_>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    if services.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let catalog = ImageCatalog::read(client, &[]).await?;
-    let mut builds = Builds {
-        client,
-        project,
-        services,
-        flags,
-        on_event,
-        catalog,
-        waiting: vec![],
-        finished: vec![],
-    };
-    for service in services {
-        builds.build(service, None).await?;
-    }
-    let ids =
-        services.iter().filter_map(|it| Some((it.name.to_string(), builds.result_of(it)?.clone())));
-    Ok(ids.collect())
+    build_all_boxed(client, project, services, flags, on_event).await
+}
+
+#[inline(never)]
+fn build_all_boxed<'a>(
+    client: &'a Client,
+    project: &'a Project,
+    services: &'a [&'a ServiceSpec],
+    flags: &'a BuildFlags,
+    on_event: OnImageEvent<'a>,
+) -> BoxFuture<'a, Result<BTreeMap<String, String>, Error>> {
+    Box::pin(async move {
+        if services.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let catalog = ImageCatalog::read(client, &[]).await?;
+        let mut builds = Builds {
+            client,
+            project,
+            services,
+            flags,
+            on_event,
+            catalog,
+            waiting: vec![],
+            finished: vec![],
+        };
+        for service in services {
+            builds.build(service, None).await?;
+        }
+        let ids = services
+            .iter()
+            .filter_map(|it| Some((it.name.to_string(), builds.result_of(it)?.clone())));
+        Ok(ids.collect())
+    })
 }
 
 /// The builds of one command.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_model::{ClusterImage, ImageId, registry, spec::ServiceSpec};
 use fizz_wire::{self as wire, Image, ShareImage};
+use futures_util::future::BoxFuture;
 
 use super::{event::Direction, image_transfer::ImageTransfers};
 use crate::{
@@ -28,23 +29,35 @@ impl ImageCatalog {
     /// Reads the catalog for these services. It is empty if a daemon is too old for it, or the access token may not
     /// read it.
     pub async fn read(client: &Client, services: &[&ServiceSpec]) -> Result<Self, Error> {
-        let (images, warnings) =
-            match client.get_with_warnings(&Route::new(&["cluster", "images"])).await {
+        Self::read_boxed(client, services).await
+    }
+
+    #[inline(never)]
+    fn read_boxed<'a>(
+        client: &'a Client,
+        services: &'a [&'a ServiceSpec],
+    ) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            let (images, warnings) = match client
+                .get_with_warnings(&Route::new(&["cluster", "images"]))
+                .await
+            {
                 Ok(listed) => listed,
                 Err(Error::Refused(problem)) if problem.status < 500 => return Ok(Self::default()),
                 Err(error) => return Err(error),
             };
-        let mut catalog = Self { images, sharing_node: None, is_complete: warnings.is_empty() };
-        if services.iter().any(|service| service.has_build) {
-            let cluster: wire::Cluster = client.get(&Route::new(&["cluster"])).await?;
-            catalog.sharing_node = cluster.id.map(|_| cluster.node);
-        }
-        if services.iter().any(|service| catalog.has(&service.container.image)) {
-            for warning in warnings {
-                client.warn(&format!("{warning}; it may have newer images"));
+            let mut catalog = Self { images, sharing_node: None, is_complete: warnings.is_empty() };
+            if services.iter().any(|service| service.has_build) {
+                let cluster: wire::Cluster = client.get(&Route::new(&["cluster"])).await?;
+                catalog.sharing_node = cluster.id.map(|_| cluster.node);
             }
-        }
-        Ok(catalog)
+            if services.iter().any(|service| catalog.has(&service.container.image)) {
+                for warning in warnings {
+                    client.warn(&format!("{warning}; it may have newer images"));
+                }
+            }
+            Ok(catalog)
+        })
     }
 
     /// The node that shares built images. `None`: they stay in its engine.

@@ -9,7 +9,7 @@ use fizz_model::{
     spec::{PullPolicy, ServiceSpec},
 };
 use fizz_wire::{Image, Pull, RegistryCredentials};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::BoxFuture, stream};
 
 use super::{
     build,
@@ -129,15 +129,25 @@ pub async fn find_images(
     client: &Client,
     services: &[&ServiceSpec],
 ) -> Result<BTreeMap<String, Image>, Error> {
-    let references: BTreeSet<&str> =
-        services.iter().map(|service| service.container.image.as_str()).collect();
-    let requests = references.into_iter().map(|reference| async move {
-        find_image(client, reference)
-            .await
-            .map(|image| image.map(|image| (reference.to_owned(), image)))
-    });
-    let images = futures_util::future::try_join_all(requests).await?;
-    Ok(images.into_iter().flatten().collect())
+    find_images_boxed(client, services).await
+}
+
+#[inline(never)]
+fn find_images_boxed<'a>(
+    client: &'a Client,
+    services: &'a [&'a ServiceSpec],
+) -> BoxFuture<'a, Result<BTreeMap<String, Image>, Error>> {
+    Box::pin(async move {
+        let references: BTreeSet<&str> =
+            services.iter().map(|service| service.container.image.as_str()).collect();
+        let requests = references.into_iter().map(|reference| async move {
+            find_image(client, reference)
+                .await
+                .map(|image| image.map(|image| (reference.to_owned(), image)))
+        });
+        let images = futures_util::future::try_join_all(requests).await?;
+        Ok(images.into_iter().flatten().collect())
+    })
 }
 
 /// Collects the registry credentials for the images of services. Credentials that cannot be read cause a warning.
@@ -172,66 +182,80 @@ pub async fn prepare(
     sources: ImageSources<'_>,
     on_event: OnImageEvent<'_>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    let ImageSources { credentials, catalog } = sources;
-    let local = find_images(client, services).await?;
-    let present = |service: &ServiceSpec| {
-        catalog.available_image(service, local.get(&service.container.image))
-    };
-    let may_build = |service: &ServiceSpec| service.has_build && !options.no_build;
-    let with_action = |action: ImageAction| -> Vec<&ServiceSpec> {
-        let all = services.iter().copied();
-        all.filter(|service| action_of(project, service, options, catalog, &local) == action)
-            .collect()
-    };
-    let mut to_pull = with_action(ImageAction::Pull);
-    let mut to_build = with_action(ImageAction::Build);
-    if has_no_runtime(client, services).await {
-        let missing =
-            to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
-        if let Some(service) = to_build.iter().chain(missing).next() {
-            return Err(Error::Failed(format!(
-                "service {} needs to be built, but this node has no container runtime\n  hint: build it with `fizz \
+    prepare_boxed(client, project, services, options, sources, on_event).await
+}
+
+#[inline(never)]
+fn prepare_boxed<'a>(
+    client: &'a Client,
+    project: &'a Project,
+    services: &'a [&'a ServiceSpec],
+    options: &'a ImageOptions,
+    sources: ImageSources<'a>,
+    on_event: OnImageEvent<'a>,
+) -> BoxFuture<'a, Result<BTreeMap<String, String>, Error>> {
+    Box::pin(async move {
+        let ImageSources { credentials, catalog } = sources;
+        let local = find_images(client, services).await?;
+        let present = |service: &ServiceSpec| {
+            catalog.available_image(service, local.get(&service.container.image))
+        };
+        let may_build = |service: &ServiceSpec| service.has_build && !options.no_build;
+        let with_action = |action: ImageAction| -> Vec<&ServiceSpec> {
+            let all = services.iter().copied();
+            all.filter(|service| action_of(project, service, options, catalog, &local) == action)
+                .collect()
+        };
+        let mut to_pull = with_action(ImageAction::Pull);
+        let mut to_build = with_action(ImageAction::Build);
+        if has_no_runtime(client, services).await {
+            let missing =
+                to_pull.iter().filter(|service| may_build(service) && present(service).is_none());
+            if let Some(service) = to_build.iter().chain(missing).next() {
+                return Err(Error::Failed(format!(
+                    "service {} needs to be built, but this node has no container runtime\n  hint: build it with `fizz \
                  build --on NODE`, or add --no-build to deploy the existing image",
-                service.name
-            )));
-        }
-        // The nodes that run containers fetch what they need themselves.
-        to_pull.clear();
-    }
-    let with_fallback = services
-        .iter()
-        .filter(|service| may_build(service) || catalog.has(&service.container.image));
-    let with_fallback = with_fallback.map(|service| service.container.image.as_str()).collect();
-    let transfers = ImageTransfers { client, on_event };
-    let puller = ImagePuller { transfers, credentials, with_fallback };
-    for (image, result) in puller.run(&to_pull).await {
-        match result {
-            // If the pull failed, the image that is there is used, if there is one.
-            Err(_) if puller.with_fallback.contains(image.as_str()) => {
-                let failed = to_pull.iter().filter(|service| service.container.image == image);
-                to_build.extend(
-                    failed.filter(|service| may_build(service) && present(service).is_none()),
-                );
+                    service.name
+                )));
             }
-            result => drop(result?),
+            // The nodes that run containers fetch what they need themselves.
+            to_pull.clear();
         }
-    }
-    let built =
-        build::build_all(client, project, &to_build, &BuildFlags::default(), on_event).await?;
-    let local = find_images(client, services).await?;
-    let mut images = pin_images(services, &local);
-    // Two services may build images of the same name. Then each runs its own image, which only its id identifies.
-    for (name, id) in &built {
-        let service = services.iter().find(|spec| spec.name.as_str() == name);
-        let image_of_name = service.and_then(|service| local.get(&service.container.image));
-        if image_of_name.is_none_or(|image| image.id != *id) {
-            images.insert(name.clone(), id.clone());
+        let with_fallback = services
+            .iter()
+            .filter(|service| may_build(service) || catalog.has(&service.container.image));
+        let with_fallback = with_fallback.map(|service| service.container.image.as_str()).collect();
+        let transfers = ImageTransfers { client, on_event };
+        let puller = ImagePuller { transfers, credentials, with_fallback };
+        for (image, result) in puller.run(&to_pull).await {
+            match result {
+                // If the pull failed, the image that is there is used, if there is one.
+                Err(_) if puller.with_fallback.contains(image.as_str()) => {
+                    let failed = to_pull.iter().filter(|service| service.container.image == image);
+                    to_build.extend(
+                        failed.filter(|service| may_build(service) && present(service).is_none()),
+                    );
+                }
+                result => drop(result?),
+            }
         }
-    }
-    catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
-    let kept = with_action(ImageAction::Keep);
-    keep_deployed_images(client, project, &kept, &mut images).await?;
-    Ok(images)
+        let built =
+            build::build_all(client, project, &to_build, &BuildFlags::default(), on_event).await?;
+        let local = find_images(client, services).await?;
+        let mut images = pin_images(services, &local);
+        // Two services may build images of the same name. Then each runs its own image, which only its id identifies.
+        for (name, id) in &built {
+            let service = services.iter().find(|spec| spec.name.as_str() == name);
+            let image_of_name = service.and_then(|service| local.get(&service.container.image));
+            if image_of_name.is_none_or(|image| image.id != *id) {
+                images.insert(name.clone(), id.clone());
+            }
+        }
+        catalog.pin(&puller.transfers, services, &local, &built, &mut images).await;
+        let kept = with_action(ImageAction::Keep);
+        keep_deployed_images(client, project, &kept, &mut images).await?;
+        Ok(images)
+    })
 }
 
 /// Pulls several images.
@@ -248,18 +272,31 @@ pub struct ImagePuller<'a> {
 impl ImagePuller<'_> {
     /// Pulls the images of services, each only once, and several at the same time.
     pub async fn run(&self, services: &[&ServiceSpec]) -> Vec<(String, Result<String, Error>)> {
-        let images: BTreeSet<(String, Option<String>)> = services
-            .iter()
-            .map(|service| (service.container.image.clone(), service.container.platform.clone()))
-            .collect();
-        let pulls = images.into_iter().map(|(image, platform)| async move {
-            let has_fallback = self.with_fallback.contains(image.as_str());
-            let credentials = self.credentials.to_vec();
-            let request = Pull { image: image.clone(), platform, credentials };
-            let result = self.transfers.run(Direction::Pull, &image, &request, has_fallback).await;
-            (image, result)
-        });
-        stream::iter(pulls).buffer_unordered(PULLS_MAX).collect().await
+        self.run_boxed(services).await
+    }
+
+    #[inline(never)]
+    fn run_boxed<'a>(
+        &'a self,
+        services: &'a [&'a ServiceSpec],
+    ) -> BoxFuture<'a, Vec<(String, Result<String, Error>)>> {
+        Box::pin(async move {
+            let images: BTreeSet<(String, Option<String>)> = services
+                .iter()
+                .map(|service| {
+                    (service.container.image.clone(), service.container.platform.clone())
+                })
+                .collect();
+            let pulls = images.into_iter().map(|(image, platform)| async move {
+                let has_fallback = self.with_fallback.contains(image.as_str());
+                let credentials = self.credentials.to_vec();
+                let request = Pull { image: image.clone(), platform, credentials };
+                let result =
+                    self.transfers.run(Direction::Pull, &image, &request, has_fallback).await;
+                (image, result)
+            });
+            stream::iter(pulls).buffer_unordered(PULLS_MAX).collect().await
+        })
     }
 }
 

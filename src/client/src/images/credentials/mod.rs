@@ -11,6 +11,7 @@ use fizz_model::{
     registry::{self, canonical_domain, login_key},
 };
 use fizz_wire::{Expiry, Node, RegistryCredentials};
+use futures_util::future::BoxFuture;
 
 use self::source::{Auth, Config, Source, sources};
 use crate::{
@@ -29,8 +30,17 @@ struct Logins {
 
 /// The credentials for the registries of these images, and warnings about credentials that are not available.
 pub async fn collect(images: &[&str]) -> Result<(Vec<RegistryCredentials>, Vec<String>), Error> {
-    let registries = images.iter().map(|image| registry::domain(image).to_owned()).collect();
-    Ok(Logins::read()?.find_credentials(registries).await)
+    collect_boxed(images).await
+}
+
+#[inline(never)]
+fn collect_boxed<'a>(
+    images: &'a [&'a str],
+) -> BoxFuture<'a, Result<(Vec<RegistryCredentials>, Vec<String>), Error>> {
+    Box::pin(async move {
+        let registries = images.iter().map(|image| registry::domain(image).to_owned()).collect();
+        Ok(Logins::read()?.find_credentials(registries).await)
+    })
 }
 
 /// The credentials for every registry that the user has logged in to. A build needs all of them, as only the builder
