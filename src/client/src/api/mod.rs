@@ -4,6 +4,7 @@
 
 mod connection;
 mod daemon;
+mod json;
 mod read_only;
 mod route;
 mod session;
@@ -22,6 +23,7 @@ use tokio::{
 };
 
 pub use connection::{HttpResponse, RequestBody, full_body};
+pub(crate) use json::json_bytes;
 pub use route::Route;
 pub use session::{Frame, Session, SessionWriter};
 pub use stream::Lines;
@@ -34,10 +36,8 @@ use crate::{
     notice::{Notice, Notifier},
 };
 use daemon::Daemon;
+use json::{JsonResponse, RESPONSE_BYTES_MAX, json_body};
 use stream::{SseParser, malformed_response, next_event};
-
-/// The longest JSON response that the client accepts.
-const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// How often the client reconnects a broken event stream before it fails.
 const RECONNECTS_MAX: u32 = 8;
@@ -170,7 +170,7 @@ impl Client {
 
     /// Sends a GET request.
     pub async fn get<T: DeserializeOwned>(&self, route: &Route) -> Result<T, Error> {
-        self.read_json(self.download(route).await?).await
+        self.fetch(Method::GET, route).await?.decode()
     }
 
     /// Sends a GET request whose response is collected from several nodes. Also returns a warning for each missing
@@ -179,9 +179,8 @@ impl Client {
         &self,
         route: &Route,
     ) -> Result<(T, Vec<String>), Error> {
-        let response = self.send(Method::GET, route, "", full_body("")).await?;
-        let warnings = response.headers(wire::header::WARNING);
-        Ok((self.read_json(response).await?, warnings))
+        let response = self.fetch(Method::GET, route).await?;
+        Ok((response.decode()?, response.warnings))
     }
 
     /// Sends a POST request.
@@ -190,7 +189,8 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<T, Error> {
-        self.read_json(self.post_for_bytes(route, body).await?).await
+        let response = self.post_json(route, json_bytes(body)?).await?;
+        JsonResponse::read(response).await?.decode()
     }
 
     /// Sends a PUT request.
@@ -200,7 +200,7 @@ impl Client {
         body: &impl Serialize,
     ) -> Result<T, Error> {
         let response = self.send(Method::PUT, route, "application/json", json_body(body)?).await?;
-        self.read_json(response).await
+        JsonResponse::read(response).await?.decode()
     }
 
     /// Sends a POST request without a body, which several nodes carry out. Also returns a warning for each node that
@@ -209,9 +209,8 @@ impl Client {
         &self,
         route: &Route,
     ) -> Result<(T, Vec<String>), Error> {
-        let response = self.send(Method::POST, route, "", full_body("")).await?;
-        let warnings = response.headers(wire::header::WARNING);
-        Ok((self.read_json(response).await?, warnings))
+        let response = self.fetch(Method::POST, route).await?;
+        Ok((response.decode()?, response.warnings))
     }
 
     /// Sends a POST request whose response is a stream of bytes.
@@ -220,21 +219,31 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<HttpResponse, Error> {
-        let body = json_bytes(body)?;
-        let is_read_only = self.is_read_only && !read_only::is_dry_run(&body);
-        let client = Self { is_read_only, ..self.clone() };
-        client.send(Method::POST, route, "application/json", full_body(body)).await
+        self.post_json(route, json_bytes(body)?).await
+    }
+
+    /// Sends a POST request whose body is encoded already.
+    #[inline(never)]
+    pub(crate) fn post_json<'a>(
+        &'a self,
+        route: &'a Route,
+        body: Vec<u8>,
+    ) -> BoxFuture<'a, Result<HttpResponse, Error>> {
+        Box::pin(async move {
+            let is_read_only = self.is_read_only && !read_only::is_dry_run(&body);
+            let client = Self { is_read_only, ..self.clone() };
+            client.send(Method::POST, route, "application/json", full_body(body)).await
+        })
     }
 
     /// Sends a DELETE request. A response without a body is read as null.
     pub async fn delete<T: DeserializeOwned>(&self, route: &Route) -> Result<T, Error> {
-        let response = self.send(Method::DELETE, route, "", full_body("")).await?;
-        self.read_json(response).await
+        self.fetch(Method::DELETE, route).await?.decode()
     }
 
     /// Sends a GET request whose response has one JSON document per line.
     pub async fn get_lines<T: DeserializeOwned>(&self, route: &Route) -> Result<Lines<T>, Error> {
-        Ok(Lines::new(self.send(Method::GET, route, "", full_body("")).await?))
+        Ok(Lines::new(self.download(route).await?))
     }
 
     /// Sends a POST request whose response has one JSON document per line.
@@ -243,7 +252,7 @@ impl Client {
         route: &Route,
         body: &impl Serialize,
     ) -> Result<Lines<T>, Error> {
-        Ok(Lines::new(self.post_for_bytes(route, body).await?))
+        Ok(Lines::new(self.post_json(route, json_bytes(body)?).await?))
     }
 
     /// Sends a tar stream.
@@ -337,13 +346,21 @@ impl Client {
     }
 
     /// Decodes the JSON body of a response. An empty body counts as null.
-    pub async fn read_json<T: DeserializeOwned>(
-        &self,
-        mut response: HttpResponse,
-    ) -> Result<T, Error> {
-        let bytes = response.read_body(RESPONSE_BYTES_MAX).await?;
-        let bytes = if bytes.is_empty() { b"null".as_slice() } else { &bytes };
-        serde_json::from_slice(bytes).map_err(|error| malformed_response(&error.to_string()))
+    pub async fn read_json<T: DeserializeOwned>(&self, response: HttpResponse) -> Result<T, Error> {
+        JsonResponse::read(response).await?.decode()
+    }
+
+    /// Sends a request without a body, and reads the whole response.
+    #[inline(never)]
+    fn fetch<'a>(
+        &'a self,
+        method: Method,
+        route: &'a Route,
+    ) -> BoxFuture<'a, Result<JsonResponse, Error>> {
+        Box::pin(async move {
+            let response = self.send(method, route, "", full_body("")).await?;
+            JsonResponse::read(response).await
+        })
     }
 
     fn request(&self, method: Method, route: &Route) -> hyper::http::request::Builder {
@@ -480,15 +497,6 @@ impl Client {
             None => connection::not_a_daemon(&self.daemon, &status),
         }
     }
-}
-
-fn json_body(body: &impl Serialize) -> Result<RequestBody, Error> {
-    json_bytes(body).map(full_body)
-}
-
-fn json_bytes(body: &impl Serialize) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(body)
-        .map_err(|error| Error::Usage(format!("can't build the request: {error}")))
 }
 
 /// A stream of the daemon's events, which reconnects after a restart of the daemon.

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, marker::PhantomData};
 
 use fizz_wire as wire;
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use super::connection::HttpResponse;
@@ -39,6 +40,16 @@ impl LineBuffer {
         Some(line)
     }
 
+    /// The next complete line that is not empty.
+    fn pop_nonempty(&mut self) -> Option<Vec<u8>> {
+        while let Some(line) = self.pop() {
+            if !line.is_empty() {
+                return Some(line);
+            }
+        }
+        None
+    }
+
     /// At the end of the stream: the last line, if it has no line ending.
     pub(crate) fn take_partial(&mut self) -> Option<Vec<u8>> {
         let line = std::mem::take(&mut self.partial);
@@ -63,37 +74,43 @@ impl<T: DeserializeOwned> Lines<T> {
 
     /// The next document; `None` at the end. This is cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, Error> {
-        loop {
-            if let Some(document) = self.next_buffered()? {
-                return Ok(Some(document));
-            }
-            match self.response.chunk().await? {
-                Some(chunk) if self.buffer.push(&chunk) => {}
-                Some(_) => return Err(malformed_response("a line is too long")),
-                None => {
-                    return self
-                        .buffer
-                        .take_partial()
-                        .map(|line| parse_document(&line))
-                        .transpose();
-                }
-            }
-        }
+        let line = next_line(&mut self.response, &mut self.buffer).await?;
+        line.map(|line| parse_document(&line)).transpose()
     }
 
     /// The next document, if it has arrived already.
     pub fn next_buffered(&mut self) -> Result<Option<T>, Error> {
-        while let Some(line) = self.buffer.pop() {
-            if !line.is_empty() {
-                return parse_document(&line).map(Some);
-            }
-        }
-        Ok(None)
+        self.buffer.pop_nonempty().map(|line| parse_document(&line)).transpose()
     }
 }
 
-fn parse_document<T: DeserializeOwned>(line: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(line).map_err(|error| malformed_response(&error.to_string()))
+/// The next line of a response that is not empty; `None` at its end. This is cancel safe.
+#[inline(never)]
+fn next_line<'a>(
+    response: &'a mut HttpResponse,
+    buffer: &'a mut LineBuffer,
+) -> BoxFuture<'a, Result<Option<Vec<u8>>, Error>> {
+    Box::pin(async move {
+        loop {
+            if let Some(line) = buffer.pop_nonempty() {
+                return Ok(Some(line));
+            }
+            match response.chunk().await? {
+                Some(chunk) if buffer.push(&chunk) => {}
+                Some(_) => return Err(malformed_response("a line is too long")),
+                None => return Ok(buffer.take_partial()),
+            }
+        }
+    })
+}
+
+/// Decodes a document of the daemon. Each other entry point of `serde_json` would compile the type's decoder once more.
+pub(super) fn parse_document<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(bytes).map_err(invalid_document)
+}
+
+fn invalid_document(error: serde_json::Error) -> Error {
+    malformed_response(&error.to_string())
 }
 
 /// The error for a response that does not follow the protocol, such as one from a daemon of another version.

@@ -391,7 +391,7 @@ fn read_login_result(mut file: &File) -> Option<LoginResult> {
     let mut text = String::new();
     file.rewind().ok()?;
     file.read_to_string(&mut text).ok()?;
-    serde_json::from_str(&text).ok()
+    serde_json::from_slice(text.as_bytes()).ok()
 }
 
 /// Replaces the result of the last login. `None` empties the file.

@@ -1,11 +1,12 @@
 //! Image transfers: the daemon pulls, pushes or shares an image, and reports the progress.
 
 use fizz_wire::Progress;
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use super::event::{Direction, ImageEvent, OnImageEvent};
 use crate::{
-    api::{Client, Route},
+    api::{Client, Lines, Route, json_bytes},
     error::{Error, problem_text},
 };
 
@@ -28,29 +29,44 @@ impl ImageTransfers<'_> {
         request: &impl Serialize,
         has_fallback: bool,
     ) -> Result<String, Error> {
-        let (verb, route) = match direction {
-            Direction::Pull => ("pull", Route::new(&["images", "pull"])),
-            Direction::Push => ("push", Route::new(&["images", "push"])),
-            Direction::Share { node } => ("share", Route::new(&["nodes", node, "images", "share"])),
-        };
         (self.on_event)(image, ImageEvent::TransferStarted(direction));
-        let mut lines = self.client.post_lines::<Progress>(&route, request).await?;
-        while let Some(progress) = lines.next().await? {
-            if let Some(error) = &progress.error {
-                let reason = &problem_text(error);
-                (self.on_event)(
-                    image,
-                    ImageEvent::TransferFailed { direction, reason, has_fallback },
-                );
-                return Err(Error::Failed(format!("can't {verb} {image}: {reason}")));
+        self.run_boxed(direction, image, json_bytes(request)?, has_fallback).await
+    }
+
+    #[inline(never)]
+    fn run_boxed<'a>(
+        &'a self,
+        direction: Direction<'a>,
+        image: &'a str,
+        request: Vec<u8>,
+        has_fallback: bool,
+    ) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move {
+            let (verb, route) = match direction {
+                Direction::Pull => ("pull", Route::new(&["images", "pull"])),
+                Direction::Push => ("push", Route::new(&["images", "push"])),
+                Direction::Share { node } => {
+                    ("share", Route::new(&["nodes", node, "images", "share"]))
+                }
+            };
+            let mut lines = Lines::<Progress>::new(self.client.post_json(&route, request).await?);
+            while let Some(progress) = lines.next().await? {
+                if let Some(error) = &progress.error {
+                    let reason = &problem_text(error);
+                    (self.on_event)(
+                        image,
+                        ImageEvent::TransferFailed { direction, reason, has_fallback },
+                    );
+                    return Err(Error::Failed(format!("can't {verb} {image}: {reason}")));
+                }
+                if let Some(id) = progress.image {
+                    (self.on_event)(image, ImageEvent::TransferDone(direction));
+                    return Ok(id);
+                }
+                (self.on_event)(image, ImageEvent::TransferProgress(&progress));
             }
-            if let Some(id) = progress.image {
-                (self.on_event)(image, ImageEvent::TransferDone(direction));
-                return Ok(id);
-            }
-            (self.on_event)(image, ImageEvent::TransferProgress(&progress));
-        }
-        let message = format!("the {verb} of {image} was interrupted; check the daemon's log");
-        Err(Error::Failed(message))
+            let message = format!("the {verb} of {image} was interrupted; check the daemon's log");
+            Err(Error::Failed(message))
+        })
     }
 }
