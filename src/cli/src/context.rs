@@ -449,7 +449,7 @@ async fn rm(invocation: &Invocation, store: &ContextStore, args: &RmArgs) -> Res
     for (name, context) in removed {
         SshEndpoint::new(name, context, None)?.close(&invocation.output.notifier()).await?;
     }
-    for name in args.names.iter() {
+    for name in &args.names {
         invocation.output.line(name)?;
     }
     Ok(())

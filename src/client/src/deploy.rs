@@ -284,7 +284,7 @@ async fn deployed_inactive(client: &Client, project: &Project) -> Result<Vec<Str
 #[must_use]
 pub fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
     if !client.is_local() {
-        for service in plan.tied.iter_mut() {
+        for service in &mut plan.tied {
             service.here = false;
         }
     }
@@ -296,7 +296,7 @@ pub fn relative_to_client(client: &Client, mut plan: Plan) -> Plan {
 pub fn forget_images(plan: &mut Plan, is_built: impl Fn(&str) -> bool) {
     for service in plan.services.iter_mut().filter(|service| is_built(&service.service)) {
         service.rolled_back = None;
-        for reason in service.reasons.iter_mut() {
+        for reason in &mut service.reasons {
             reason.after = None;
         }
     }

@@ -87,7 +87,7 @@ pub(crate) async fn doctor(
             output.line(&texts.collect::<Vec<_>>().join("\n\n"))?;
         }
     }
-    for warning in warnings.iter() {
+    for warning in &warnings {
         output.warn(warning);
     }
     let has_bad_check = !warnings.is_empty()

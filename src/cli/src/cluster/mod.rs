@@ -182,7 +182,7 @@ async fn warn_of_bypassed_rules(invocation: &Invocation) {
             // The command's own request reports that the daemon can't be reached.
             Err(_) => return,
         };
-    for warning in warnings.iter() {
+    for warning in &warnings {
         invocation.output.warn(warning);
     }
     let rules: Vec<String> = rules.into_iter().map(|bypassed| bypassed.rule).collect();

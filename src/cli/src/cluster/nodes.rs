@@ -108,7 +108,7 @@ pub(crate) async fn nodes(invocation: &Invocation, args: NodesArgs) -> Result<()
     let nodes: Vec<Node> = invocation.client.get(&route).await?;
     let output = &invocation.output;
     if args.quiet {
-        for node in nodes.iter() {
+        for node in &nodes {
             output.line(&node.id)?;
         }
         return Ok(());
@@ -117,7 +117,7 @@ pub(crate) async fn nodes(invocation: &Invocation, args: NodesArgs) -> Result<()
         ListFormat::Json => output.json(&nodes),
         ListFormat::Table => {
             output.line(&nodes_table(&nodes, now()))?;
-            for text in overused_token_warnings(&nodes).iter() {
+            for text in &overused_token_warnings(&nodes) {
                 output.warn(text);
             }
             Ok(())

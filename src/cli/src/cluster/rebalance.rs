@@ -32,7 +32,7 @@ pub(crate) async fn rebalance(
         output.note("Nothing to move: no move would improve the balance.");
         return Ok(());
     }
-    for replica_move in moves.iter() {
+    for replica_move in &moves {
         output.line(&move_text(replica_move))?;
     }
     if !invocation.is_dry_run() {

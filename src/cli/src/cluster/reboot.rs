@@ -103,7 +103,7 @@ async fn confirm(invocation: &Invocation, planned: &Reboot, yes: bool) -> Result
         risks.push("the secrets are locked, and no other node keeps their key: services with secrets stay down until three \
                     people run `fizz secret unlock`".to_owned());
     }
-    for risk in risks.iter() {
+    for risk in &risks {
         invocation.output.warn(risk);
     }
     if yes

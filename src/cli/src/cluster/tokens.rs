@@ -84,7 +84,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let tokens: Vec<Token> = invocation.client.get(&Route::new(&["tokens"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        for token in tokens.iter() {
+        for token in &tokens {
             output.line(&token.id)?;
         }
         return Ok(());

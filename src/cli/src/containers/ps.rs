@@ -114,13 +114,13 @@ pub(crate) async fn ps(invocation: &Invocation, args: PsArgs) -> Result<(), CliE
     if args.only_services {
         let mut names: Vec<_> = containers.into_iter().map(|container| container.service).collect();
         names.dedup();
-        for name in names.iter() {
+        for name in &names {
             output.line(name)?;
         }
         return Ok(());
     }
     if args.quiet {
-        for container in containers.iter() {
+        for container in &containers {
             output.line(engine_id(container))?;
         }
         return Ok(());

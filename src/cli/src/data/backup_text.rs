@@ -21,7 +21,7 @@ pub(crate) fn new_repository_text(repository: &str, node: &str) -> String {
 /// Tells what was restored.
 pub(crate) fn note_restored(output: &Output, volume: &str, restored: &VolumeRestored) {
     let VolumeRestored { snapshot, node_name, previous, warnings } = restored;
-    for warning in warnings.iter() {
+    for warning in warnings {
         output.warn(warning);
     }
     output.note(&format!("Restored {volume} on {node_name} from {}.", snapshot_text(snapshot)));

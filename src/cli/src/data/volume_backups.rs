@@ -270,7 +270,7 @@ pub(crate) async fn remove(
     else {
         return Ok(());
     };
-    for warning in removed.warnings.iter() {
+    for warning in &removed.warnings {
         output.warn(warning);
     }
     if common.listing.format == ListFormat::Json {
@@ -296,7 +296,7 @@ pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Resul
         return Ok(());
     };
     if common.listing.format == ListFormat::Json {
-        for warning in restored.warnings.iter() {
+        for warning in &restored.warnings {
             output.warn(warning);
         }
         return output.json(&restored);

@@ -70,7 +70,7 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
     let Some(started) = invocation.post_change::<VolumeRevert>(&route, &request).await? else {
         return Ok(());
     };
-    for warning in started.warnings.iter() {
+    for warning in &started.warnings {
         output.warn(warning);
     }
     if !started.services.is_empty() {

@@ -173,7 +173,7 @@ async fn list_volumes(
     let route = Route::new(&["volumes"]).with_optional("project", project);
     let (mut volumes, warnings): (Vec<Volume>, _) =
         invocation.client.get_with_warnings(&route).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         invocation.output.warn(warning);
     }
     let mut unlisted = data_plan::list_data(invocation, project).await?;

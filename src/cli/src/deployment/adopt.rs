@@ -131,7 +131,7 @@ impl<'a> Adoption<'a> {
 
     async fn remove(&self, display: &ProgressDisplay) -> Result<(), CliError> {
         self.invocation.client.delete::<Value>(&self.route(&[])).await?;
-        for old in self.containers.iter() {
+        for old in &self.containers {
             display.show(&row(old, "Removed", Severity::Done));
         }
         display.finish();

@@ -198,7 +198,7 @@ pub(crate) fn show_and_confirm(
         return Ok(());
     }
     let output = &invocation.output;
-    for line in lines(changes, output.colour_err).iter() {
+    for line in &lines(changes, output.colour_err) {
         output.note(line);
     }
     confirm(invocation, changes, yes)

@@ -160,7 +160,7 @@ pub(crate) async fn report(
     result: Result<Deployed, CliError>,
 ) -> Result<Deployed, CliError> {
     let deployed = explain_conflict(invocation, &plan.project, plan, result).await?;
-    for text in differences(plan, &deployed.plan).iter() {
+    for text in &differences(plan, &deployed.plan) {
         invocation.output.note(text);
     }
     Ok(deployed)

@@ -127,7 +127,7 @@ impl Foreground<'_> {
         }
         let snapshot = start_result?;
         let output = &self.invocation.output;
-        for hint in progress::canary_hints(&snapshot, filter).iter() {
+        for hint in &progress::canary_hints(&snapshot, filter) {
             output.note(hint);
         }
         image_volumes::warn(self.invocation, project, &deployed.plan).await;

@@ -86,7 +86,7 @@ pub(crate) fn text_with_builds(plan: &Plan, to_build: &[String], colour: bool) -
 /// Prints a plan that is about to be applied. What happens to data is printed even with `--progress quiet`.
 pub(crate) fn note(output: &Output, plan: &Plan, to_build: &[String]) {
     if output.progress == ProgressMode::Quiet {
-        for line in data_plan::lines(&plan.data, output.colour_err).iter() {
+        for line in &data_plan::lines(&plan.data, output.colour_err) {
             output.note(line);
         }
     } else {

@@ -150,7 +150,7 @@ pub(crate) async fn up(invocation: &Invocation, mut args: UpArgs) -> Result<(), 
             watch.set_continues_after_interrupt();
             let snapshot =
                 wait_until_up(&mut watch, &args, &deployed, &filter, &rollout_wait).await?;
-            for text in progress::canary_hints(&snapshot, &filter).iter() {
+            for text in &progress::canary_hints(&snapshot, &filter) {
                 invocation.output.note(text);
             }
             progress::warn_of_pauses(invocation, &snapshot, &filter);

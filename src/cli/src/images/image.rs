@@ -116,12 +116,12 @@ pub(crate) async fn image(invocation: &Invocation, command: ImageCommand) -> Res
 async fn list(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let (mut images, warnings): (Vec<ClusterImage>, _) =
         invocation.client.get_with_warnings(&Route::new(&["cluster", "images"])).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         invocation.output.warn(warning);
     }
     images.sort_by_cached_key(|image| (image.names.is_empty(), names(image).join(",")));
     if args.quiet {
-        for image in images.iter() {
+        for image in &images {
             invocation.output.line(&image.digest)?;
         }
         return Ok(());
@@ -235,7 +235,7 @@ async fn prune(invocation: &Invocation, args: &PruneArgs) -> Result<(), CliError
     }
     let route = Route::new(&["cluster", "images", "prune"]);
     let (pruned, warnings): (Vec<PrunedImages>, _) = client.post_with_warnings(&route).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         output.warn(warning);
     }
     for node in &pruned {

@@ -79,7 +79,7 @@ pub(crate) fn show(
                 display.show(&row(image, "Failed", Severity::Failed));
                 display.finish();
                 if !prints_builds {
-                    for line in lines.iter() {
+                    for line in lines {
                         output.note(line);
                     }
                 }

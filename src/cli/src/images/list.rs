@@ -69,7 +69,7 @@ pub(crate) async fn images(invocation: &Invocation, args: ImagesArgs) -> Result<
     let route = Route::new(&["images"]).with_param("project", &project);
     let (mut images, warnings): (Vec<Image>, _) =
         invocation.client.get_with_warnings(&route).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         invocation.output.warn(warning);
     }
     if !args.services.is_empty() {
@@ -83,7 +83,7 @@ pub(crate) async fn images(invocation: &Invocation, args: ImagesArgs) -> Result<
     let output = &invocation.output;
     if args.quiet {
         let ids: BTreeSet<&str> = images.iter().map(hex_id).collect();
-        for id in ids.iter() {
+        for id in &ids {
             output.line(id)?;
         }
         return Ok(());

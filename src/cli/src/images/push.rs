@@ -87,7 +87,7 @@ pub(crate) async fn push_all(
     let images = built_images(invocation, project, services);
     let references: Vec<&str> = images.iter().map(String::as_str).collect();
     let (credentials, warnings) = credentials::collect(&references).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         invocation.output.warn(warning);
     }
     let display = ProgressDisplay::new(invocation.output);

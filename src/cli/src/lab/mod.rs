@@ -183,7 +183,7 @@ fn kill(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError> {
     let (paths, record, _lock) = lock_lab(&invocation.output, args.lab)?;
     let nodes = check_nodes(record, args.nodes)?;
     boot::power_off(&paths, &nodes)?;
-    for node in nodes.iter() {
+    for node in &nodes {
         note(&invocation.output, &format!(" Node {node}  Off"));
     }
     Ok(())

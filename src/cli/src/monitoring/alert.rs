@@ -91,7 +91,7 @@ async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError>
     let output = &invocation.output;
     let status: Status = client.get(&Route::new(&["status"])).await?;
     let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
-    for warning in status.warnings.iter() {
+    for warning in &status.warnings {
         output.warn(warning);
     }
     output.listing(format, &json!({"alerts": status.problems, "silences": silences}), || {

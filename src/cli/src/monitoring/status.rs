@@ -46,7 +46,7 @@ pub(crate) async fn status(invocation: &Invocation, args: StatusArgs) -> Result<
         ListFormat::Json => output.json(&status)?,
         ListFormat::Table => {
             output.line(&status_text(&status, output.colour, now()))?;
-            for warning in status.warnings.iter() {
+            for warning in &status.warnings {
                 output.warn(warning);
             }
         }

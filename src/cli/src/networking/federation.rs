@@ -78,7 +78,7 @@ pub(crate) async fn run(
         FederationCommand::Join(args) => join(invocation, args).await,
         FederationCommand::Ls(listing) => {
             let federation: Federation = client.get(&Route::new(&["federation"])).await?;
-            for warning in federation.warnings.iter() {
+            for warning in &federation.warnings {
                 output.warn(warning);
             }
             output.listing(listing.format, &federation, || tables(&federation, now()))
@@ -102,7 +102,7 @@ async fn invite(
     let request = CreateInvitation { name, addresses: at };
     let route = Route::new(&["federation", "invitations"]);
     let invitation: NewInvitation = invocation.client.post(&route, &request).await?;
-    for warning in invitation.warnings.iter() {
+    for warning in &invitation.warnings {
         output.warn(warning);
     }
     output.note(&format!(

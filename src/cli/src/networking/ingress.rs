@@ -50,14 +50,14 @@ pub(crate) async fn ingress(
     let IngressCommand::Ls(args) = &command;
     let output = &invocation.output;
     let (first, warnings) = collect_ingress(invocation, args).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         output.warn(warning);
     }
     if !args.watch {
         return match args.listing.format {
             ListFormat::Json => output.json(&first),
             ListFormat::Table => {
-                for warning in port_warnings(&first).iter() {
+                for warning in &port_warnings(&first) {
                     output.warn(warning);
                 }
                 output.line(&ports_table(&rows(&first), None))
@@ -105,7 +105,7 @@ async fn collect_ingress(
         }
     }
     if let Some(project) = invocation.globals.project_name.as_deref() {
-        for ingress in nodes.iter_mut() {
+        for ingress in &mut nodes {
             ingress.ports.retain(|port| belongs_to(port, project));
         }
     }
@@ -154,7 +154,7 @@ pub(crate) async fn warn_of_port_conflicts(
     let route = Route::new(&["ingress"]);
     let (mut nodes, unanswered): (Vec<NodeIngress>, Vec<String>) =
         invocation.client.get_with_warnings(&route).await?;
-    for ingress in nodes.iter_mut() {
+    for ingress in &mut nodes {
         ingress.ports.retain(|port| belongs_to(port, &plan.project));
     }
     for text in port_conflicts(&nodes) {
@@ -174,7 +174,7 @@ pub(crate) async fn warn_of_port_conflicts(
 pub(crate) async fn service_port_conflicts(invocation: &Invocation, service: &str) -> Vec<String> {
     let answer = invocation.client.get_with_warnings(&Route::new(&["ingress"])).await;
     let (mut nodes, _): (Vec<NodeIngress>, Vec<String>) = answer.unwrap_or_default();
-    for ingress in nodes.iter_mut() {
+    for ingress in &mut nodes {
         ingress.ports.retain(|port| port.services.iter().any(|name| name == service));
     }
     port_conflicts(&nodes).collect()

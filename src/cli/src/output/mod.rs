@@ -218,7 +218,7 @@ impl Output {
             }
         }
         let last = errors.pop();
-        for error in errors.iter() {
+        for error in &errors {
             self.error(error);
         }
         last.map_or(Ok(()), Err)

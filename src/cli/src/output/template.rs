@@ -158,7 +158,7 @@ impl<'a> Printer<'a> {
                     self.set(item_name, item.clone(), list.declares);
                 }
                 names => {
-                    for name in names.iter() {
+                    for name in names {
                         self.set(name, item.clone(), list.declares);
                     }
                 }

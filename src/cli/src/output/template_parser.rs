@@ -337,7 +337,7 @@ impl<'a> Parser<'a> {
                 return Ok(Assignment { variables: names, declares: true });
             }
             if let Some(after) = after.strip_prefix('=') {
-                for name in names.iter() {
+                for name in &names {
                     self.check_variable(name, self.position())?;
                 }
                 self.rest = after;

@@ -99,7 +99,7 @@ pub(crate) async fn ls(invocation: &Invocation, args: LsArgs) -> Result<(), CliE
     deployments.retain(|deployment| args.all || is_active(deployment));
     let output = &invocation.output;
     if args.quiet {
-        for deployment in deployments.iter() {
+        for deployment in &deployments {
             output.line(&deployment.name)?;
         }
         return Ok(());

@@ -92,7 +92,7 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
         output.line(&format!("\n{}", exits_text(&exits, count, now)))?;
     }
     let conflicts = ingress::service_port_conflicts(invocation, &service).await;
-    for warning in conflicts.iter() {
+    for warning in &conflicts {
         output.warn(warning);
     }
     Ok(())

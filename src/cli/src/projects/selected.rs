@@ -86,7 +86,7 @@ impl Selected {
                     outline.services.keys().map(String::as_str).chain(deployed()),
                 ));
             }
-            for name in missing.iter() {
+            for name in &missing {
                 invocation.output.warn(&format!("service {name} is not deployed"));
             }
         }

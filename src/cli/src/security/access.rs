@@ -120,7 +120,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let grants: Vec<Grant> = invocation.client.get(&Route::new(&["grants"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        for grant in grants.iter() {
+        for grant in &grants {
             output.line(&grant.name)?;
         }
         return Ok(());

@@ -199,7 +199,7 @@ async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
     let list: Vec<Secret> = invocation.client.get(&Route::new(&["secrets"])).await?;
     let output = &invocation.output;
     if args.quiet {
-        for secret in list.iter() {
+        for secret in &list {
             output.line(&secret.name)?;
         }
         return Ok(());

@@ -52,7 +52,7 @@ pub(super) async fn logs(
     let mut cursor = Cursor::default();
     loop {
         let source = source(invocation, project).await?;
-        for line in cursor.read(invocation, project).await?.iter() {
+        for line in &cursor.read(invocation, project).await? {
             invocation.output.line(line)?;
         }
         if !(follows && is_changing(&source)) {

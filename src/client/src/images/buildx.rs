@@ -144,7 +144,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         Dockerfile::Inline(_) => option("file", "-"),
     }
     option("platform", &platforms.join(","));
-    for tag in request.tags.iter() {
+    for tag in &request.tags {
         option("tag", tag);
     }
     for (name, value) in &request.args {
@@ -152,7 +152,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
             option("build-arg", &format!("{name}={value}"));
         }
     }
-    for (name, value) in request.labels.iter() {
+    for (name, value) in &request.labels {
         option("label", &format!("{name}={value}"));
     }
     if let Some(target) = &request.target {
@@ -164,10 +164,10 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
     if let Some(bytes) = request.shm_bytes {
         option("shm-size", &bytes.to_string());
     }
-    for (name, ip) in request.extra_hosts.iter() {
+    for (name, ip) in &request.extra_hosts {
         option("add-host", &format!("{name}:{ip}"));
     }
-    for (name, (soft, hard)) in request.ulimits.iter() {
+    for (name, (soft, hard)) in &request.ulimits {
         option("ulimit", &format!("{name}={soft}:{hard}"));
     }
     if request.privileged {
@@ -185,7 +185,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         ("entitlements", "allow"),
         ("ssh", "ssh"),
     ] {
-        for value in string_list(build, key).iter() {
+        for value in &string_list(build, key) {
             option(name, value);
         }
     }

@@ -158,7 +158,7 @@ pub async fn credentials_for(
     let images: Vec<&str> =
         services.iter().map(|service| service.container.image.as_str()).collect();
     let (credentials, warnings) = credentials::collect(&images).await?;
-    for warning in warnings.iter() {
+    for warning in &warnings {
         client.warn(warning);
     }
     Ok(credentials)

@@ -263,7 +263,7 @@ fn collect_files(
             .collect::<Result<Vec<_>, _>>();
         let mut names = names.map_err(unreadable)?;
         names.sort();
-        for name in names.iter() {
+        for name in &names {
             collect_files((mount_path, &relative_path.join(name)), depth + 1, ownership, found)?;
         }
         return Ok(());

@@ -299,7 +299,7 @@ impl Adder<'_> {
                 problems.join("\n")
             )));
         }
-        for text in problems.iter() {
+        for text in &problems {
             self.invocation.output.note(text);
         }
         Ok(())

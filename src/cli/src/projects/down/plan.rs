@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn the_volumes_of_inactive_profiles_stay_when_the_project_is_down_already() {
         let mut inventory = Inventory { is_deployed: false, services: vec![], ..deployed() };
-        for volume in inventory.volumes.iter_mut() {
+        for volume in &mut inventory.volumes {
             volume.used_by.clear();
         }
         let plan = plan(&file(&[], &[]), &inventory, &with_volumes(&[], false));

@@ -177,7 +177,7 @@ pub(crate) async fn warn_of_expiry(
     }
     let nodes: Vec<Node> = client.get(&Route::new(&["nodes"])).await?;
     if nodes.len() > 1 {
-        for warning in warnings.iter() {
+        for warning in &warnings {
             client.warn(warning);
         }
     }
