@@ -165,9 +165,10 @@ fn cases() -> Vec<PathBuf> {
 fn load_case(case: &Path) -> Result<String, String> {
     let (request, files) = read_case(case);
     let loaded = load(&request, &files).map_err(|problems| problems.to_string())?;
-    let model = match request.options.interpolate {
-        true => print::yaml(&print::printable(loaded.model), Style::Project),
-        false => print::yaml(&loaded.model, Style::Tree),
+    let model = if request.options.interpolate {
+        print::yaml(&print::printable(loaded.model), Style::Project)
+    } else {
+        print::yaml(&loaded.model, Style::Tree)
     };
     let warnings = loaded.problems.to_string();
     Ok(warnings.lines().map(|warning| format!("# {warning}\n")).collect::<String>() + &model)

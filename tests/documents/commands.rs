@@ -113,9 +113,8 @@ fn row(arg: &Arg) -> String {
     let takes_value = arg.get_action().takes_values();
     let mut names: Vec<String> = Vec::new();
     names.extend(arg.get_short().map(|letter| format!("`-{letter}`")));
-    names.extend(arg.get_long().map(|long| match takes_value {
-        true => format!("`--{long} {values}`"),
-        false => format!("`--{long}`"),
+    names.extend(arg.get_long().map(|long| {
+        if takes_value { format!("`--{long} {values}`") } else { format!("`--{long}`") }
     }));
     if names.is_empty() {
         names.push(format!("`{values}`"));

@@ -33,9 +33,8 @@ fn the_guide_has_every_event() {
 fn read_sources(folder: &Path) -> String {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let entries = entries.filter(|path| !path.ends_with("tests") && !path.ends_with("tests.rs"));
-    let texts = entries.map(|path| match path.is_dir() {
-        true => read_sources(&path),
-        false => fs::read_to_string(&path).unwrap(),
+    let texts = entries.map(|path| {
+        if path.is_dir() { read_sources(&path) } else { fs::read_to_string(&path).unwrap() }
     });
     texts.collect()
 }

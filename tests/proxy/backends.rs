@@ -198,12 +198,10 @@ async fn a_request_is_held_until_a_replica_accepts_it_or_the_service_is_stopped(
             wait_until(has_failed).await;
             proxy.routes.routes[0].backends.clear();
             proxy.apply().await;
-            match is_stopped {
-                true => proxy.routes.routes[0].without_backend = WithoutBackend::Fail,
-                false => {
-                    proxy.routes.routes[0].backends =
-                        route(&[Backend::start().await.address]).backends
-                }
+            if is_stopped {
+                proxy.routes.routes[0].without_backend = WithoutBackend::Fail;
+            } else {
+                proxy.routes.routes[0].backends = route(&[Backend::start().await.address]).backends;
             }
             proxy.apply().await;
         };

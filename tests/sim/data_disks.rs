@@ -71,11 +71,10 @@ impl DataDisks {
 impl Places {
     /// Creates a volume or path unless it exists.
     pub(crate) fn ensure(&mut self, name: &str, now: WallTime) -> &mut Place {
-        let identity = match is_path(name) {
-            true => DataIdentity::MountPoint(
-                if self.unmounted.is_some() { ROOT } else { DISK }.to_owned(),
-            ),
-            false => DataIdentity::Volume(now.0.to_string()),
+        let identity = if is_path(name) {
+            DataIdentity::MountPoint(if self.unmounted.is_some() { ROOT } else { DISK }.to_owned())
+        } else {
+            DataIdentity::Volume(now.0.to_string())
         };
         self.live.entry(name.to_owned()).or_insert(Place {
             identity,

@@ -46,9 +46,10 @@ pub(crate) struct File {
 impl File {
     /// The service and the number of a member, counted from 1.
     fn member(self, number: usize) -> (String, Slot) {
-        match self.has_services {
-            true => (format!("db{number}"), Slot(1)),
-            false => ("db".to_owned(), Slot(number as u32)),
+        if self.has_services {
+            (format!("db{number}"), Slot(1))
+        } else {
+            ("db".to_owned(), Slot(number as u32))
         }
     }
 

@@ -101,12 +101,11 @@ impl Simulation {
             let source = volumes.handed_over.as_ref().filter(|_| volumes.has_standby);
             let is_taken_back =
                 source.is_some_and(|(from, content)| *from == index && *content == volume);
-            let accepted = match is_taken_back || volumes.restored.iter().any(is_restored) {
-                true => {
-                    self.counters.count("failovers");
-                    volumes.ledger.fail_over(&volumes.latest, &volume)
-                }
-                false => Ok(volumes.ledger.is_reverted_to(&volume)),
+            let accepted = if is_taken_back || volumes.restored.iter().any(is_restored) {
+                self.counters.count("failovers");
+                volumes.ledger.fail_over(&volumes.latest, &volume)
+            } else {
+                Ok(volumes.ledger.is_reverted_to(&volume))
             };
             match accepted {
                 Ok(true) => volumes.latest.clone_from(&volume),

@@ -113,9 +113,12 @@ fn apply(root: &Path, name: usize, change: &Change, is_hidden: bool) -> io::Resu
     let resolve = |name| path_of(root, name).ok_or(io::ErrorKind::NotFound);
     let (path, flags) = (resolve(name)?, XattrFlags::empty());
     let before = path.symlink_metadata().ok();
-    let open = || match before.as_ref().is_none_or(|it| it.is_file()) {
-        true => File::options().write(true).create(true).truncate(false).open(&path),
-        false => Err(io::ErrorKind::InvalidInput.into()),
+    let open = || {
+        if before.as_ref().is_none_or(|it| it.is_file()) {
+            File::options().write(true).create(true).truncate(false).open(&path)
+        } else {
+            Err(io::ErrorKind::InvalidInput.into())
+        }
     };
     let is_symlink = before.as_ref().is_some_and(|it| it.is_symlink());
     match *change {

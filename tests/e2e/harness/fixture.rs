@@ -308,9 +308,10 @@ pub(crate) fn stderr_text(bytes: &[u8]) -> String {
     let mut lines = text.split_inclusive('\n').peekable();
     let mut filtered = String::new();
     while let Some(line) = lines.next() {
-        match is_warning(line) {
-            true => drop(lines.next_if(|next| next.starts_with("  hint: "))),
-            false => filtered.push_str(line),
+        if is_warning(line) {
+            lines.next_if(|next| next.starts_with("  hint: "));
+        } else {
+            filtered.push_str(line);
         }
     }
     filtered

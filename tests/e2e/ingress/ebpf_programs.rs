@@ -311,9 +311,10 @@ async fn a_repeated_syn_reaches_another_replica_unless_the_first_has_answered() 
 async fn packets_from_outside_with_a_forged_source_address_are_dropped() {
     let testbed = IngressTestbed::new(1).await;
     for (v6, packet) in first_packets(40_006) {
-        let forged: &[&str] = match v6 {
-            true => &["::1", "ff02::1"],
-            false => &["127.0.0.1", "0.0.0.0", "224.0.0.1", "10.100.1.77"],
+        let forged: &[&str] = if v6 {
+            &["::1", "ff02::1"]
+        } else {
+            &["127.0.0.1", "0.0.0.0", "224.0.0.1", "10.100.1.77"]
         };
         let mut forged: Vec<IpAddr> =
             forged.iter().map(|address| address.parse().unwrap()).collect();
