@@ -201,7 +201,9 @@ pub(super) fn check_run(
         |definition: &Value| json::to_tree(&json!({"services": {service: definition}}));
     let mut problems = check_confinement(&service_tree(overrides), &run.project);
     problems.add_unless_reported(check_processes(&service_tree(&run.definition), &run.project));
-    if let Some(ports) = overrides.get("ports").filter(|it| !it.is_null() && !problems.has_errors())
+    if let Some(ports) = overrides.get("ports")
+        && !ports.is_null()
+        && !problems.has_errors()
     {
         let services = json!({service: {"image": "any", "ports": ports}});
         let model = json!({"name": run.project.as_str(), "services": services});

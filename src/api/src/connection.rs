@@ -103,7 +103,7 @@ impl TokenInUse {
             let grant = grants.find(|grant| grant.token == id);
             let remaining = grant.and_then(|grant| grant.expires.0.checked_sub(now.0));
             let Some(remaining) =
-                remaining.filter(|remaining| 0 < *remaining).map(Duration::from_millis)
+                remaining.filter(|remaining| *remaining > 0).map(Duration::from_millis)
             else {
                 return;
             };

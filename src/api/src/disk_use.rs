@@ -38,9 +38,12 @@ impl DiskUse {
         let last = paths.iter().map(|path| (self.0.get(path).map(|(time, _)| *time), path));
         let due: BTreeSet<_> =
             last.filter(|(time, _)| time.is_none_or(|time| time + LIFETIME <= start)).collect();
-        for (_, path) in due.into_iter().take_while(|_| clock() < start + TIME_MAX) {
+        for (_, path) in due {
+            if clock() >= start + TIME_MAX {
+                break;
+            }
             let deadline = clock() + TIME_MAX;
-            let size = measure(path, FILES_MAX, || deadline <= clock()).ok();
+            let size = measure(path, FILES_MAX, || clock() >= deadline).ok();
             self.0.insert(path.clone(), (clock(), size));
         }
     }
@@ -67,7 +70,7 @@ fn measure(root: &Path, files_max: usize, is_late: impl Fn() -> bool) -> io::Res
             entries.as_ref().err().is_none_or(|it| it.kind() == io::ErrorKind::NotFound);
         for entry in entries.into_iter().flatten().map_while(Result::ok) {
             files += 1;
-            if files_max < files || is_late() {
+            if files > files_max || is_late() {
                 return Ok(Size { is_complete: false, ..size });
             }
             let Some(file) = entry.metadata().ok().filter(|it| it.dev() == top.dev()) else {

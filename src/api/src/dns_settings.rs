@@ -29,7 +29,7 @@ pub fn parse_provider(
     if settings.server.as_ref().is_some_and(|server| server.contains(['@', '?'])) {
         return Err("server: it must have neither credentials nor a query".to_owned());
     }
-    if ADDRESSES_MAX < settings.addresses.len() || EXCLUDED_MAX < settings.exclude.len() {
+    if settings.addresses.len() > ADDRESSES_MAX || settings.exclude.len() > EXCLUDED_MAX {
         return Err(format!(
             "a zone can have {ADDRESSES_MAX} addresses and {EXCLUDED_MAX} excluded hosts"
         ));
@@ -62,14 +62,15 @@ pub fn parse_provider(
 
 /// Parses hosts, which must be in a zone.
 pub(crate) fn parse_hosts(zone: &HostName, texts: &[String]) -> Result<BTreeSet<HostName>, String> {
-    let parse = |text: &String| {
+    let mut hosts = BTreeSet::new();
+    for text in texts {
         let host = text.parse::<HostName>().map_err(|error| error.to_string())?;
-        match host.is_within(zone.as_str()) {
-            true => Ok(host),
-            false => Err(format!("{host} is not in the zone {zone}; write the full name")),
+        if !host.is_within(zone.as_str()) {
+            return Err(format!("{host} is not in the zone {zone}; write the full name"));
         }
-    };
-    texts.iter().map(parse).collect()
+        hosts.insert(host);
+    }
+    Ok(hosts)
 }
 
 /// The settings of a provider.

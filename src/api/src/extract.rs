@@ -94,7 +94,7 @@ async fn read_json(request: Request, app: &App, bytes_max: usize) -> Result<Byte
 /// Reads a body, limited in size and time.
 pub(super) async fn read_body(body: Body, app: &App, bytes_max: usize) -> Result<Bytes, ApiError> {
     // This is the `Content-Length`, if the request has one.
-    if (bytes_max as u64) < body.size_hint().lower() {
+    if body.size_hint().lower() > bytes_max as u64 {
         return Err(ApiError::TooLarge(bytes_max));
     }
     let limits = &app.limits;

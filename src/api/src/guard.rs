@@ -88,7 +88,7 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
     let caller = loader.map_or_else(|| authenticate(app, &view, request.headers()), Ok)?;
     let (name, grant) = (&caller.name, &caller.grant);
     request.extensions_mut().insert(caller.clone());
-    if let Some(in_use) = request.extensions().get::<TokenInUse>().filter(|_| has_token) {
+    if has_token && let Some(in_use) = request.extensions().get::<TokenInUse>() {
         in_use.set(name, grant);
     }
     if let Some(VerifiedToken(verified)) = request.extensions().get() {

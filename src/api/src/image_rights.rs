@@ -102,7 +102,7 @@ pub(crate) fn may_inspect(
         .iter()
         .chain(&image.digests)
         .any(|name| registry::local_name(name) == registry::local_name(reference));
-    AccessRole::Deploy <= role
+    role >= AccessRole::Deploy
         && is_name
         && !is_built_by_others
         && !registry::is_reserved_name(reference)

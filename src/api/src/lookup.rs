@@ -244,10 +244,11 @@ impl Filter {
     }
 
     fn unknown_services(&self, view: &NodeView) -> Vec<ServiceName> {
+        let Some(project) = &self.project else { return vec![] };
         // A client may follow a project before it is deployed.
-        let Some(project) = self.project.as_ref().filter(|_| self.project_exists(view)) else {
+        if !self.project_exists(view) {
             return vec![];
-        };
+        }
         let containers = view.state.containers().map(|container| &container.service);
         let known: BTreeSet<&ServiceName> = (view.state.services_of(project))
             .map(|(key, _)| &key.service)

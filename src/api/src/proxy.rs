@@ -125,10 +125,16 @@ async fn forward(
 ) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
     let unreachable = |why| ApiError::Unreachable { node: view.name_of(node), why };
-    let upgrade = parts.headers.get(header::UPGRADE).cloned();
-    let client_upgrade = upgrade.as_ref().and_then(|_| parts.extensions.remove::<OnUpgrade>());
+    let mut protocol = None;
+    let mut client_upgrade = None;
+    if let Some(requested) = parts.headers.get(header::UPGRADE)
+        && let Some(upgrade) = parts.extensions.remove::<OnUpgrade>()
+    {
+        protocol = Some(requested.clone());
+        client_upgrade = Some(upgrade);
+    }
     let after_response = parts.extensions.remove::<AfterResponse>();
-    let request = build_request(parts, &path, body, upgrade.filter(|_| client_upgrade.is_some()));
+    let request = build_request(parts, &path, body, protocol);
     let request = request.map_err(|why| ApiError::Internal(why.to_string()))?;
     let stream = member::dial(app, node).await.map_err(unreachable)?;
     let node_lost = member::member_lost(app, node);

@@ -55,9 +55,10 @@ fn revision(
     wire::Revision {
         version: key.version,
         content: key.content.to_string(),
-        name: match has_conflict {
-            true => format!("{}.{}", key.version, key.short()),
-            false => key.version.to_string(),
+        name: if has_conflict {
+            format!("{}.{}", key.version, key.short())
+        } else {
+            key.version.to_string()
         },
         conflict: has_conflict,
         at_ms: record.created.0,
@@ -157,7 +158,7 @@ fn failure(view: &NodeView, key: &ServiceKey, slot: Slot, node: NodeId) -> Optio
     });
     // While a container is replaced there are two.
     let newest = containers.max_by_key(|container| (container.created, container.id))?;
-    newest.reason.clone().filter(|_| newest.state == ContainerState::Failed)
+    if newest.state == ContainerState::Failed { newest.reason.clone() } else { None }
 }
 
 /// The move of a replica from one node to another.

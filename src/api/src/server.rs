@@ -298,7 +298,7 @@ async fn serve_requests(
         is_upgraded.store(true, Ordering::Relaxed);
         drop(http_connection);
         task.await;
-    } else if let Some(parts) = http_connection.into_parts().filter(|_| has_responded) {
+    } else if has_responded && let Some(parts) = http_connection.into_parts() {
         let closed = timeout(app.limits.linger_timeout, linger(parts.io.into_inner()));
         app.shutdown.run_until_cancelled(closed).await;
     }

@@ -25,11 +25,8 @@ pub fn parse_source(settings: &SourceSettings, folder: String) -> Result<SourceR
         return Err("a branch, tags and files need the `url` of a repository".to_owned());
     }
     let folder = settings.folder.clone().unwrap_or(folder);
-    let is_unfit = |text: &String| {
-        TEXT_BYTES_MAX < text.len() || text.is_empty() || text.contains(char::is_control)
-    };
-    if ITEMS_MAX < files.len().max(profiles.len())
-        || files.iter().chain(profiles).chain([&folder]).any(is_unfit)
+    if files.len().max(profiles.len()) > ITEMS_MAX
+        || files.iter().chain(profiles).chain([&folder]).any(|text| is_unfit(text))
     {
         return Err(format!(
             "a source can have {ITEMS_MAX} files and profiles, and each name and its folder 1 to {TEXT_BYTES_MAX} printable bytes"
@@ -59,6 +56,10 @@ pub fn parse_source(settings: &SourceSettings, folder: String) -> Result<SourceR
         forced: WallTime::default(),
         approved: None,
     })
+}
+
+fn is_unfit(text: &str) -> bool {
+    text.len() > TEXT_BYTES_MAX || text.is_empty() || text.contains(char::is_control)
 }
 
 /// What a user has set for a source.

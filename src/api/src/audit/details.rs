@@ -75,17 +75,18 @@ pub(super) struct BodyDetails {
 /// name.
 pub(super) fn shortened(text: &str) -> String {
     let url = text.find("://").or_else(|| text.to_ascii_uppercase().find("%3A%2F%2F"));
-    let is_credential = |start: &usize| {
-        let word = text[*start..]
-            .bytes()
-            .take_while(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte));
-        CREDENTIAL_CHARS_MIN <= word.take(CREDENTIAL_CHARS_MIN).count()
-    };
-    let credential = text.match_indices("fizz-").map(|(start, _)| start).find(is_credential);
+    let mut starts = text.match_indices("fizz-").map(|(start, _)| start);
+    let credential = starts.find(|start| starts_with_credential(&text[*start..]));
     match url.into_iter().chain(credential).min() {
         Some(start) => text[..start].chars().take(VALUE_CHARS_MAX).chain(['…']).collect(),
         None => text.chars().take(VALUE_CHARS_MAX).collect(),
     }
+}
+
+/// Whether the first word of a text is as long as a credential.
+fn starts_with_credential(text: &str) -> bool {
+    let word = text.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte));
+    word.take(CREDENTIAL_CHARS_MIN).count() >= CREDENTIAL_CHARS_MIN
 }
 
 pub(super) fn of_query(uri: &Uri) -> BTreeMap<String, String> {

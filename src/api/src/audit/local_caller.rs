@@ -32,19 +32,9 @@ pub(super) async fn identify(process: Option<UCred>) -> Caller {
 }
 
 fn examine(uid: u32, pid: Option<i32>) -> Caller {
-    let parent = |pid: &i32| {
-        status_field(*pid, "PPid:")
-            .and_then(|parent| i32::try_from(parent).ok())
-            .filter(|parent| 0 < *parent)
-    };
-    let ancestors: Vec<i32> = std::iter::successors(pid, parent).take(ANCESTORS_MAX).collect();
-    // Only root can have started the SSH server's first process for a connection.
-    let is_ssh_server = |pid: &&i32| {
-        let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        ["sshd", "sshd-session", "dropbear"].contains(&name.trim())
-            && status_field(**pid, "Uid:") == Some(0)
-    };
-    let ssh_server = ancestors.iter().find(is_ssh_server);
+    let ancestors: Vec<i32> =
+        std::iter::successors(pid, |pid| parent_of(*pid)).take(ANCESTORS_MAX).collect();
+    let ssh_server = ancestors.iter().find(|pid| is_ssh_server(**pid));
     // The login id survives `sudo` and `su`. It is -1 for services, and on systems without `pam_loginuid`.
     let login = pid.and_then(|pid| {
         fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?.trim().parse().ok()
@@ -56,6 +46,18 @@ fn examine(uid: u32, pid: Option<i32>) -> Caller {
         as_user: (person != uid).then(|| user_name(uid)),
         address: ssh_server.and_then(|pid| peer_address(*pid)).map(|address| address.to_string()),
     }
+}
+
+fn parent_of(pid: i32) -> Option<i32> {
+    let parent = i32::try_from(status_field(pid, "PPid:")?).ok()?;
+    (parent > 0).then_some(parent)
+}
+
+/// Only root can have started the SSH server's first process for a connection.
+fn is_ssh_server(pid: i32) -> bool {
+    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    ["sshd", "sshd-session", "dropbear"].contains(&name.trim())
+        && status_field(pid, "Uid:") == Some(0)
 }
 
 fn status_field(pid: i32, name: &str) -> Option<u32> {

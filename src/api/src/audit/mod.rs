@@ -105,7 +105,9 @@ pub(super) async fn audit(
         let copy = Arc::clone(&pending.body);
         body = Body::new(body.inspect_frame(move |frame| {
             let mut copy = lock(&copy);
-            if let Some(data) = frame.data_ref().filter(|_| copy.len() <= bytes_max) {
+            if copy.len() <= bytes_max
+                && let Some(data) = frame.data_ref()
+            {
                 copy.extend_from_slice(data);
             }
         }));
@@ -131,15 +133,13 @@ async fn describe(app: &App, route: &str, parts: &mut Parts) -> AuditEntry {
     for (name, value) in params.iter().flatten() {
         if name == "project" {
             entry.project = Some(details::shortened(value));
-        } else if let Some(container) = route
-            .starts_with("/v1/containers/")
-            .then(|| lookup::container(&view, value).ok())
-            .flatten()
+        } else if route.starts_with("/v1/containers/")
+            && let Ok(container) = lookup::container(&view, value)
         {
             entry.project = Some(container.service.project.to_string());
             entry.details.insert("container".to_owned(), container.name.to_string());
-        } else if let Some((_, node)) =
-            route.starts_with("/v1/nodes/").then(|| lookup::node(&view, value).ok()).flatten()
+        } else if route.starts_with("/v1/nodes/")
+            && let Ok((_, node)) = lookup::node(&view, value)
         {
             entry.details.insert("on_node".to_owned(), node.name.to_string());
         }
@@ -159,7 +159,7 @@ impl Pending {
             .iter()
             .any(|status| entry.status == Some(status.as_u16()));
         let body = details::of_body(&lock(&self.body));
-        let has_failed = entry.status.is_some_and(|status| 400 <= status);
+        let has_failed = entry.status.is_some_and(|status| status >= 400);
         // `fizz up` begins with a dry run, so one that fails is the only trace of an attempt.
         let is_harmless = self.rule == AuditRule::Refusals
             || entry.caller.kind == CallerKind::Anonymous
@@ -178,7 +178,7 @@ impl Pending {
         {
             let mut refusals = lock(&self.auditor.refusals);
             let omitted = refusals.admit(&entry.caller.name, (app.backend.clock)().monotonic)?;
-            entry.omitted_refusals = Some(omitted).filter(|count| 0 < *count);
+            entry.omitted_refusals = (omitted > 0).then_some(omitted);
         }
         if self.may_deploy && !has_failed {
             let view = app.backend.view();

@@ -21,13 +21,13 @@ struct Count {
 impl RefusalLimiter {
     /// If a failure is to be recorded: the number of those that were omitted before it.
     pub(super) fn admit(&mut self, caller: &str, now: MonotonicTime) -> Option<u64> {
-        self.0.retain(|_, count| now - count.since < WINDOW || 0 < count.omitted);
+        self.0.retain(|_, count| now - count.since < WINDOW || count.omitted > 0);
         let count = self.0.entry(caller.to_owned()).or_insert(Count {
             since: now,
             recorded: 0,
             omitted: 0,
         });
-        if WINDOW <= now - count.since {
+        if now - count.since >= WINDOW {
             (count.since, count.recorded) = (now, 0);
         }
         if count.recorded == RECORDED_MAX {

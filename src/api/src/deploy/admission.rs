@@ -96,18 +96,27 @@ async fn admit(
     };
     // The preflight checks that this machine has what the project needs. After violations it is skipped: its errors
     // would reveal resources outside the project.
-    if let Some(spec) = spec.filter(|_| dry_run && has_runtime && violations.is_empty()) {
+    if dry_run
+        && has_runtime
+        && violations.is_empty()
+        && let Some(spec) = spec
+    {
         let errors = preflight::check(app, spec, &planned).await;
         planned.errors.extend(errors);
     }
-    if let Some(spec) = spec.filter(|_| violations.is_empty()) {
+    if violations.is_empty()
+        && let Some(spec) = spec
+    {
         warnings.extend(network_warnings(app, spec, dry_run && planned.overlay).await);
     }
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
-    // After violations, the data may be that of other projects.
-    let other_options =
-        spec.filter(|_| violations.is_empty()).map(|spec| existing.with_other_options(spec));
-    planned.data.retain(|_| violations.is_empty());
+    let other_options = if violations.is_empty() {
+        spec.map(|spec| existing.with_other_options(spec))
+    } else {
+        // After violations, the data may be that of other projects.
+        planned.data.clear();
+        None
+    };
     planned.errors.extend(violations.into_iter().chain(source_error));
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
@@ -127,11 +136,10 @@ async fn admit(
 /// error for its plan.
 fn source_error(app: &App, project: &ProjectName, dry_run: bool) -> ApiResult<Option<FieldError>> {
     let view = app.backend.view();
-    let Some(source) =
-        view.state.sources().get(project).filter(|it| !it.is_paused && !app.is_automatic)
-    else {
+    let Some(source) = view.state.sources().get(project) else { return Ok(None) };
+    if source.is_paused || app.is_automatic {
         return Ok(None);
-    };
+    }
     let (detail, place) = match &source.git {
         Some((url, _)) => (format!("`{project}` follows {url}"), "there"),
         None => (
@@ -140,9 +148,10 @@ fn source_error(app: &App, project: &ProjectName, dry_run: bool) -> ApiResult<Op
         ),
     };
     let hint = format!("change it {place}, or run `fizz git pause {project}` first");
-    match dry_run {
-        true => Ok(Some(FieldError::new(&["name"], format!("{detail}; {hint}")))),
-        false => Err(ApiError::Hinted { detail, hint }),
+    if dry_run {
+        Ok(Some(FieldError::new(&["name"], format!("{detail}; {hint}"))))
+    } else {
+        Err(ApiError::Hinted { detail, hint })
     }
 }
 
@@ -220,9 +229,10 @@ async fn verified_images(
     project: &ProjectSpec,
     request: &DeployRequest,
 ) -> BTreeSet<ServiceName> {
-    let stored = match request.images.values().any(ClusterImage::has_id_prefix) {
-        true => cluster_images::collect(app, Scope::Cluster).await.unwrap_or_default().0,
-        false => vec![],
+    let stored = if request.images.values().any(ClusterImage::has_id_prefix) {
+        cluster_images::collect(app, Scope::Cluster).await.unwrap_or_default().0
+    } else {
+        vec![]
     };
     let view = app.backend.view();
     let is_deployed = |service: &ServiceName, name: &str, pin| {

@@ -47,13 +47,10 @@ pub(super) async fn check(
     let is_deployed = app.backend.view().state.deployments().get(&project.name).is_some();
     let local = async {
         let listed = app.backend.runtime.compose_containers(&project.name);
-        match adopt {
-            true => listed.await,
-            false => Ok(timeout(RUNTIME_TIMEOUT, listed)
-                .await
-                .ok()
-                .and_then(Result::ok)
-                .unwrap_or_default()),
+        if adopt {
+            listed.await
+        } else {
+            Ok(timeout(RUNTIME_TIMEOUT, listed).await.ok().and_then(Result::ok).unwrap_or_default())
         }
     };
     // An update must not depend on every node of the cluster.
@@ -93,7 +90,7 @@ fn select<'a>(
     let node = selected.first().copied()?.node_name.as_str();
     let there = selected.iter().filter(|container| container.node_name == node);
     let mut names: Vec<&str> = there.map(|container| container.name.as_str()).collect();
-    if NAMES_MAX < names.len() {
+    if names.len() > NAMES_MAX {
         names.truncate(NAMES_MAX);
         names.push("...");
     }
@@ -128,13 +125,13 @@ impl Found<'_> {
             (node, format!("Docker Compose has stopped containers of project `{project}` on node {node}: {names}"))
         });
         let Some((node, detail)) = running.or(stopped) else { return Ok(()) };
-        let ways_out = match self.is_deployed {
-            true => "Fizz also runs it; remove Compose's containers with `docker compose down`"
-                .to_owned(),
-            false => format!(
+        let ways_out = if self.is_deployed {
+            "Fizz also runs it; remove Compose's containers with `docker compose down`".to_owned()
+        } else {
+            format!(
                 "on node {node}, run `fizz up --adopt` to replace them and keep all their data, or remove them with \
                  `docker compose down`, which leaves their anonymous volumes behind"
-            ),
+            )
         };
         refuse(
             detail,
@@ -223,7 +220,7 @@ fn adopt_data(
             request.adopted_replicas.insert((service.name.clone(), Slot(replica)));
         }
         for mount in data {
-            let has_no_heir = replicas < replica && mount.kind == ComposeMountKind::AnonymousVolume;
+            let has_no_heir = replica > replicas && mount.kind == ComposeMountKind::AnonymousVolume;
             let change = has_no_heir.then(|| format!("no replica {replica} of the service"));
             if let Some(change) = change.or_else(|| changed_mount(project, service, mount)) {
                 let source = match mount.kind {

@@ -28,9 +28,10 @@ impl Deployer {
     /// Deploys a project, or plans that. Unless it is trusted, the project is confined like that of an access token for it
     /// alone.
     pub async fn deploy(&self, deploy: Deploy, is_trusted: bool) -> Result<Deployed, Box<Problem>> {
-        let (trust, projects) = match is_trusted {
-            true => (Trust::Trusted, ProjectSelector::all()),
-            false => (Trust::Confined, own_project(&deploy)),
+        let (trust, projects) = if is_trusted {
+            (Trust::Trusted, ProjectSelector::all())
+        } else {
+            (Trust::Confined, own_project(&deploy))
         };
         let app = self.0.clone().limited_to(projects);
         admission::deploy(&app, trust, deploy).await.map_err(|error| Box::new(error.problem()))

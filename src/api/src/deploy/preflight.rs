@@ -143,9 +143,10 @@ async fn check_subnets(
             .iter()
             .find(|(other, other_subnet)| other != name && overlaps(other_subnet, &subnet))?;
         // The name of a network begins with that of its project.
-        let other = match app.projects.is_all() {
-            true => format!("network `{other}`"),
-            false => "another network".to_owned(),
+        let other = if app.projects.is_all() {
+            format!("network `{other}`")
+        } else {
+            "another network".to_owned()
         };
         let message =
             format!("subnet {subnet} overlaps with {other_subnet} of {other}; choose another");
@@ -232,9 +233,10 @@ fn check_machine(service: &ServiceSpec, info: &RuntimeInfo) -> Vec<FieldError> {
     }
     let oci_runtimes = &info.oci_runtimes;
     // The container runtime itself finds OCI runtimes that are given by their shim or path.
-    let is_unknown = |text: &&String| !text.contains(['.', '/']) && !oci_runtimes.contains(text);
-    if let Some(runtime) =
-        spec.oci_runtime.as_ref().filter(|_| !oci_runtimes.is_empty()).filter(is_unknown)
+    if let Some(runtime) = &spec.oci_runtime
+        && !runtime.contains(['.', '/'])
+        && !oci_runtimes.is_empty()
+        && !oci_runtimes.contains(runtime)
     {
         let message = format!(
             "{} has no runtime `{runtime}`; install it, or use one of {}",

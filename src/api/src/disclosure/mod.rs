@@ -50,9 +50,10 @@ pub(crate) async fn filter(State(app): State<App>, request: Request, next: Next)
     let method = request.method().clone();
     let response = next.run(request).await;
     let Some(format) = Format::of(response.headers()) else { return response };
-    let places = match response.status().is_success() {
-        true => places::of(route.as_str(), &method, response.status()),
-        false => Some(&[][..]),
+    let places = if response.status().is_success() {
+        places::of(route.as_str(), &method, response.status())
+    } else {
+        Some(&[][..])
     };
     let Some(places) = places else { return response };
     let hides_values = grant.role < AccessRole::Deploy;

@@ -27,11 +27,15 @@ impl OtherProjects<'_> {
         for part in text.split_inclusive(is_separator) {
             let word = part.trim_end_matches(is_separator).trim_end_matches('.');
             let rest = part.strip_prefix(word).unwrap_or_default();
-            let quoted = hidden.strip_suffix("project `").zip(rest.strip_prefix('`'));
-            match quoted.filter(|_| word.parse().is_ok_and(|name| !self.visible.includes(&name))) {
-                Some((before, rest)) => hidden = [before, REPLACEMENT, rest].concat(),
-                None if self.is_foreign(word, &hidden) => hidden.extend([REPLACEMENT, rest]),
-                None => hidden.push_str(part),
+            if let Some(before) = hidden.strip_suffix("project `")
+                && let Some(after) = rest.strip_prefix('`')
+                && word.parse().is_ok_and(|name| !self.visible.includes(&name))
+            {
+                hidden = [before, REPLACEMENT, after].concat();
+            } else if self.is_foreign(word, &hidden) {
+                hidden.extend([REPLACEMENT, rest]);
+            } else {
+                hidden.push_str(part);
             }
         }
         hidden

@@ -67,7 +67,7 @@ fn the_dashboard_and_the_alerts_name_existing_metrics() {
         let text = page::read(&format!("examples/metrics/{file}"));
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let names: BTreeSet<&str> = words.filter(|word| word.starts_with("fizz_")).collect();
-        assert!(10 < names.len(), "{file} has {names:?}");
+        assert!(names.len() > 10, "{file} has {names:?}");
         let missing: Vec<_> = names.difference(&existing).collect();
         assert!(missing.is_empty(), "{file} names {missing:?}, which Fizz does not have");
     }

@@ -130,7 +130,7 @@ impl IngressMetrics {
                     | IngressReplicaState::Other(_) => false,
                 };
                 self.ejected.get_or_create(&label).set(i64::from(is_ejected));
-                if 0 < replica.answered_in_us {
+                if replica.answered_in_us > 0 {
                     let seconds = Duration::from_micros(replica.answered_in_us).as_secs_f64();
                     self.answer_seconds.get_or_create(&label).set(seconds);
                 }

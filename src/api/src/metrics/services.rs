@@ -147,8 +147,8 @@ impl ServiceMetrics {
         self.ready.clear();
         for Subject { name, kind, project, state, .. } in subjects {
             let project = project.clone().unwrap_or_default();
-            if let Some((_, service)) =
-                name.split_once('/').filter(|_| *kind == SubjectKind::Service)
+            if *kind == SubjectKind::Service
+                && let Some((_, service)) = name.split_once('/')
             {
                 let label = ServiceLabel { project: project.clone(), service: service.to_owned() };
                 self.ready.get_or_create(&label).set(i64::from(*state == SubjectState::Ok));

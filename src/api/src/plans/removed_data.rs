@@ -90,9 +90,10 @@ fn project_removed_with_volumes(change: &Change) -> Option<&ProjectName> {
 fn data_change(view: &NodeView, key: &DataKey, is_deleted: bool) -> DataChange {
     let record: Option<&DataRecord> = view.state.data(&key.name, key.node).map(AsRef::as_ref);
     let node = view.name_of(key.node);
-    let (effect, message) = match is_deleted {
-        true => (DataEffect::Deleted, format!("will be deleted from {node}")),
-        false => (DataEffect::LeftBehind, format!("stays on {node}")),
+    let (effect, message) = if is_deleted {
+        (DataEffect::Deleted, format!("will be deleted from {node}"))
+    } else {
+        (DataEffect::LeftBehind, format!("stays on {node}"))
     };
     DataChange {
         effect,

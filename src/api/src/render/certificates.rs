@@ -55,7 +55,7 @@ fn certificate(
     let is_ordered = matches!(used.source, Some(CertificateSource::Ordered(_)));
     let issued = record.issued.as_ref();
     let is_locked = view.lock_keys.is_locked();
-    let failure = record.failure.as_ref().filter(|_| is_ordered);
+    let failure = if is_ordered { record.failure.as_ref() } else { None };
     let attempt =
         record.attempt.filter(|attempt| is_ordered && now < attempt.started + ORDER_TIME_MAX);
     let state = match issued {
@@ -79,9 +79,16 @@ fn certificate(
             "Fizz does not renew certificates that were added from files: add a new one with `fizz cert add`",
         ),
     };
-    let advice = failure.map(|failure| failure.advice());
-    let next_order =
-        failure.map(|failure| failure.retry_at).or(issued.map(|issued| issued.renew_at));
+    let advice = match failure {
+        Some(failure) => Some(failure.advice()),
+        None if needs_user => renewal_advice,
+        None => None,
+    };
+    let next_order = if is_ordered {
+        failure.map(|failure| failure.retry_at).or(issued.map(|issued| issued.renew_at))
+    } else {
+        None
+    };
     wire::Certificate {
         name: key.name.to_string(),
         kind: key.kind.into(),
@@ -94,11 +101,11 @@ fn certificate(
         issuer: issued.map(|issued| issued.issuer.clone()),
         not_before_ms: issued.map(|issued| issued.not_before.0),
         not_after_ms: issued.map(|issued| issued.not_after.0),
-        next_order_ms: next_order.filter(|_| is_ordered).map(|time| time.0),
+        next_order_ms: next_order.map(|time| time.0),
         ordered_by: attempt.map(|attempt| view.name_of(attempt.node)),
         problem: failure.map(|failure| problem(failure.problem)),
         detail: failure.map(|failure| failure.detail.clone()),
-        advice: advice.or(renewal_advice.filter(|_| needs_user)).map(str::to_owned),
+        advice: advice.map(str::to_owned),
     }
 }
 

@@ -19,8 +19,9 @@ use super::spec_of;
 pub(crate) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Container {
     let node = view.state.nodes().get(&record.node);
     let definition = definition(view, record);
-    let spec = spec_of(view, &record.service).filter(|_| record.one_off.is_none());
-    let service = view.state.services().get(&record.service).filter(|_| record.one_off.is_none());
+    let is_replica = record.one_off.is_none();
+    let spec = if is_replica { spec_of(view, &record.service) } else { None };
+    let service = if is_replica { view.state.services().get(&record.service) } else { None };
     let image = definition["image"].as_str().map(str::to_owned);
     let activity = activity(view, record);
     let description = activity.as_ref().map(Activity::describe);
@@ -98,10 +99,10 @@ fn role(
     replica: &ContainerRecord,
 ) -> Option<wire::ReplicaRole> {
     let is_known = replica.state.is_up() && view.unreachable_state(replica.node).is_none();
-    spec.x_fizz.primary.as_ref().filter(|_| is_known).map(|_| match replica.is_primary() {
-        true => wire::ReplicaRole::Primary,
-        false => wire::ReplicaRole::Replica,
-    })
+    if !is_known || spec.x_fizz.primary.is_none() {
+        return None;
+    }
+    Some(if replica.is_primary() { wire::ReplicaRole::Primary } else { wire::ReplicaRole::Replica })
 }
 
 /// Whether a replica has the new template of a rollout that waits to be promoted.
@@ -116,20 +117,23 @@ fn labels(definition: &Value) -> BTreeMap<String, String> {
 
 fn mounts(view: &NodeView, record: &ContainerRecord, definition: &Value) -> Vec<String> {
     let project = view.projects.get(&record.service.project);
-    let mounts = definition["volumes"].as_array().into_iter().flatten();
-    let name = |mount: &Value| {
-        let source = mount.get("source")?.as_str()?;
-        let volume = project.filter(|_| mount["type"] == "volume");
-        let volume = volume.and_then(|project| project.volumes.get(source));
-        Some(match volume {
+    let mut names = Vec::new();
+    for mount in definition["volumes"].as_array().into_iter().flatten() {
+        let Some(source) = mount["source"].as_str() else { continue };
+        let volume = if mount["type"] == "volume" {
+            project.and_then(|project| project.volumes.get(source))
+        } else {
+            None
+        };
+        names.push(match volume {
             Some(volume) if volume.is_per_replica() => {
                 replica_volume_name(&volume.name, record.slot)
             }
             Some(volume) => volume.name.clone(),
             None => source.to_owned(),
-        })
-    };
-    mounts.filter_map(name).collect()
+        });
+    }
+    names
 }
 
 /// The definition that a container is created from: that of its service, or its own with `fizz run`.

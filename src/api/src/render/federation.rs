@@ -74,17 +74,16 @@ fn neighbour(
     let mut connected: Vec<String> =
         view.connected_gateways(name).map(|node| view.name_of(node)).collect();
     connected.sort();
+    let is_invitation = matches!(state, LinkState::Invited | LinkState::Expired);
     Some(wire::Neighbour {
         name: name.to_string(),
         state: state.name().into(),
         role,
         created_ms: record.created.0,
-        expires_ms: expires
-            .filter(|_| matches!(state, LinkState::Invited | LinkState::Expired))
-            .map(|it| it.0),
+        expires_ms: if is_invitation { expires.map(|it| it.0) } else { None },
         gateways: connected,
         round_trip_ms: nearest.and_then(|link| link.round_trip_ms),
-        error: errors.next().filter(|_| state != LinkState::Up),
+        error: if state == LinkState::Up { None } else { errors.next() },
         offers: nearest.map(|link| link.offers.clone()).unwrap_or_default(),
     })
 }

@@ -109,9 +109,10 @@ fn wire_route(deployed: &DeployedRoute<'_>) -> wire::HttpRoute {
         shadowed_by: deployed.shadowed_by.as_ref().map(ToString::to_string),
         denied: route.filters.deny.clone(),
         login: route.needs_login(),
-        allow: match route.filters.allow.is_empty() {
-            true => of_service.map(ToString::to_string).collect(),
-            false => route.filters.allow.clone(),
+        allow: if route.filters.allow.is_empty() {
+            of_service.map(ToString::to_string).collect()
+        } else {
+            route.filters.allow.clone()
         },
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn member_status(
     match (record.state, member) {
         // The node was admitted, and the failure detector does not list it as a member yet.
         (NodeState::Joining, None)
-            if record.state_since.0.saturating_add(JOIN_TIMEOUT.0) < now.0 =>
+            if now.0 > record.state_since.0.saturating_add(JOIN_TIMEOUT.0) =>
         {
             (NodeState::JoinFailed, record.state_since)
         }
@@ -74,16 +74,16 @@ fn admission(
     admission: &Admission,
     token_uses: &BTreeMap<TokenId, usize>,
 ) -> wire::Admission {
-    let is_overused = |(token, uses_max): (TokenId, u16)| {
-        uses_max != 0 && token_uses.get(&token).is_some_and(|used| usize::from(uses_max) < *used)
-    };
+    let token_overused = admission.token.is_some_and(|(token, uses_max)| {
+        uses_max != 0 && token_uses.get(&token).is_some_and(|used| *used > usize::from(uses_max))
+    });
     let admitting_node = view.state.nodes().get(&admission.admitted_by);
     wire::Admission {
         by: admission.admitted_by.to_string(),
         by_name: admitting_node.map(|node| node.name.to_string()).unwrap_or_default(),
         at_ms: admission.admitted_at.0,
         token: admission.token.map(|(token, _)| token.to_string()),
-        token_overused: admission.token.is_some_and(is_overused),
+        token_overused,
     }
 }
 
@@ -120,7 +120,7 @@ fn render_node(
         memory_bytes: record.memory_bytes,
         architecture: record.architecture.clone(),
         kernel: record.kernel.clone(),
-        runtime: record.runtime.clone().filter(|_| runtime_problem.is_none()),
+        runtime: if runtime_problem.is_none() { record.runtime.clone() } else { None },
         runtime_problem,
         since_ms: since.0,
         containers: u32::try_from(running).unwrap_or(u32::MAX),
@@ -154,7 +154,7 @@ pub(crate) fn token(view: &NodeView, token: &TokenStatus) -> wire::Token {
         wire::TokenState::Expired
     } else if token.stale {
         wire::TokenState::Stale
-    } else if token.uses != 0 && usize::from(token.uses) <= token.used {
+    } else if token.uses != 0 && token.used >= usize::from(token.uses) {
         wire::TokenState::Used
     } else {
         wire::TokenState::Good

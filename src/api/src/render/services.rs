@@ -164,10 +164,11 @@ fn cron_with_runs<'a>(
     let cron = spec_of(view, key)?.x_fizz.cron.as_ref()?;
     let record = view.state.services().get(key)?;
     let is_active = record.desired_state == DesiredState::Run && record.replicas != 0;
-    let next = cron
-        .schedule
-        .next_after(&cron.time_zone, ScheduledTime::from_time(now))
-        .filter(|_| is_active);
+    let next = if is_active {
+        cron.schedule.next_after(&cron.time_zone, ScheduledTime::from_time(now))
+    } else {
+        None
+    };
     let last = runs.filter_map(|container| ScheduledTime::from_slot(container.slot)).max();
     Some(wire::Cron {
         schedule: cron.schedule.to_string(),

@@ -88,7 +88,10 @@ pub(super) fn failover_times(
         let record = view.state.volume(&project.volumes.get(key)?.name)?;
         let is_first =
             record.owner == container.node && container.created <= record.since + FAILOVER_TIME_MAX;
-        view.state.writes_lost_after(record).filter(|_| is_first).map(|copy| (copy, record.since))
+        if !is_first {
+            return None;
+        }
+        view.state.writes_lost_after(record).map(|copy| (copy, record.since))
     })
 }
 
@@ -125,11 +128,16 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
     };
     let is_current = moving.phase == MovePhase::Done && record.previous_owner == Some(moving.from);
     let source = view.state.nodes().get(&moving.from);
-    // After a move, the previous owner renames its copies, and no longer advertises their original names.
-    let is_renamed = |name| source.is_none_or(|node| !node.local_resources.contains(name));
-    let has_files = |name: &&String| view.state.volume(name).is_some_and(|record| record.has_files);
     // The group has the volumes and paths that move together.
-    let kept = record.group.iter().filter(has_files).filter(|_| is_current);
+    let mut kept_as = Vec::new();
+    for name in &record.group {
+        if is_current && view.state.volume(name).is_some_and(|record| record.has_files) {
+            kept_as.push(leftover_data_name(name, record.since));
+        }
+    }
+    // After a move, the previous owner renames its copies, and no longer advertises their original names.
+    let is_renamed = source
+        .is_none_or(|node| !record.group.iter().any(|name| node.local_resources.contains(name)));
     let services = moving.services.iter().filter(|key| view.state.services().get(key).is_some());
     let service = |key: &ServiceKey| {
         let containers = view.state.containers().filter(|container| container.service == *key);
@@ -155,7 +163,7 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
         total_bytes: moving.progress.total_bytes,
         volumes: record.group.clone(),
         services: services.map(service).collect(),
-        kept_as: kept.map(|name| leftover_data_name(name, record.since)).collect(),
-        set_aside: is_current && record.group.iter().all(is_renamed),
+        kept_as,
+        set_aside: is_current && is_renamed,
     }
 }

@@ -167,7 +167,7 @@ async fn silence(
     if !(1..=SILENCE_MS_MAX).contains(&ttl_ms) {
         problems.push(format!("ttl_ms: must be between 1 and {SILENCE_MS_MAX} (30 days)"));
     }
-    if COMMENT_BYTES_MAX < comment.len() {
+    if comment.len() > COMMENT_BYTES_MAX {
         problems.push(format!("comment: must have at most {COMMENT_BYTES_MAX} bytes"));
     }
     if !problems.is_empty() {
@@ -246,16 +246,17 @@ async fn acknowledge(
     let view = app.backend.view();
     let mut acknowledged = vec![];
     for alert in notices(&view).map(|condition| condition.alert) {
-        let notice = view.state.notices().get(&alert.id);
-        let notice = notice.filter(|notice| app.projects.includes(&notice.project));
-        if let Some(notice) = notice.filter(|_| alert.id == subject || covers(&subject, &alert)) {
+        if let Some(notice) = view.state.notices().get(&alert.id)
+            && app.projects.includes(&notice.project)
+            && (alert.id == subject || covers(&subject, &alert))
+        {
             let request = RecordRequest::acknowledge(alert.id.clone(), notice);
             super::channels::send(&app, Request::Record(Box::new(request))).await?;
             acknowledged.push(wire::Alert { since_ms: notice.at.0, ..alert });
         }
     }
-    match acknowledged.is_empty() {
-        true => Err(ApiError::NotFound { kind: "notice", name: subject }),
-        false => Ok(Json(acknowledged)),
+    if acknowledged.is_empty() {
+        return Err(ApiError::NotFound { kind: "notice", name: subject });
     }
+    Ok(Json(acknowledged))
 }

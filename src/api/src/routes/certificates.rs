@@ -75,7 +75,7 @@ fn parse_added(
     if bundle.info.not_after <= now {
         return Err("pem: the certificate has expired; add a renewed one".to_owned());
     }
-    if now + CLOCK_TOLERANCE < bundle.info.not_before {
+    if bundle.info.not_before > now + CLOCK_TOLERANCE {
         let start = bundle.info.not_before.utc();
         return Err(format!(
             "pem: the certificate is not valid until {start}, and would replace the one in use; add it after that time"

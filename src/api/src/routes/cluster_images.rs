@@ -94,8 +94,11 @@ pub(crate) async fn collect(
     );
     let own =
         stored.map_err(store_error)?.into_iter().map(|image| render::stored_image(&view, image));
-    let unreachable = view.unreachable().filter(|_| scope == Scope::Cluster);
-    warnings.extend(unreachable.map(|node| fan_out::no_answer_warning(&view, node, "it is down")));
+    if scope == Scope::Cluster {
+        for node in view.unreachable() {
+            warnings.push(fan_out::no_answer_warning(&view, node, "it is down"));
+        }
+    }
     let images = match scope {
         Scope::Node => own.collect(),
         Scope::Cluster => {
@@ -149,8 +152,10 @@ async fn load(
         images.extend(image.map(|image| render::stored_image(&view, image)));
     }
     // Another project may have the same image under its own name.
-    for image in images.iter_mut().filter(|_| !app.projects.is_all()) {
-        image.names.retain(|entry| require_own_name(&app, trust, &entry.name).is_ok());
+    if !app.projects.is_all() {
+        for image in &mut images {
+            image.names.retain(|entry| require_own_name(&app, trust, &entry.name).is_ok());
+        }
     }
     Ok(Json(images))
 }

@@ -87,7 +87,7 @@ async fn publish(
     let role_max = console.role_max();
     write(&app, RecordRequest::console(Some(console))).await?;
     // These are no longer listed, so they must not return when the limit is raised again.
-    delete_logins(&app, |login| role_max < login.grant.role).await?;
+    delete_logins(&app, |login| login.grant.role > role_max).await?;
     show(State(app)).await
 }
 

@@ -46,13 +46,14 @@ async fn list(State(app): State<App>, scope: Scope) -> (HeaderMap, Json<Vec<wire
 async fn own_sizes(app: &App) -> Option<Vec<wire::DataSize>> {
     let view = app.backend.view();
     let volumes = app.backend.runtime.volumes(None).await.ok()?;
-    let path_of = |name: &str| match is_path(name) {
-        true => Some(PathBuf::from(name)),
-        false => volumes.iter().find(|it| it.name == name).map(|it| PathBuf::from(&it.mountpoint)),
-    };
-    let own = view.state.all_data().filter(|(key, _)| key.node == view.me);
-    let paths: BTreeMap<String, PathBuf> =
-        own.filter_map(|(key, _)| Some((key.name.clone(), path_of(&key.name)?))).collect();
+    let mut paths: BTreeMap<String, PathBuf> = BTreeMap::new();
+    for (key, _) in view.state.all_data().filter(|(key, _)| key.node == view.me) {
+        if is_path(&key.name) {
+            paths.insert(key.name.clone(), PathBuf::from(&key.name));
+        } else if let Some(volume) = volumes.iter().find(|it| it.name == key.name) {
+            paths.insert(key.name.clone(), PathBuf::from(&volume.mountpoint));
+        }
+    }
     // The thread has the lock, so a disk that hangs blocks only one.
     let mut disk_use = Arc::clone(&app.disk_use).lock_owned().await;
     let clock = Arc::clone(&app.backend.clock);

@@ -32,7 +32,9 @@ pub(super) async fn list_copies(
     let mut copies = own?;
     copies.extend(others.into_iter().flat_map(|(_, copies)| copies));
     copies.sort_by(|a, b| (a.time_ms, &a.name, &a.node).cmp(&(b.time_ms, &b.name, &b.node)));
-    if let Some(record) = view.state.volume(volume).filter(|_| scope == Scope::Cluster) {
+    if scope == Scope::Cluster
+        && let Some(record) = view.state.volume(volume)
+    {
         let former = [record.owner].into_iter().chain(record.previous_owner);
         let dead = former.filter(|node| view.is_dead(*node) && !view.state.has_left(*node));
         warnings.extend(dead.map(|node| format!("{} is dead", view.name_of(node))));
@@ -43,16 +45,15 @@ pub(super) async fn list_copies(
 /// The copies on this node.
 pub(super) async fn own_copies(app: &App, volume: &str) -> ApiResult<Vec<wire::EarlierCopy>> {
     let path = volume.to_owned();
-    let listing = match is_path(volume) {
-        true => spawn_blocking(move || paths_beside(&path)),
-        false => {
-            let mut volumes = app.backend.runtime.volumes(None).await?;
-            volumes.retain(|it| earlier_copy_of(&it.name).is_some_and(|(data, _)| data == volume));
-            spawn_blocking(move || {
-                volumes.retain(|it| !is_unfinished_restore(&it.mountpoint));
-                Ok(volumes.into_iter().map(|it| it.name).collect())
-            })
-        }
+    let listing = if is_path(volume) {
+        spawn_blocking(move || paths_beside(&path))
+    } else {
+        let mut volumes = app.backend.runtime.volumes(None).await?;
+        volumes.retain(|it| earlier_copy_of(&it.name).is_some_and(|(data, _)| data == volume));
+        spawn_blocking(move || {
+            volumes.retain(|it| !is_unfinished_restore(&it.mountpoint));
+            Ok(volumes.into_iter().map(|it| it.name).collect())
+        })
     };
     let listed = timeout(DISK_TIMEOUT, listing).await.ok().and_then(Result::ok);
     let listed = listed.unwrap_or_else(|| Err(io::Error::other("its disk is not responding")));

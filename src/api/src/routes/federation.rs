@@ -95,7 +95,7 @@ async fn invite(
     send(&app, FederationRequest::Add(name, NeighbourRecord { link, created: now, side }, None))
         .await?;
     let invitation = Invitation { link, guest_key, host: host_key.id(), expires, addresses };
-    let may_move = !advertises && GATEWAYS < view.state.gateway_candidates().len();
+    let may_move = !advertises && view.state.gateway_candidates().len() > GATEWAYS;
     let warning = format!(
         "only {GATEWAYS} nodes are gateways at a time, and these may not be the ones at those addresses; give up to \
          {GATEWAYS} of them the label `gateway=true`"

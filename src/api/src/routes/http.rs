@@ -96,7 +96,8 @@ pub(super) async fn log(
     // Warnings sort first. Keep all of them, and the last `tail` requests.
     let warnings = last.iter().take_while(|entry| entry.request.is_none()).count();
     last.drain(warnings..last.len().saturating_sub(tail).max(warnings));
-    let followed = logs.into_iter().filter(|_| query.follow).map(NodeLog::follow);
+    let followed =
+        if query.follow { logs.into_iter().map(NodeLog::follow).collect() } else { vec![] };
     let entries = stream::iter(last).chain(stream::select_all(followed));
     Ok(app.stream_lines(permit, entries.map(Ok::<_, Infallible>)))
 }

@@ -174,9 +174,10 @@ pub(super) async fn pull(
     extract::Json(pull): extract::Json<wire::Pull>,
 ) -> ApiResult<Response> {
     let permit = app.stream_permit()?;
-    let credentials = match app.is_automatic {
-        true => app.delivery()?.registry_login(&pull.image).await,
-        false => credentials_of(&pull.image, pull.credentials),
+    let credentials = if app.is_automatic {
+        app.delivery()?.registry_login(&pull.image).await
+    } else {
+        credentials_of(&pull.image, pull.credentials)
     };
     let (runtime, pull_times) = (app.backend.runtime.clone(), Arc::clone(&app.backend.pull_times));
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
@@ -251,9 +252,10 @@ pub(super) async fn build(
     });
     let bases: Vec<_> = bases.collect::<ApiResult<_>>()?;
     let images = app.backend.images.clone();
-    let credentials = match app.is_automatic {
-        true => stored_logins(&app).await?,
-        false => header_credentials(&headers)?.into_iter().map(credentials).collect(),
+    let credentials = if app.is_automatic {
+        stored_logins(&app).await?
+    } else {
+        header_credentials(&headers)?.into_iter().map(credentials).collect()
     };
     let permit = app.stream_permit()?;
     let runtime = app.backend.runtime.clone();

@@ -110,13 +110,10 @@ async fn open(app: &App, scope: Scope, query: LogsQuery) -> ApiResult<Lines> {
     } = query;
     let view = app.backend.view();
     let removed = removed && container.is_none() && scope == Scope::Cluster;
-    let mut filter = Filter::parse(
-        app,
-        &view,
-        project.as_deref(),
-        service.as_deref().filter(|_| !removed),
-        container.as_deref(),
-    )?;
+    // The names of removed services would be refused here.
+    let existing_services = if removed { None } else { service.as_deref() };
+    let mut filter =
+        Filter::parse(app, &view, project.as_deref(), existing_services, container.as_deref())?;
     let (mut sources, mut has_services) = (Vec::new(), true);
     if removed {
         let names = service.iter().flat_map(|list| list.split(','));
@@ -291,7 +288,7 @@ impl MemberStreamSource for MemberLogs {
 
     fn path(&self, node: NodeId, is_reconnect: bool) -> String {
         let LogsRequest { follow, mut tail, mut since, until } = self.request;
-        if let Some(last_ns) = self.last_line_ns.get(&node).filter(|_| is_reconnect) {
+        if is_reconnect && let Some(last_ns) = self.last_line_ns.get(&node) {
             // Continues at the next millisecond. This may lose lines of the current one. It repeats none, except with
             // Podman, whose times are in whole seconds.
             (tail, since) = (None, Some(WallTime(last_ns / NS_PER_MS + 1)));

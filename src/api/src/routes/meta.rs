@@ -30,7 +30,7 @@ pub(super) async fn version(State(app): State<App>) -> Json<wire::Version> {
     Json(wire::Version {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         api: "v1".to_owned(),
-        runtime: record.and_then(|node| node.runtime.clone()).filter(|_| is_up),
+        runtime: if is_up { record.and_then(|node| node.runtime.clone()) } else { None },
         kernel: record.map(|node| node.kernel.clone()).unwrap_or_default(),
         architecture: std::env::consts::ARCH.to_owned(),
     })

@@ -93,8 +93,10 @@ fn nodes_in_order(view: &NodeView, payload: &wire::StartReboot) -> ApiResult<Vec
     }
     let mut members: Vec<_> = view.state.members().collect();
     members.sort_by_key(|(id, node)| (*id == view.me, &node.name));
-    let mut nodes: Vec<NodeId> =
-        members.iter().map(|(id, _)| *id).filter(|_| payload.all).collect();
+    if payload.all {
+        return Ok(members.iter().map(|(id, _)| *id).collect());
+    }
+    let mut nodes = Vec::new();
     for text in &payload.nodes {
         let (node, record) = lookup::node(view, text)?;
         if !members.iter().any(|(id, _)| *id == node) {

@@ -74,7 +74,7 @@ impl SecretAccess {
     /// Fails if the client may not add another secret to a scope.
     pub(super) fn require_room(&self, view: &NodeView, scope: &SecretScope) -> ApiResult<()> {
         let own = external_secrets(&view.state).filter(|(it, _)| it.project() == scope.project());
-        if self.0.is_some() && PROJECT_SECRETS_MAX <= own.count() {
+        if self.0.is_some() && own.count() >= PROJECT_SECRETS_MAX {
             return Err(ApiError::Refused(Refusal::Conflict(format!(
                 "the project has {PROJECT_SECRETS_MAX} secrets in the cluster: remove unused ones with `fizz secret rm`"
             ))));

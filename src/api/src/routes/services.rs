@@ -81,10 +81,10 @@ pub(super) async fn apply_action(
     let services = parse_services("services", &action.services, &mut problems);
     // A forced removal with a timeout is a stop with that timeout, followed by the removal.
     let (payload, is_kill) = (action.clone(), action.action == wire::ServiceVerb::Kill);
-    let stop_grace = action.force.then_some(action.timeout_ms).flatten().map(Millis);
-    let verb = verb(action, &mut problems);
-    let (Some(verb), true) = (verb, problems.is_empty()) else {
-        return Err(ApiError::Invalid(problems));
+    let stop_grace = if action.force { action.timeout_ms.map(Millis) } else { None };
+    let verb = match verb(action, &mut problems) {
+        Some(verb) if problems.is_empty() => verb,
+        Some(_) | None => return Err(ApiError::Invalid(problems)),
     };
     let event = app.backend.events.last();
     if let Some(grace) = stop_grace {
@@ -219,7 +219,10 @@ mod tests {
 
     fn parse(action: wire::ServiceAction) -> Result<ServiceVerb, Vec<String>> {
         let mut problems = Vec::new();
-        verb(action, &mut problems).filter(|_| problems.is_empty()).ok_or(problems)
+        match verb(action, &mut problems) {
+            Some(verb) if problems.is_empty() => Ok(verb),
+            Some(_) | None => Err(problems),
+        }
     }
 
     #[test]

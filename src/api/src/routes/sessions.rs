@@ -136,7 +136,7 @@ async fn exec_after_pause(
         if !may_be_paused || !was_paused {
             return Ok(result?);
         }
-        if deadline <= Instant::now() {
+        if Instant::now() >= deadline {
             return Err(ApiError::Conflict(format!(
                 "`{}` is paused, so it can't run a command; unless Fizz is copying its data, resume it with `fizz unpause`",
                 record.name

@@ -150,12 +150,12 @@ pub fn present_folder(view: &NodeView, project: &ProjectName) -> String {
 }
 
 fn check_file(text: &str) -> ApiResult<()> {
-    match text.len() <= FILE_BYTES_MAX {
-        true => Ok(()),
-        false => Err(invalid(
+    if text.len() > FILE_BYTES_MAX {
+        return Err(invalid(
             "file: it is larger than 256 KiB; deploy it from Git, or with `fizz up`".to_owned(),
-        )),
+        ));
     }
+    Ok(())
 }
 
 /// The keys of a repository open it for all its projects, so a client must have the rights of them all.
@@ -179,7 +179,7 @@ async fn prepare_repository(
 ) -> ApiResult<(RepositoryRecord, SealedSecret)> {
     require_all_followers(app, trust, url)?;
     let is_unfit = |text: &String| {
-        CREDENTIAL_BYTES_MAX < text.len() || text.is_empty() || text.contains(char::is_control)
+        text.len() > CREDENTIAL_BYTES_MAX || text.is_empty() || text.contains(char::is_control)
     };
     let problem = match url.ssh_server() {
         Some(_) if token.is_some() => {
@@ -187,7 +187,7 @@ async fn prepare_repository(
         }
         None if !host_keys.is_empty() => "host_keys: they work only with an SSH URL",
         _ if token.iter().any(is_unfit) => "token: it must be one line of at most 4 KiB",
-        _ if HOST_KEYS_MAX < host_keys.len()
+        _ if host_keys.len() > HOST_KEYS_MAX
             || host_keys
                 .iter()
                 .any(|key| is_unfit(key) || render::key_fingerprint(key).is_none()) =>
@@ -309,7 +309,7 @@ async fn log(
         let next = since.max(lines.len() as u64);
         wire::SourceLog {
             started_ms: status.started.0,
-            lines: lines.into_iter().filter(|_| since == 0).collect(),
+            lines: if since == 0 { lines } else { vec![] },
             next,
         }
     })))

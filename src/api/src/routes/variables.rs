@@ -92,11 +92,11 @@ pub(super) fn check_variables(variables: &BTreeMap<String, Option<String>>) -> A
         if !is_valid {
             Some(format!("the name of a variable has 1 to {NAME_BYTES_MAX} letters, digits, `_`, `.` or `-`"))
         } else {
-            let is_unfit = value.as_ref().is_some_and(|it| VALUE_BYTES_MAX < it.len() || it.contains('\0'));
+            let is_unfit = value.as_ref().is_some_and(|it| it.len() > VALUE_BYTES_MAX || it.contains('\0'));
             is_unfit.then(|| format!("{name}: a value is a text of at most 32 KiB; use `fizz secret create` for a file"))
         }
     });
-    let too_many = (CHANGES_MAX < variables.len())
+    let too_many = (variables.len() > CHANGES_MAX)
         .then(|| format!("a project can have at most {CHANGES_MAX} variables"));
     let problems: Vec<String> = too_many.into_iter().chain(problems).take(10).collect();
     if problems.is_empty() { Ok(()) } else { Err(ApiError::Invalid(problems)) }

@@ -97,8 +97,9 @@ async fn start(
         return last_revert(&app.backend.view(), volume);
     }
     let exists = own_copies(&app, &volume).await?.iter().any(|it| it.name == copy);
-    let Some(suffix) = copy.strip_prefix(&volume).filter(|_| exists).map(str::to_owned) else {
-        return Err(ApiError::NotFound { kind: "earlier copy", name: copy });
+    let suffix = match copy.strip_prefix(&volume) {
+        Some(suffix) if exists => suffix.to_owned(),
+        Some(_) | None => return Err(ApiError::NotFound { kind: "earlier copy", name: copy }),
     };
     let mut available = BTreeSet::from([volume.clone()]);
     let project = view.state.data_named(&volume).next().map(|(_, data)| &data.project);

@@ -148,7 +148,9 @@ pub(super) async fn remove(
     QueryParams(query): QueryParams<VolumeQuery>,
 ) -> ApiResult<StatusCode> {
     let volume = find(&app, scope, name, query).await?;
-    if let Some(data) = volume.data.as_ref().filter(|_| volume.driver.is_empty()) {
+    if volume.driver.is_empty()
+        && let Some(data) = &volume.data
+    {
         return forget(&app, data).await;
     }
     if volume.project.is_none() {
@@ -214,16 +216,14 @@ fn refuse_copy_in_use(view: &NodeView, volume: &wire::Volume) -> ApiResult<()> {
 async fn forget(app: &App, data: &wire::Data) -> ApiResult<StatusCode> {
     if data.state != wire::DataState::Lost {
         let wire::Data { description, node_name, .. } = data;
-        return Err(ApiError::Refused(Refusal::Conflict(
-            match data.kind == wire::DataKind::Path {
-                true => {
-                    format!("Fizz keeps paths: remove {description} on {node_name} yourself")
-                }
-                false => format!(
-                    "{description} is on {node_name}, which is dead: remove it when that node is back online"
-                ),
-            },
-        )));
+        let why = if data.kind == wire::DataKind::Path {
+            format!("Fizz keeps paths: remove {description} on {node_name} yourself")
+        } else {
+            format!(
+                "{description} is on {node_name}, which is dead: remove it when that node is back online"
+            )
+        };
+        return Err(ApiError::Refused(Refusal::Conflict(why)));
     }
     let request = VolumeRequest::Reset { volume: data.name.clone(), node: data.node.parse().ok() };
     app.send_change(Request::Volume(Box::new(request))).await?;

@@ -60,9 +60,12 @@ pub(super) async fn get(
             "the period must begin before it ends, and have 1 to {POINTS_MAX} points"
         )));
     }
-    let steps = match step_ms.filter(|_| scope == Scope::Node) {
-        Some(length) => Steps { since, length: Millis(length) },
-        None => Steps::new(since, until, points, now),
+    let steps = if scope == Scope::Node
+        && let Some(length) = step_ms
+    {
+        Steps { since, length: Millis(length) }
+    } else {
+        Steps::new(since, until, points, now)
     };
     let selection =
         HistoryQuery { project, service, since_ms: Some(steps.since.0), until_ms: Some(until.0) }
