@@ -76,7 +76,8 @@ mod tests {
         let (before, after) = views_around_a_write();
         let headers = headers(after.state.version_vector());
         let (sender, views) = watch::channel(before);
-        let (started, delay) = (Instant::now(), Duration::from_secs(1));
+        let started = Instant::now();
+        let delay = Duration::from_secs(1);
         let gossip = async {
             tokio::time::sleep(delay).await;
             sender.send_replace(after);

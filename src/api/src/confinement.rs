@@ -157,7 +157,9 @@ fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Ve
         Some(deployment) => parse_definition(&deployment.model)?,
         None => json!({}),
     };
-    let (mut current, mut previous, mut one_offs) = (Map::new(), Map::new(), Map::new());
+    let mut current = Map::new();
+    let mut previous = Map::new();
+    let mut one_offs = Map::new();
     let mut models = vec![];
     for (key, service) in state.services_of(project) {
         let name = key.service.as_str();
@@ -223,7 +225,8 @@ pub(super) fn check_rollback(
     require_confined_project(state, project)?;
     let mut model = parse_definition(&version.model)?;
     let mut problems = Problems::default();
-    let (mut all, mut restored) = (Map::new(), Map::new());
+    let mut all = Map::new();
+    let mut restored = Map::new();
     for (name, template) in &version.services {
         let definition = parse_definition(&template.definition)?;
         all.insert(name.to_string(), definition.clone());

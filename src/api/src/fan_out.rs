@@ -157,7 +157,8 @@ pub(super) async fn fetch_documents<T: DeserializeOwned>(
         (node, list.unwrap_or_else(|_| timed_out()))
     });
     let view = app.backend.view();
-    let (mut lists, mut warnings) = (Vec::new(), Vec::new());
+    let mut lists = Vec::new();
+    let mut warnings = Vec::new();
     for (node, list) in join_all(requests).await {
         match list {
             Ok(list) => lists.push((node, list)),

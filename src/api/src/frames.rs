@@ -114,7 +114,9 @@ mod tests {
             frames in frames(), cuts in proptest::collection::vec(1..40usize, 1..20)
         ) {
             let bytes: Vec<u8> = frames.iter().flat_map(encode_client).collect();
-            let (mut buffer, mut decoded, mut rest) = (BytesMut::new(), Vec::new(), bytes.as_slice());
+            let mut buffer = BytesMut::new();
+            let mut decoded = Vec::new();
+            let mut rest = bytes.as_slice();
             for cut in cuts.iter().cycle() {
                 let (chunk, remaining) = rest.split_at((*cut).min(rest.len()));
                 buffer.extend_from_slice(chunk);

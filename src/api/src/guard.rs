@@ -86,7 +86,8 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
     let loader = request.extensions().get::<Authenticated>().cloned();
     let has_token = loader.is_none();
     let caller = loader.map_or_else(|| authenticate(app, &view, request.headers()), Ok)?;
-    let (name, grant) = (&caller.name, &caller.grant);
+    let name = &caller.name;
+    let grant = &caller.grant;
     request.extensions_mut().insert(caller.clone());
     if has_token && let Some(in_use) = request.extensions().get::<TokenInUse>() {
         in_use.set(name, grant);
@@ -100,7 +101,8 @@ async fn authorize_request(app: &App, mut request: Request) -> ApiResult<(Reques
         // No route matches. Any authenticated client may learn that.
         return Ok((request, name.clone()));
     };
-    let (path, method) = (request.uri().path().to_owned(), request.method());
+    let path = request.uri().path().to_owned();
+    let method = request.method();
     let right = app.rights.get(route.as_str(), method);
     let right = right.ok_or_else(|| ApiError::WrongMethod { method: method.to_string(), path })?;
     Ok((check_right(app, &view, (name, grant), right, request).await?, name.clone()))

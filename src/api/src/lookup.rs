@@ -74,7 +74,8 @@ pub(super) fn secret(
         [(scope, name)] => Ok(((*scope).clone(), (*name).clone())),
         [] => Err(match suggest::nearest(text, all().map(|(_, name)| name.as_str())) {
             Some(suggestion) if suggestion != text => {
-                let (name, suggestion) = (text.to_owned(), suggestion.to_owned());
+                let name = text.to_owned();
+                let suggestion = suggestion.to_owned();
                 ApiError::Misspelled { kind: "secret", name, suggestion }
             }
             Some(_) | None => ApiError::NotFound { kind: "secret", name: text.to_owned() },
@@ -95,7 +96,9 @@ fn find_one<T>(
     all: impl Iterator<Item = (Vec<String>, String, T)>,
 ) -> ApiResult<T> {
     let prefix = text.to_ascii_lowercase();
-    let (mut exact, mut prefixed, mut other_names) = (Vec::new(), Vec::new(), Vec::new());
+    let mut exact = Vec::new();
+    let mut prefixed = Vec::new();
+    let mut other_names = Vec::new();
     for (ids, name, value) in all {
         if name == text || ids.iter().any(|id| id == text) {
             exact.push((ids, name, value));

@@ -67,7 +67,8 @@ pub(super) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String
 
 /// Resolves with the reason when a member is lost, or when this daemon stops.
 pub(super) fn member_lost(app: &App, node: NodeId) -> MemberLost {
-    let (mut views, shutdown) = (app.backend.view.clone(), app.shutdown.clone());
+    let mut views = app.backend.view.clone();
+    let shutdown = app.shutdown.clone();
     let stopping = || "this daemon is stopping".to_owned();
     Box::pin(async move {
         let member_lost = async {
@@ -178,7 +179,8 @@ pub(super) fn json_request(path: &str, document: &impl Serialize) -> Result<Requ
 pub(super) async fn successful_body(
     response: Response<StreamingBody>,
 ) -> Result<StreamingBody, String> {
-    let (status, body) = (response.status(), response.into_body());
+    let status = response.status();
+    let body = response.into_body();
     if status.is_success() {
         return Ok(body);
     }

@@ -71,7 +71,8 @@ pub(super) fn answer(
         topology.addresses().get(&container.id).copied().map(IpAddr::V4)
     });
     let node_name = || view.state.nodes().get(&view.me).map(|node| node.name.to_string());
-    let (name, kind) = (question.name.as_str(), &question.kind);
+    let name = question.name.as_str();
+    let kind = &question.kind;
     let mut answer = NameAnswer {
         name: name.to_owned(),
         kind: kind.0.clone(),

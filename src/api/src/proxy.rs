@@ -216,7 +216,8 @@ async fn relay(mut connection: StreamingBody, client: OnUpgrade, node: OnUpgrade
         Ok(Err(why)) => return debug!(why, "lost the connection to a session's node"),
         Err(_) => return debug!("a session's connection was not upgraded in time"),
     };
-    let (mut client, mut node) = (TokioIo::new(client), TokioIo::new(node));
+    let mut client = TokioIo::new(client);
+    let mut node = TokioIo::new(node);
     match connection.wait_for(copy_bidirectional(&mut client, &mut node)).await {
         Ok(Ok(_)) => {}
         Ok(Err(why)) => debug!(%why, "a session was interrupted"),

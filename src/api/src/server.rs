@@ -125,7 +125,8 @@ pub async fn serve_with_delivery(
             }
             Some(RemoteClient { stream, address, permit }) = clients.recv() => {
                 if connections.len() < app.limits.connections_max {
-                    let (router, app) = (router.clone(), app.clone());
+                    let router = router.clone();
+                    let app = app.clone();
                     connections.spawn(async move {
                         serve_connection(stream, Peer::Client(address), router, app).await;
                         drop(permit);
@@ -204,7 +205,8 @@ async fn no_route(request: Request) -> ApiError {
 }
 
 async fn wrong_method(request: Request) -> ApiError {
-    let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
+    let method = request.method().to_string();
+    let path = request.uri().path().to_owned();
     ApiError::WrongMethod { method, path }
 }
 
@@ -235,8 +237,8 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
         // Logged at debug level only, as unauthenticated clients can send any number of these.
         debug!(%method, path, status, client, "refused");
     } else if !method.is_safe() && route != routes::history::COPIES_PATH {
-        let (uid, gid) =
-            (process.map(|process| process.uid()), process.map(|process| process.gid()));
+        let uid = process.map(|process| process.uid());
+        let gid = process.map(|process| process.gid());
         let pid = process.and_then(|process| process.pid());
         info!(%method, path, status, uid, gid, pid, node, client, token, "asked");
     }

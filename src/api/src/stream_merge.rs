@@ -82,7 +82,8 @@ impl<S: ContainerStreamSource> MergedStreams<S> {
         let view = Arc::clone(&views.borrow_and_update());
         let mut reopen_interval = interval(REOPEN_INTERVAL);
         reopen_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (containers, streams) = (BTreeMap::new(), SelectAll::new());
+        let containers = BTreeMap::new();
+        let streams = SelectAll::new();
         let mut merged = Self { source, filter, views, view, containers, streams, reopen_interval };
         merged.open_new_streams(true);
         merged

@@ -335,8 +335,10 @@ pub(super) struct RouteTable {
 
 /// Builds the router and the rights.
 pub(super) fn build(routes: Vec<Route>) -> RouteTable {
-    let (mut router, mut rights) = (Router::new(), Rights::default());
-    let (mut responders, mut audit_rules) = (Responders::default(), AuditRules::default());
+    let mut router = Router::new();
+    let mut rights = Rights::default();
+    let mut responders = Responders::default();
+    let mut audit_rules = AuditRules::default();
     for route in routes {
         router = router.route(&route.path, route.handler);
         rights.add(&route.path, method_of(&route.method), route.right);

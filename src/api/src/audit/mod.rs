@@ -153,7 +153,8 @@ impl Pending {
         let app = &self.auditor.app;
         let mut entry = std::mem::take(&mut self.entry);
         if let Some(token) = self.token.0.get() {
-            (entry.caller.kind, entry.caller.name) = (CallerKind::Token, token.to_string());
+            entry.caller.kind = CallerKind::Token;
+            entry.caller.name = token.to_string();
         }
         let is_refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN]
             .iter()

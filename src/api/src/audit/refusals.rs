@@ -28,7 +28,8 @@ impl RefusalLimiter {
             omitted: 0,
         });
         if now - count.since >= WINDOW {
-            (count.since, count.recorded) = (now, 0);
+            count.since = now;
+            count.recorded = 0;
         }
         if count.recorded == RECORDED_MAX {
             count.omitted += 1;
@@ -45,7 +46,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_counted_and_hides_no_other_caller() {
-        let (mut limiter, start) = (RefusalLimiter::default(), MonotonicTime(0));
+        let mut limiter = RefusalLimiter::default();
+        let start = MonotonicTime(0);
         assert_eq!((0..1000).filter_map(|_| limiter.admit("", start)).count(), 20);
         assert_eq!(limiter.admit("ci", start), Some(0));
         assert_eq!(limiter.admit("", start + WINDOW), Some(980));

@@ -78,7 +78,8 @@ async fn admit(
         request.model = Value::Null;
     }
     request.parsed_compose = parsed_compose.clone();
-    let (mut warnings, mut existing) = (vec![], ExistingVolumes::default());
+    let mut warnings = vec![];
+    let mut existing = ExistingVolumes::default();
     if let Some(spec) = spec {
         existing = add_what_nodes_have(app, spec, &mut request).await;
         warnings = compose_checks::check(app, spec, &mut request, adopt).await?;

@@ -106,7 +106,8 @@ impl Found<'_> {
 
     /// Checks a deployment that adopts nothing.
     fn check_deployment(&self) -> ApiResult<()> {
-        let (project, all) = (&self.project.name, || self.local.iter().chain(&self.remote));
+        let project = &self.project.name;
+        let all = || self.local.iter().chain(&self.remote);
         if let Some((node, names)) = select(all(), |container| container.set_aside) {
             return refuse(
                 format!(
@@ -399,7 +400,8 @@ mod tests {
             (&json!([]), Bind, "/srv/shop", 1, Some("would have nothing")),
             (&anonymous, AnonymousVolume, "0a", 2, Some("no replica 2")),
         ] {
-            let (source, target) = (source.to_owned(), "/d".to_owned());
+            let source = source.to_owned();
+            let target = "/d".to_owned();
             let old = ComposeContainer {
                 id: RuntimeId("1".into()),
                 name: "shop-db-1".to_owned(),

@@ -121,7 +121,8 @@ fn certificate_warnings(
     routed: &[&ServiceSpec],
     now: WallTime,
 ) -> Vec<FieldError> {
-    let (mut warnings, mut given_advice) = (vec![], BTreeSet::new());
+    let mut warnings = vec![];
+    let mut given_advice = BTreeSet::new();
     for service in routed {
         for route in &service.x_fizz.http {
             let Some(host) = route.certificate_host() else { continue };

@@ -102,7 +102,8 @@ async fn check_external_networks(
         // This does not create external networks, but checks that they exist.
         let result = app.backend.runtime.ensure_network(spec, &BTreeMap::new()).await;
         if let Err(RuntimeError::NotFound { .. }) = result {
-            let (name, program) = (&spec.name, info.name);
+            let name = &spec.name;
+            let program = info.name;
             let message = format!(
                 "external network `{name}` not found; create it with `{program} network create {name}`, or remove \
                  `external`"
@@ -212,7 +213,8 @@ fn belongs_to_project(project: &ProjectSpec, name: &str) -> bool {
 
 /// Finds devices, paths and OCI runtimes that a service needs and that this machine does not have.
 fn check_machine(service: &ServiceSpec, info: &RuntimeInfo) -> Vec<FieldError> {
-    let (spec, name) = (&service.container, service.name.as_str());
+    let spec = &service.container;
+    let name = service.name.as_str();
     let is_missing = |text: &str| text.starts_with('/') && !Path::new(text).exists();
     let mut errors = vec![];
     let devices = spec.resources.devices.iter().map(|device| &device.source);

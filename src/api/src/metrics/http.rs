@@ -140,7 +140,8 @@ impl HttpMetrics {
         for certificate in
             certificates.iter().filter(|certificate| !certificate.services.is_empty())
         {
-            let (service, name) = (certificate.services.join(","), certificate.name.clone());
+            let service = certificate.services.join(",");
+            let name = certificate.name.clone();
             let label = CertificateLabel { service, name, kind: certificate.kind.to_string() };
             let expiry_seconds = certificate.not_after_ms.unwrap_or(0) / 1000;
             self.certificate_expiry

@@ -78,7 +78,9 @@ impl IngressMetrics {
     /// Creates a sample of each metric with labels, as the text omits metrics without samples.
     #[cfg(test)]
     pub(super) fn create_samples(&self) {
-        let (protocol, service, replica) = (String::new(), String::new(), String::new());
+        let protocol = String::new();
+        let service = String::new();
+        let replica = String::new();
         let port = PortLabel { port: 0, protocol: protocol.clone(), service: service.clone() };
         drop(self.backends.get_or_create(&port));
         let label = ReplicaLabel { port: 0, protocol, service, replica };

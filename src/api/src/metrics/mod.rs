@@ -183,7 +183,8 @@ impl Metrics {
         let registry = &mut self.registry;
         let build = Info::new(vec![("version", env!("CARGO_PKG_VERSION"))]);
         registry.register("build", "The version of Fizz", build);
-        let (name, help) = ("node_loop_iterations", "Iterations of the node's event loop");
+        let name = "node_loop_iterations";
+        let help = "Iterations of the node's event loop";
         registry.register(name, help, self.loop_iterations.clone());
         registry.register("node_events", "Events that the node handled", self.loop_events.clone());
         registry.register("commits", "Batches of writes committed to disk", self.commits.clone());
@@ -254,7 +255,8 @@ impl Metrics {
         status: u16,
         duration: Duration,
     ) {
-        let (route, method) = (route.to_owned(), method.to_owned());
+        let route = route.to_owned();
+        let method = method.to_owned();
         let label = RouteLabel { route: route.clone(), method: method.clone() };
         self.request_seconds.get_or_create(&label).observe(duration.as_secs_f64());
         self.requests.get_or_create(&RequestLabel { route, method, status }).inc();

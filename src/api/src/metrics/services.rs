@@ -105,7 +105,9 @@ impl ServiceMetrics {
     /// Creates a sample of each metric, as the text omits metrics without samples.
     #[cfg(test)]
     pub(super) fn create_samples(&self) {
-        let (project, service, text) = (String::new(), String::new(), String::new());
+        let project = String::new();
+        let service = String::new();
+        let text = String::new();
         let label = ServiceLabel { project: project.clone(), service: service.clone() };
         for family in self.service_gauges() {
             drop(family.get_or_create(&label));

@@ -64,7 +64,8 @@ fn takeover(view: &NodeView, name: &str, new: &VolumeRecord, plan: &mut ActionPl
     if old.owner == new.owner {
         return;
     }
-    let (from, to) = (view.name_of(old.owner), view.name_of(new.owner));
+    let from = view.name_of(old.owner);
+    let to = view.name_of(new.owner);
     plan.steps.push(format!("node {to} takes over {name} from {from}"));
     if old.failover_copy_time != new.failover_copy_time
         && let Some(time) = new.failover_copy_time

@@ -10,7 +10,8 @@ use fizz_wire::{ActionPlan, ContainerAction, PlannedContainer};
 use crate::render::spec_of;
 
 pub(super) fn describe(view: &NodeView, changes: &[Change], plan: &mut ActionPlan) {
-    let (mut stopped, mut interrupted) = (vec![], vec![]);
+    let mut stopped = vec![];
+    let mut interrupted = vec![];
     for change in changes {
         if let Change::Service(key, Some(new)) = change
             && let Some(old) = view.state.services().get(key)

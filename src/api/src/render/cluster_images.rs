@@ -81,11 +81,13 @@ fn merge(entries: impl Iterator<Item = wire::ClusterImage>) -> Vec<wire::Cluster
         let image = images.entry(entry.digest.clone()).or_default();
         let is_complete = !entry.nodes.is_empty();
         if image.reference.is_empty() || (is_complete && image.services.is_empty()) {
-            (image.reference, image.digest) = (entry.reference, entry.digest);
+            image.reference = entry.reference;
+            image.digest = entry.digest;
         }
         if is_complete {
-            (image.id, image.size_bytes, image.platforms) =
-                (entry.id, entry.size_bytes, entry.platforms);
+            image.id = entry.id;
+            image.size_bytes = entry.size_bytes;
+            image.platforms = entry.platforms;
         }
         image.nodes.extend(entry.nodes);
         image.nodes.sort();

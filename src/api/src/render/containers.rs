@@ -279,7 +279,8 @@ mod tests {
     #[test]
     fn a_restarted_replica_is_failing_until_it_has_run_for_the_monitored_time() {
         let mut view = view(&[("a", NodeState::Alive, None)]);
-        let (state, state_since) = (ContainerState::Running, WallTime(1_000));
+        let state = ContainerState::Running;
+        let state_since = WallTime(1_000);
         let record = ContainerRecord {
             state,
             state_since,

@@ -15,7 +15,8 @@ pub(crate) fn federation(
     gateways: Vec<wire::Gateway>,
     now: WallTime,
 ) -> wire::Federation {
-    let (links, routes) = (view.link_states(now), view.import_routes());
+    let links = view.link_states(now);
+    let routes = view.import_routes();
     let imports = deployed_imports(&view.state, &view.projects).map(|(key, spec)| {
         let chosen = routes.get(&key).and_then(|route| route.source.as_ref());
         wire::ImportedService {

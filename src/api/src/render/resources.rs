@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn a_step_has_the_state_of_its_layer() {
         let state = |layer: Option<&str>, status: &str| {
-            let (layer, status) = (layer.map(str::to_owned), status.to_owned());
+            let layer = layer.map(str::to_owned);
+            let status = status.to_owned();
             let step =
                 fizz_runtime::Progress { layer, status, current_bytes: None, total_bytes: None };
             wire::Progress::from(step).layer_state

@@ -110,7 +110,8 @@ fn waiting_reason(view: &NodeView, key: &ServiceKey, node: NodeId) -> String {
     };
     let activity = view.activities.get(&container.id).map(Activity::describe);
     let reason = container.reason.as_ref().map(ToString::to_string).or(activity);
-    let (name, state) = (&container.name, container.state);
+    let name = &container.name;
+    let state = container.state;
     match reason {
         Some(reason) => format!("{name} is {state}: {reason}"),
         None if state.is_up() => format!("{name} is {state}, but not ready yet"),

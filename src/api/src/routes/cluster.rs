@@ -163,7 +163,8 @@ async fn backup(
 
 /// Parses the public keys of age recipients. The error lists all problems.
 pub(super) fn age_recipients(texts: &[String]) -> Result<Vec<x25519::Recipient>, Vec<String>> {
-    let (mut recipients, mut problems) = (vec![], vec![]);
+    let mut recipients = vec![];
+    let mut problems = vec![];
     for text in texts {
         match text.parse::<x25519::Recipient>() {
             Ok(recipient) => recipients.push(recipient),

@@ -173,7 +173,8 @@ async fn share(
     let name = parse_name(&request.name)?;
     require_own_name(&app, trust, &request.name)?;
     let permit = app.stream_permit()?;
-    let (images, clock) = (app.backend.images.clone(), app.backend.clock.clone());
+    let images = app.backend.images.clone();
+    let clock = app.backend.clock.clone();
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let task = async move {
         let image = request.id.unwrap_or(request.name);

@@ -49,7 +49,8 @@ pub(super) async fn list(
     QueryParams(query): QueryParams<ContainersQuery>,
 ) -> ApiResult<Json<Vec<wire::Container>>> {
     let view = app.backend.view();
-    let (project, service) = (query.project.as_deref(), query.service.as_deref());
+    let project = query.project.as_deref();
+    let service = query.service.as_deref();
     let mut filter = Filter::parse(&app, &view, project, service, None)?;
     filter.includes_one_offs = query.all;
     let containers = filter.containers(&view);
@@ -84,7 +85,8 @@ pub(super) async fn remove(
     QueryParams(query): QueryParams<RemoveQuery>,
 ) -> ApiResult<Response> {
     let container = lookup::container(&app.backend.view(), &id)?.id;
-    let (force, volumes) = (query.force, query.volumes);
+    let force = query.force;
+    let volumes = query.volumes;
     let event = app.send_change(Request::Remove { container, force, volumes }).await?;
     Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())
 }

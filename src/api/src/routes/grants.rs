@@ -158,7 +158,8 @@ mod tests {
 
     fn payload(role: &str, projects: &[&str]) -> wire::CreateGrant {
         let projects = projects.iter().map(|text| (*text).to_owned()).collect();
-        let (name, role) = ("ci".into(), role.into());
+        let name = "ci".into();
+        let role = role.into();
         wire::CreateGrant { name, role, projects, trusted: false, ttl_ms: 1 }
     }
 

@@ -179,7 +179,8 @@ pub(super) async fn pull(
     } else {
         credentials_of(&pull.image, pull.credentials)
     };
-    let (runtime, pull_times) = (app.backend.runtime.clone(), Arc::clone(&app.backend.pull_times));
+    let runtime = app.backend.runtime.clone();
+    let pull_times = Arc::clone(&app.backend.pull_times);
     let (progress, steps) = mpsc::channel(QUEUED_STEPS_MAX);
     let task = async move {
         let pulled = runtime.pull(&pull.image, pull.platform.as_deref(), credentials, progress);

@@ -114,7 +114,8 @@ async fn open(app: &App, scope: Scope, query: LogsQuery) -> ApiResult<Lines> {
     let existing_services = if removed { None } else { service.as_deref() };
     let mut filter =
         Filter::parse(app, &view, project.as_deref(), existing_services, container.as_deref())?;
-    let (mut sources, mut has_services) = (Vec::new(), true);
+    let mut sources = Vec::new();
+    let mut has_services = true;
     if removed {
         let names = service.iter().flat_map(|list| list.split(','));
         filter.services = names.map(lookup::parse_service).collect::<ApiResult<_>>()?;
@@ -152,7 +153,8 @@ async fn open(app: &App, scope: Scope, query: LogsQuery) -> ApiResult<Lines> {
 
 /// The lines of existing and future containers, as they are written.
 fn follow_all(app: &App, scope: Scope, member_logs: MemberLogs) -> Lines {
-    let (filter, request) = (member_logs.filter.clone(), member_logs.request);
+    let filter = member_logs.filter.clone();
+    let request = member_logs.request;
     let container_logs = ContainerLogs {
         runtime: Arc::clone(&app.backend.runtime),
         request,
@@ -291,7 +293,8 @@ impl MemberStreamSource for MemberLogs {
         if is_reconnect && let Some(last_ns) = self.last_line_ns.get(&node) {
             // Continues at the next millisecond. This may lose lines of the current one. It repeats none, except with
             // Podman, whose times are in whole seconds.
-            (tail, since) = (None, Some(WallTime(last_ns / NS_PER_MS + 1)));
+            tail = None;
+            since = Some(WallTime(last_ns / NS_PER_MS + 1));
         }
         let mut path = format!("/v1/logs?follow={follow}");
         let parameter = |name: &str, value: Option<u64>| {

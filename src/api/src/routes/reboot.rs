@@ -55,7 +55,8 @@ async fn start(
     State(app): State<App>,
     extract::Json(payload): extract::Json<wire::StartReboot>,
 ) -> ApiResult<Json<wire::Reboot>> {
-    let (view, now) = (app.backend.view(), (app.backend.clock)().wall);
+    let view = app.backend.view();
+    let now = (app.backend.clock)().wall;
     let timeout = payload.timeout_ms.map_or(TIMEOUT_DEFAULT, Millis);
     if !TIMEOUTS.contains(&timeout) {
         return Err(ApiError::Invalid(vec![

@@ -68,7 +68,8 @@ pub(super) async fn roll_back(
         let (key, version) = rollback_target(state, &request)?;
         confinement::check_rollback(state, &request, &version, &existing)?;
         // Pins the version that was checked, as others may be deployed meanwhile.
-        (request.version, request.content) = (Some(key.version), Some(key.content.to_string()));
+        request.version = Some(key.version);
+        request.content = Some(key.content.to_string());
     }
     let variant = if with_data { Request::RollbackWithData } else { Request::Rollback };
     apply(&app, project, variant(Box::new(request)), dry_run).await

@@ -79,8 +79,9 @@ pub(super) async fn apply_action(
     let project = lookup::parse_project(&project)?;
     let mut problems = Vec::new();
     let services = parse_services("services", &action.services, &mut problems);
+    let payload = action.clone();
+    let is_kill = action.action == wire::ServiceVerb::Kill;
     // A forced removal with a timeout is a stop with that timeout, followed by the removal.
-    let (payload, is_kill) = (action.clone(), action.action == wire::ServiceVerb::Kill);
     let stop_grace = if action.force { action.timeout_ms.map(Millis) } else { None };
     let verb = match verb(action, &mut problems) {
         Some(verb) if problems.is_empty() => verb,

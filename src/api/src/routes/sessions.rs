@@ -104,7 +104,8 @@ pub(super) async fn exec(
         let why = format!("`{}` is {}, so it can't run a command", record.name, record.state);
         return Err(ApiError::Conflict(why));
     }
-    let (detach, stdin) = (exec.detach, exec.stdin);
+    let detach = exec.detach;
+    let stdin = exec.stdin;
     let upgrade = if detach { None } else { Some(upgrade.require()?) };
     let process = exec_after_pause(&app, &record, &id, exec_request(exec)).await?;
     let Some((upgrade, after_response)) = upgrade else {

@@ -72,7 +72,8 @@ pub(super) async fn get_all(
     QueryParams(query): QueryParams<StatsFilter>,
 ) -> ApiResult<Response> {
     let view = app.backend.view();
-    let (project, service) = (query.project.as_deref(), query.service.as_deref());
+    let project = query.project.as_deref();
+    let service = query.service.as_deref();
     let mut filter = Filter::parse(&app, &view, project, service, None)?;
     filter.includes_one_offs = true;
     respond(&app, scope, filter, query.stream)

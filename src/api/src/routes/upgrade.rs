@@ -91,7 +91,8 @@ async fn start(
     let signature = payload.signature;
     let info = app.backend.cluster.check_binary(binary, signature.as_deref()).await;
     let info = info.map_err(ApiError::Cluster)?;
-    let (bytes, version) = (info.bytes, info.version);
+    let bytes = info.bytes;
+    let version = info.version;
     let start = UpgradeStart { binary, bytes, version, signature, canary };
     send_change(app, UpgradeRequest::Start(start)).await
 }

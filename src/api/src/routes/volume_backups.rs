@@ -280,7 +280,8 @@ impl<'a> DataNodes<'a> {
         let names = |nodes: &[NodeId]| {
             nodes.iter().map(|id| self.view.name_of(*id)).collect::<Vec<_>>().join(", ")
         };
-        let (living, dead) = (names(&self.living), names(&self.dead));
+        let living = names(&self.living);
+        let dead = names(&self.dead);
         let lost = self.source.lost_on(self.view);
         let is_intact = self.living.iter().any(|node| !lost.contains(node));
         let why = match (self.requested, &self.living[..]) {

@@ -83,11 +83,11 @@ pub(in crate::routes) fn open_all(
 fn open_own(app: &App, selection: Selection, tail: Option<u64>) -> BoxStream<'static, LogLine> {
     let view = app.backend.view();
     // A log is saved before its container is removed. Until then, the runtime has it.
-    let is_removed = move |id: &str| {
+    let lines = app.backend.history.logs(selection, tail, move |id: &str| {
         let record = id.parse().ok().and_then(|id| view.state.container(id));
         record.is_none_or(|record| record.runtime_id.is_none())
-    };
-    let (view, lines) = (app.backend.view(), app.backend.history.logs(selection, tail, is_removed));
+    });
+    let view = app.backend.view();
     lines
         .map(move |line| {
             line.unwrap_or_else(|why| warning_line(&view.name_of(view.me), unreadable(&view, &why)))
