@@ -176,12 +176,11 @@ impl App {
     }
 
     pub(super) fn delivery(&self) -> ApiResult<&dyn Delivery> {
-        let missing = || {
+        self.delivery.as_deref().ok_or_else(|| {
             ApiError::Conflict(
                 "this server has no access to repositories and registries".to_owned(),
             )
-        };
-        self.delivery.as_deref().ok_or_else(missing)
+        })
     }
 
     /// The state for a client that may see only these projects.
@@ -299,10 +298,11 @@ impl App {
         items: impl Stream<Item = Result<T, E>> + Send + 'static,
     ) -> Response {
         let lines = items.map(|item| match item {
-            Ok(item) => serde_json::to_vec(&item).map_err(axum::Error::new).map(|mut line| {
+            Ok(item) => {
+                let mut line = serde_json::to_vec(&item).map_err(axum::Error::new)?;
                 line.push(b'\n');
-                Bytes::from(line)
-            }),
+                Ok(Bytes::from(line))
+            }
             Err(why) => {
                 debug!(%why, "a stream was interrupted");
                 Err(axum::Error::new(io::Error::other(why.to_string())))
@@ -320,8 +320,11 @@ fn abort_on_shutdown<T>(
     let last = stream::once(async move {
         // An error discards the data that the connection has buffered. Yielding lets the connection send it first.
         tokio::task::yield_now().await;
-        let error = || Err(axum::Error::new(io::Error::other("the daemon is stopping")));
-        shutdown.is_cancelled().then(error)
+        if shutdown.is_cancelled() {
+            Some(Err(axum::Error::new(io::Error::other("the daemon is stopping"))))
+        } else {
+            None
+        }
     });
     items.chain(last.filter_map(std::future::ready))
 }

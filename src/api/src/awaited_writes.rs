@@ -42,11 +42,12 @@ pub(super) async fn wait(mut views: watch::Receiver<Arc<NodeView>>, headers: &He
 
 fn parse(headers: &HeaderMap) -> VersionVector {
     let text = headers.get(wire::header::AFTER).and_then(|value| value.to_str().ok());
-    let dot = |entry: &str| {
-        let (writer, sequence) = entry.split_once(':')?;
-        Some(Dot { writer: WriterId(writer.parse().ok()?), sequence: sequence.parse().ok()? })
-    };
-    text.unwrap_or_default().split(',').filter_map(dot).collect()
+    text.unwrap_or_default().split(',').filter_map(parse_dot).collect()
+}
+
+fn parse_dot(entry: &str) -> Option<Dot> {
+    let (writer, sequence) = entry.split_once(':')?;
+    Some(Dot { writer: WriterId(writer.parse().ok()?), sequence: sequence.parse().ok()? })
 }
 
 #[cfg(test)]

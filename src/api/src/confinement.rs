@@ -256,21 +256,23 @@ pub(super) fn check_rollback(
 mod tests {
     use super::*;
 
+    /// The problems of a project if a volume of this name exists with these options.
+    fn problems(project: &ProjectSpec, name: &str, driver_options: Value) -> Problems {
+        let volume = json!({"driver": "local", "driver_opts": driver_options});
+        let custom_volumes = [(name.to_owned(), volume)].into();
+        ExistingNames { custom_volumes, ..ExistingNames::default() }.check(project)
+    }
+
     #[test]
     fn an_existing_volume_is_checked_with_the_options_it_was_created_with() {
         let model = json!({"name": "shop", "services": {"web": {"image": "web"}},
             "volumes": {"data": {"name": "shop_data", "x-fizz": {"sharing": "per_replica"}}}});
         let project = ParsedCompose::parse(&model).unwrap().project;
-        let problems = |name: &str, driver_options: Value| {
-            let volume = json!({"driver": "local", "driver_opts": driver_options});
-            let custom_volumes = [(name.to_owned(), volume)].into();
-            ExistingNames { custom_volumes, ..ExistingNames::default() }.check(&project)
-        };
-        assert!(!problems("shop_data", json!({"size": "1g"})).has_errors());
+        assert!(!problems(&project, "shop_data", json!({"size": "1g"})).has_errors());
         let root = json!({"type": "none", "o": "bind", "device": "/"});
-        assert!(!problems("blog_data", root.clone()).has_errors());
-        assert!(problems("shop_data-2", root.clone()).has_errors());
-        let message = problems("shop_data", root).to_string();
+        assert!(!problems(&project, "blog_data", root.clone()).has_errors());
+        assert!(problems(&project, "shop_data-2", root.clone()).has_errors());
+        let message = problems(&project, "shop_data", root).to_string();
         assert!(
             message.starts_with("volumes.data.driver_opts: reaches outside the project"),
             "{message}"

@@ -34,10 +34,11 @@ pub fn parse_provider(
             "a zone can have {ADDRESSES_MAX} addresses and {EXCLUDED_MAX} excluded hosts"
         ));
     }
-    let address =
-        |text: &String| text.parse().map_err(|_| format!("addresses: `{text}` is no IP address"));
-    let addresses: BTreeSet<IpAddr> =
-        settings.addresses.iter().map(address).collect::<Result<_, _>>()?;
+    let mut addresses: BTreeSet<IpAddr> = BTreeSet::new();
+    for text in &settings.addresses {
+        let address = text.parse().map_err(|_| format!("addresses: `{text}` is no IP address"))?;
+        addresses.insert(address);
+    }
     let targets = match (&settings.targets, addresses.is_empty()) {
         (wire::DnsTargets::Public, true) => DnsTargets::Public,
         (wire::DnsTargets::Private, true) => DnsTargets::Private,

@@ -54,8 +54,8 @@ pub(super) async fn metrics_response(app: &App, headers: &HeaderMap) -> ApiResul
 pub async fn serve_metrics(listener: TcpListener, backend: DaemonHandle) {
     let cache = Arc::new(MetricsCache { backend, last: Mutex::default() });
     let router = Router::new().route("/metrics", get(scrape)).fallback(not_found).with_state(cache);
-    let serve = move |stream| serve_connection(stream, router.clone());
-    accept_loop("the metrics", || listener.accept(), serve).await;
+    accept_loop("the metrics", || listener.accept(), |it| serve_connection(it, router.clone()))
+        .await;
 }
 
 /// Caches the metrics for all connections.

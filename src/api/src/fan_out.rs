@@ -130,9 +130,14 @@ pub(super) fn no_answer_warning(view: &NodeView, node: NodeId, why: &str) -> Str
 /// The headers of a response with these warnings.
 pub(super) fn warning_headers(warnings: &[String]) -> HeaderMap {
     let name = HeaderName::from_static(wire::header::WARNING);
-    let printable = |text: &String| text.replace(|c: char| c.is_control() || !c.is_ascii(), "?");
-    let values = warnings.iter().filter_map(|text| HeaderValue::from_str(&printable(text)).ok());
-    values.map(|value| (name.clone(), value)).collect()
+    let mut headers = HeaderMap::new();
+    for warning in warnings {
+        let printable = warning.replace(|c: char| c.is_control() || !c.is_ascii(), "?");
+        if let Ok(value) = HeaderValue::from_str(&printable) {
+            headers.append(name.clone(), value);
+        }
+    }
+    headers
 }
 
 /// Fetches a list from each of these members. Returns the lists with their nodes, and a warning for each missing list.
@@ -411,10 +416,10 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
             return false;
         }
         let view = self.views.borrow();
-        let has_ended =
-            |id| view.state.container(id).is_none_or(|container| container.state.has_ended());
         self.source.is_bounded()
-            || self.filter.container.is_some_and(has_ended)
+            || self.filter.container.is_some_and(|id| {
+                view.state.container(id).is_none_or(|container| container.state.has_ended())
+            })
             || !self.filter.project_exists(&view)
     }
 }

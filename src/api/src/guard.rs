@@ -154,8 +154,8 @@ async fn check_right(
     request: Request,
 ) -> ApiResult<Request> {
     let authorize_target = |target: Target<'_>| {
-        let denied = |why| ApiError::Denied { token: token.clone(), why };
-        authorize(grant, right.role, target).map_err(denied)
+        authorize(grant, right.role, target)
+            .map_err(|why| ApiError::Denied { token: token.clone(), why })
     };
     // First without a project, so that the body is not read when the role does not suffice.
     authorize_target(Target::Common)?;
@@ -225,8 +225,10 @@ async fn container_project(
         return project;
     }
     // Another project's container is reported as not found, so that its existence is not revealed.
-    let is_granted = |project: &ProjectName| grant.projects.includes(project);
-    project.ok().filter(is_granted).ok_or(ApiError::NotFound { kind: "container", name: id })
+    match project {
+        Ok(project) if grant.projects.includes(&project) => Ok(project),
+        Ok(_) | Err(_) => Err(ApiError::NotFound { kind: "container", name: id }),
+    }
 }
 
 /// Returns the body of an `Exec`, if its command is not privileged.
@@ -245,8 +247,9 @@ async fn path_param(parts: &mut Parts, name: &str) -> ApiResult<String> {
     let params = RawPathParams::from_request_parts(parts, &()).await;
     let params = params.map_err(|why| ApiError::Query(why.body_text()))?;
     let param = params.iter().find(|(param_name, _)| *param_name == name);
-    let no_param = || ApiError::Internal(format!("the route has no `{name}` in its path"));
-    param.map(|(_, value)| value.to_owned()).ok_or_else(no_param)
+    param
+        .map(|(_, value)| value.to_owned())
+        .ok_or_else(|| ApiError::Internal(format!("the route has no `{name}` in its path")))
 }
 
 /// The project that a query names.
@@ -299,15 +302,17 @@ mod tests {
         assert_eq!(project(r#"{"model": {}}"#), None);
     }
 
+    /// The error for a request with this `Authorization` header.
+    fn message(value: Option<&'static str>) -> String {
+        let mut headers = HeaderMap::new();
+        if let Some(value) = value {
+            headers.insert(header::AUTHORIZATION, HeaderValue::from_static(value));
+        }
+        bearer_token(&headers).and_then(parse_token).unwrap_err().to_string()
+    }
+
     #[test]
     fn a_missing_or_malformed_token_is_reported() {
-        let message = |value: Option<&'static str>| {
-            let mut headers = HeaderMap::new();
-            if let Some(value) = value {
-                headers.insert(header::AUTHORIZATION, HeaderValue::from_static(value));
-            }
-            bearer_token(&headers).and_then(parse_token).unwrap_err().to_string()
-        };
         for missing in [None, Some(""), Some("Basic YTpi"), Some("Bearer")] {
             assert_eq!(message(missing), NO_TOKEN);
         }

@@ -118,14 +118,15 @@ pub(crate) fn retain_own_names(app: &App, requested: Option<&str>, image: &mut w
     let services = own.flat_map(|(_, project)| project.services.values());
     let known: Vec<&str> =
         services.map(|service| service.container.image.as_str()).chain(requested).collect();
-    // An engine has its own names for the cluster's images, and reports repositories without their ports.
-    let repository = |name: &str| {
-        let name = registry::local_name(name);
-        let in_cluster = [PROJECT_IMAGE_PREFIX, CLUSTER_IMAGE_PREFIX].into_iter();
-        let path = in_cluster.filter_map(|prefix| name.strip_prefix(prefix)).next();
-        registry::split_domain(path.unwrap_or(name)).1.to_owned()
-    };
     for names in [&mut image.references, &mut image.digests, &mut image.repositories] {
         names.retain(|name| known.iter().any(|known| repository(known) == repository(name)));
     }
+}
+
+/// An engine has its own names for the cluster's images, and reports repositories without their ports.
+fn repository(name: &str) -> String {
+    let name = registry::local_name(name);
+    let mut in_cluster = [PROJECT_IMAGE_PREFIX, CLUSTER_IMAGE_PREFIX].into_iter();
+    let path = in_cluster.find_map(|prefix| name.strip_prefix(prefix));
+    registry::split_domain(path.unwrap_or(name)).1.to_owned()
 }

@@ -45,16 +45,16 @@ mod tests {
 
     type Lines<'a> = &'a [(u64, &'static str)];
 
+    fn line(&(at_ns, text): &(u64, &'static str)) -> LogLine {
+        LogLine { stream: StreamKind::Stdout, at_ns, line: text.into(), partial: false }
+    }
+
     /// The lines of a log that a client gets after it has got `sent`.
     fn remaining(sent: Lines<'_>, log: Lines<'_>) -> Vec<(u64, &'static str)> {
-        let line = |&(at_ns, text): &(u64, &'static str)| LogLine {
-            stream: StreamKind::Stdout,
-            at_ns,
-            line: text.into(),
-            partial: false,
-        };
         let mut position = LogPosition::default();
-        sent.iter().for_each(|entry| position.advance(&line(entry)));
+        for entry in sent {
+            position.advance(&line(entry));
+        }
         let mut is_new = position.into_filter();
         log.iter().filter(|entry| is_new(&line(entry))).copied().collect()
     }

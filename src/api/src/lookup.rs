@@ -27,27 +27,28 @@ fn visible_container(
     text: &str,
     projects: &ProjectSelector,
 ) -> ApiResult<Arc<ContainerRecord>> {
-    let candidate = |container: &Arc<ContainerRecord>| {
-        let ids = [
-            Some(container.id.to_string()),
-            container.runtime_id.as_ref().map(ToString::to_string),
-        ];
-        (ids.into_iter().flatten().collect(), container.name.to_string(), Arc::clone(container))
-    };
     let visible =
         view.state.containers().filter(|container| projects.includes(&container.service.project));
-    find_one("container", text, visible.map(candidate))
+    find_one("container", text, visible.map(container_candidate))
+}
+
+fn container_candidate(
+    container: &Arc<ContainerRecord>,
+) -> (Vec<String>, String, Arc<ContainerRecord>) {
+    let mut ids = vec![container.id.to_string()];
+    ids.extend(container.runtime_id.as_ref().map(ToString::to_string));
+    (ids, container.name.to_string(), Arc::clone(container))
 }
 
 /// Finds a node by its id, its name, or an unambiguous prefix of its id.
 pub(super) fn node<'a>(view: &'a NodeView, text: &str) -> ApiResult<(NodeId, &'a NodeRecord)> {
-    let has_left = |id: NodeId| view.state.has_left(id);
     let all = || view.state.nodes().iter();
     let candidate = |(id, record): (&NodeId, &'a Arc<NodeRecord>)| {
         (vec![id.to_string()], record.name.to_string(), (*id, record.as_ref()))
     };
     // Nodes that are in the cluster have precedence over nodes that have left.
-    match find_one("node", text, all().filter(|(id, _)| !has_left(**id)).map(candidate)) {
+    match find_one("node", text, all().filter(|(id, _)| !view.state.has_left(**id)).map(candidate))
+    {
         Err(ApiError::NotFound { .. } | ApiError::Misspelled { .. }) => {
             find_one("node", text, all().map(candidate))
         }
@@ -110,23 +111,21 @@ fn find_one<T>(
     }
     let mut found = if exact.is_empty() { prefixed } else { exact };
     if found.len() > 1 {
-        let candidate = |(ids, name, _): &(Vec<String>, String, T)| {
+        let mut candidates = Vec::new();
+        for (ids, name, _) in &found {
             let id = ids.iter().find(|id| id.starts_with(&prefix)).or(ids.first());
-            format!("{name} ({})", id.map_or("", String::as_str))
-        };
-        let candidates = found.iter().map(candidate).collect();
+            candidates.push(format!("{name} ({})", id.map_or("", String::as_str)));
+        }
         return Err(ApiError::Ambiguous { kind, text: text.to_owned(), candidates });
     }
-    let not_found = || {
-        let name = text.to_owned();
-        match suggest::nearest(text, other_names.iter().map(String::as_str)) {
-            Some(suggestion) => {
-                ApiError::Misspelled { kind, name, suggestion: suggestion.to_owned() }
-            }
-            None => ApiError::NotFound { kind, name },
-        }
-    };
-    found.pop().map(|(_, _, value)| value).ok_or_else(not_found)
+    if let Some((_, _, value)) = found.pop() {
+        return Ok(value);
+    }
+    let name = text.to_owned();
+    Err(match suggest::nearest(text, other_names.iter().map(String::as_str)) {
+        Some(suggestion) => ApiError::Misspelled { kind, name, suggestion: suggestion.to_owned() },
+        None => ApiError::NotFound { kind, name },
+    })
 }
 
 /// A container's id in this node's runtime. Fails if another node runs the container, or if it is not created yet.
@@ -322,12 +321,10 @@ mod tests {
             (&["aa02", "ee02"], "shop-web-2", 2),
             (&["bb03", "bb44"], "aa", 3),
         ];
-        let owned = |ids: &[&str]| ids.iter().map(|text| (*text).to_owned()).collect();
-        find_one(
-            "container",
-            text,
-            all.into_iter().map(|(ids, name, value)| (owned(ids), name.into(), value)),
-        )
+        let all = all.into_iter().map(|(ids, name, value)| {
+            (ids.iter().map(ToString::to_string).collect(), name.into(), value)
+        });
+        find_one("container", text, all)
     }
 
     #[test]

@@ -70,16 +70,18 @@ pub(super) fn answer(
     let source = client.map_or(Some(loopback), |container| {
         topology.addresses().get(&container.id).copied().map(IpAddr::V4)
     });
-    let node_name = || view.state.nodes().get(&view.me).map(|node| node.name.to_string());
+    let asker = match client {
+        Some(container) => container.name.to_string(),
+        None => {
+            view.state.nodes().get(&view.me).map(|node| node.name.to_string()).unwrap_or_default()
+        }
+    };
     let name = question.name.as_str();
     let kind = &question.kind;
     let mut answer = NameAnswer {
         name: name.to_owned(),
         kind: kind.0.clone(),
-        asker: client.map_or_else(
-            || node_name().unwrap_or_default(),
-            |container| container.name.to_string(),
-        ),
+        asker,
         // The outcome for a client that has no address yet.
         outcome: NameOutcome::UnknownClient,
         records: vec![],

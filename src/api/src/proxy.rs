@@ -197,11 +197,10 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
         .flat_map(|text| text.split(','))
         .map(|name| name.trim().to_ascii_lowercase())
         .collect();
-    let is_forwarded = |name: &HeaderName| {
+    let forwarded = headers.iter().filter(|(name, _)| {
         !STRIPPED_HEADERS.contains(name)
             && !connection_headers.iter().any(|text| text == name.as_str())
-    };
-    let forwarded = headers.iter().filter(|(name, _)| is_forwarded(name));
+    });
     forwarded.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 

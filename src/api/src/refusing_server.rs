@@ -27,14 +27,13 @@ pub async fn serve_refusal(
     problem: wire::Problem,
     doctor: Arc<dyn Doctor>,
 ) {
-    let examine = move || async move { Json(doctor.examine().await) };
-    let refuse = move || async move {
-        let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
-        (StatusCode::SERVICE_UNAVAILABLE, content_type, Json(problem))
-    };
-    let router = Router::new().route("/v1/doctor", get(examine)).fallback(refuse);
-    let serve = move |stream| serve_connection(stream, router.clone());
-    accept_loop("the API", || listener.accept(), serve).await;
+    let router = Router::new()
+        .route("/v1/doctor", get(move || async move { Json(doctor.examine().await) }))
+        .fallback(move || async move {
+            let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
+            (StatusCode::SERVICE_UNAVAILABLE, content_type, Json(problem))
+        });
+    accept_loop("the API", || listener.accept(), |it| serve_connection(it, router.clone())).await;
 }
 
 async fn serve_connection(stream: UnixStream, router: Router) {

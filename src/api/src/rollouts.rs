@@ -24,7 +24,8 @@ pub(super) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         .services_of(project)
         .map(|(key, service)| (&key.service, &service.template))
         .collect();
-    let newest_first = revisions.iter().rev().map(|(key, record)| {
+    let mut newest_first = Vec::new();
+    for (key, record) in revisions.iter().rev() {
         // A service that is the same in several versions is listed with the newest of them.
         let current_services: Vec<&ServiceName> = record
             .services
@@ -37,9 +38,9 @@ pub(super) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
         for name in &current_services {
             current.remove(name);
         }
-        revision(view, &revisions, (key, record), &current_services)
-    });
-    newest_first.collect()
+        newest_first.push(revision(view, &revisions, (key, record), &current_services));
+    }
+    newest_first
 }
 
 fn revision(
@@ -75,18 +76,18 @@ fn revision(
 
 fn changes(old: &RevisionRecord, new: &RevisionRecord) -> Vec<wire::RevisionChange> {
     let names: BTreeSet<&ServiceName> = old.services.keys().chain(new.services.keys()).collect();
-    let change = |name: &ServiceName| match (old.services.get(name), new.services.get(name)) {
-        (Some(old), Some(new)) if old.is_same(new) && !has_other_settings(old, new) => None,
-        (Some(_), Some(_)) => Some(wire::ChangeKind::Changed),
-        (None, Some(_)) => Some(wire::ChangeKind::Added),
-        (Some(_), None) => Some(wire::ChangeKind::Removed),
-        (None, None) => None,
-    };
-    let changes = names.into_iter().filter_map(|name| {
-        let change = change(name)?;
-        Some(wire::RevisionChange { service: name.to_string(), change })
-    });
-    changes.collect()
+    let mut changes = Vec::new();
+    for name in names {
+        let change = match (old.services.get(name), new.services.get(name)) {
+            (Some(old), Some(new)) if old.is_same(new) && !has_other_settings(old, new) => continue,
+            (Some(_), Some(_)) => wire::ChangeKind::Changed,
+            (None, Some(_)) => wire::ChangeKind::Added,
+            (Some(_), None) => wire::ChangeKind::Removed,
+            (None, None) => continue,
+        };
+        changes.push(wire::RevisionChange { service: name.to_string(), change });
+    }
+    changes
 }
 
 /// Explains the placement of a service's replicas.
@@ -96,47 +97,41 @@ pub(super) fn explanation(
     explanation: PlacementExplanation,
     now: WallTime,
 ) -> wire::Explanation {
-    let runs_on = |slot: Slot| -> BTreeSet<NodeId> {
-        let replicas = view
-            .state
-            .containers()
-            .filter(|container| container.service == *key && container.slot == slot);
-        let running =
-            replicas.filter(|container| container.one_off.is_none() && container.state.is_up());
-        running.map(|container| container.node).collect()
-    };
-    // The replicas of a global service all have the same slot.
-    let assignments = &explanation.assignments;
-    let is_on_several_nodes =
-        |slot: Slot| 1 < assignments.iter().filter(|assignment| assignment.0 == slot).count();
-    let replica_place = |slot: Slot, node: Option<NodeId>, why: &str| wire::ReplicaPlace {
-        slot: slot.0,
-        node: node.map(|node| node.to_string()),
-        node_name: node.map(|node| view.name_of(node)),
-        why: why.to_owned(),
-        runs_on: runs_on(slot)
-            .into_iter()
-            .filter(|id| !is_on_several_nodes(slot) || node == Some(*id))
-            .map(|id| view.name_of(id))
-            .collect(),
-    };
-    let placed =
-        assignments.iter().map(|(slot, node, why)| match failure(view, key, *slot, *node) {
-            Some(failure) => {
-                replica_place(*slot, Some(*node), &format!("{why}, but is not running: {failure}"))
-            }
-            None => replica_place(*slot, Some(*node), why),
+    let mut places = Vec::new();
+    for (slot, node, why) in &explanation.assignments {
+        let why = match failure(view, key, *slot, *node) {
+            Some(failure) => format!("{why}, but is not running: {failure}"),
+            None => why.to_string(),
+        };
+        places.push((*slot, Some(*node), why));
+    }
+    for (slot, why) in &explanation.unplaced {
+        places.push((*slot, None, why.to_string()));
+    }
+    let mut replicas = Vec::new();
+    for (slot, node, why) in places {
+        let mut runs_on = nodes_running(view, key, slot);
+        // The replicas of a global service all have the same slot.
+        if explanation.assignments.iter().filter(|assignment| assignment.0 == slot).count() > 1 {
+            runs_on.retain(|id| node == Some(*id));
+        }
+        replicas.push(wire::ReplicaPlace {
+            slot: slot.0,
+            node: node.map(|node| node.to_string()),
+            node_name: node.map(|node| view.name_of(node)),
+            why,
+            runs_on: runs_on.into_iter().map(|id| view.name_of(id)).collect(),
         });
-    let unplaced = explanation.unplaced.iter().map(|(slot, why)| replica_place(*slot, None, why));
-    let mut replicas: Vec<wire::ReplicaPlace> = placed.chain(unplaced).collect();
+    }
     replicas.sort_by(|a, b| (a.slot, &a.node_name).cmp(&(b.slot, &b.node_name)));
-    let node_verdict = |(node, objections): (NodeId, Vec<String>)| wire::NodeVerdict {
-        node: node.to_string(),
-        name: view.name_of(node),
-        objections,
-    };
-    let mut nodes: Vec<wire::NodeVerdict> =
-        explanation.nodes.into_iter().map(node_verdict).collect();
+    let mut nodes = Vec::new();
+    for (node, objections) in explanation.nodes {
+        nodes.push(wire::NodeVerdict {
+            node: node.to_string(),
+            name: view.name_of(node),
+            objections,
+        });
+    }
     nodes.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
     wire::Explanation {
         project: key.project.to_string(),
@@ -147,6 +142,16 @@ pub(super) fn explanation(
         waits_for_data: explanation.waits_for_data,
         cron: render::cron(view, key, now),
     }
+}
+
+/// The nodes on which a replica runs.
+fn nodes_running(view: &NodeView, key: &ServiceKey, slot: Slot) -> BTreeSet<NodeId> {
+    let containers = view.state.containers();
+    let replicas =
+        containers.filter(|container| container.service == *key && container.slot == slot);
+    let running =
+        replicas.filter(|container| container.one_off.is_none() && container.state.is_up());
+    running.map(|container| container.node).collect()
 }
 
 /// The reason why a replica's container failed on the node that the replica is assigned to.

@@ -26,8 +26,16 @@ pub(crate) fn hide(state: &ClusterState, container: &ContainerRecord, descriptio
 /// Each runtime has the variables in another place, as `NAME=VALUE`.
 fn hide_variables(names: &BTreeSet<String>, value: &mut Value) {
     match value {
-        Value::Object(fields) => fields.values_mut().for_each(|it| hide_variables(names, it)),
-        Value::Array(items) => items.iter_mut().for_each(|it| hide_variables(names, it)),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                hide_variables(names, field);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                hide_variables(names, item);
+            }
+        }
         Value::String(text) => {
             if let Some((name, _)) = text.split_once('=').filter(|(name, _)| names.contains(*name))
             {

@@ -32,11 +32,6 @@ pub fn parse_source(settings: &SourceSettings, folder: String) -> Result<SourceR
             "a source can have {ITEMS_MAX} files and profiles, and each name and its folder 1 to {TEXT_BYTES_MAX} printable bytes"
         ));
     }
-    let is_inside = |file: &&String| {
-        Path::new(file)
-            .components()
-            .all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
-    };
     if let Some(file) = files.iter().find(|file| !is_inside(file) || *file == "-") {
         return Err(format!(
             "files: `{file}` is not in the repository; give its path from the repository's root"
@@ -60,6 +55,11 @@ pub fn parse_source(settings: &SourceSettings, folder: String) -> Result<SourceR
 
 fn is_unfit(text: &str) -> bool {
     text.len() > TEXT_BYTES_MAX || text.is_empty() || text.contains(char::is_control)
+}
+
+/// Whether a path stays in the folder that it is relative to.
+fn is_inside(file: &str) -> bool {
+    Path::new(file).components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
 }
 
 /// What a user has set for a source.

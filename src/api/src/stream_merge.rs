@@ -163,12 +163,15 @@ impl<S: ContainerStreamSource> MergedStreams<S> {
         if !self.streams.is_empty() {
             return false;
         }
-        let has_ended = |id| match self.view.state.container(id) {
+        self.source.is_bounded()
+            || self.filter.container.is_some_and(|id| self.has_ended(id))
+            || !self.filter.project_exists(&self.view)
+    }
+
+    fn has_ended(&self, id: ContainerId) -> bool {
+        match self.view.state.container(id) {
             Some(record) => record.state.has_ended() && !self.view.activities.contains_key(&id),
             None => true,
-        };
-        self.source.is_bounded()
-            || self.filter.container.is_some_and(has_ended)
-            || !self.filter.project_exists(&self.view)
+        }
     }
 }

@@ -355,7 +355,9 @@ pub(super) fn document(routes: Vec<Route>) -> OpenApi {
     for route in routes {
         paths.add_path_operation(route.path, vec![route.method], route.operation.build());
         let mut schemas = vec![];
-        route.schemas.iter().for_each(|add| add(&mut schemas));
+        for add_schemas in &route.schemas {
+            add_schemas(&mut schemas);
+        }
         components = components.schemas_from_iter(schemas);
     }
     let info = InfoBuilder::new()

@@ -21,11 +21,12 @@ pub(super) async fn identify(process: Option<UCred>) -> Caller {
     let Some(process) = process else { return unknown("unknown".to_owned()) };
     let lookup = async {
         let permit = LOOKUPS.acquire().await.ok()?;
-        let examine = move || {
+        spawn_blocking(move || {
             let _permit = permit;
             examine(process.uid(), process.pid())
-        };
-        spawn_blocking(examine).await.ok()
+        })
+        .await
+        .ok()
     };
     let caller = timeout(LOOKUP_TIMEOUT, lookup).await.ok().flatten();
     caller.unwrap_or_else(|| unknown(format!("uid {}", process.uid())))

@@ -6,12 +6,12 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use fizz_model::{
-    ClusterImage, ProjectName, ServiceKey, ServiceName,
+    ClusterImage, ImageId, ProjectName, ServiceKey, ServiceName,
     registry::{ImageName, project_of_image},
     spec::{ProjectSpec, is_node_local_volume},
 };
 use fizz_node::{
-    DeployRequest, FieldError, ParsedCompose, Request, Response as NodeResponse,
+    DeployRequest, FieldError, NodeView, ParsedCompose, Request, Response as NodeResponse,
     pin_secret_versions, sources::keep_updated_images, standby_copy_warning,
 };
 use fizz_wire as wire;
@@ -236,22 +236,13 @@ async fn verified_images(
         vec![]
     };
     let view = app.backend.view();
-    let is_deployed = |service: &ServiceName, name: &str, pin| {
-        let spec = view.projects.get(&project.name).and_then(|it| it.services.get(service));
-        let key = ServiceKey { project: project.name.clone(), service: service.clone() };
-        spec.is_some_and(|it| it.container.image == name)
-            && view
-                .state
-                .services()
-                .get(&key)
-                .is_some_and(|it| it.template.image.as_ref() == Some(pin))
-    };
     let mut verified = BTreeSet::new();
     for (service, pin) in &request.images {
         let Some(name) = project.services.get(service).map(|spec| &spec.container.image) else {
             continue;
         };
-        let is_verified = if is_deployed(service, name, pin) {
+        let key = ServiceKey { project: project.name.clone(), service: service.clone() };
+        let is_verified = if is_deployed(&view, &key, name, pin) {
             true
         } else if ClusterImage::has_id_prefix(pin) {
             let full_name = name.parse::<ImageName>().map(|name| name.to_string());
@@ -265,9 +256,17 @@ async fn verified_images(
             let image = timeout(RUNTIME_TIMEOUT, app.backend.runtime.image(name)).await;
             matches!(image, Ok(Ok(Some(image))) if image.id == *pin)
         };
-        verified.extend(is_verified.then(|| service.clone()));
+        if is_verified {
+            verified.insert(service.clone());
+        }
     }
     verified
+}
+
+/// Whether a service is deployed with an image of this name, which is pinned to this id.
+fn is_deployed(view: &NodeView, key: &ServiceKey, name: &str, pin: &ImageId) -> bool {
+    render::spec_of(view, key).is_some_and(|spec| spec.container.image == name)
+        && view.state.services().get(key).is_some_and(|it| it.template.image.as_ref() == Some(pin))
 }
 
 /// The project's external volumes whose data is only on this machine. The runtime is asked, as volumes may have been

@@ -70,11 +70,11 @@ pub(super) async fn check(
     } else {
         found.check_deployment()?;
     }
-    let warning = |text: String| {
+    let warnings = warnings.into_iter().map(|text| {
         let message = format!("could not check whether Docker Compose runs this project: {text}");
         FieldError::new(&["name"], message)
-    };
-    Ok(warnings.into_iter().map(warning).collect())
+    });
+    Ok(warnings.collect())
 }
 
 fn refuse(detail: String, hint: String) -> ApiResult<()> {
@@ -120,9 +120,8 @@ impl Found<'_> {
         let running = select(all(), |container| container.running).map(|(node, names)| {
             (node, format!("Docker Compose runs project `{project}` on node {node}: {names}"))
         });
-        let is_waiting =
-            |container: &wire::ComposeContainer| !self.is_deployed && self.is_replaced(container);
-        let stopped = select(all(), is_waiting).map(|(node, names)| {
+        let waiting = select(all(), |container| !self.is_deployed && self.is_replaced(container));
+        let stopped = waiting.map(|(node, names)| {
             (node, format!("Docker Compose has stopped containers of project `{project}` on node {node}: {names}"))
         });
         let Some((node, detail)) = running.or(stopped) else { return Ok(()) };
@@ -152,10 +151,10 @@ impl Found<'_> {
                 None => format!("run `fizz up --adopt` on node {node}"),
             });
         }
-        let is_left = |other: &wire::ComposeContainer| {
+        let left = select(&self.local, |other| {
             (other.running || other.set_aside) && !self.is_replaced(other)
-        };
-        if let Some((_, names)) = select(&self.local, is_left) {
+        });
+        if let Some((_, names)) = left {
             return refuse(
                 format!(
                     "no service of project `{project}` would replace these Docker Compose containers: {names}"
@@ -176,8 +175,11 @@ impl Found<'_> {
             ),
             Some(_) | None if dry_run => Ok(()),
             Some(_) | None => {
-                let is_ready = |old: &wire::ComposeContainer| old.set_aside && !old.running;
-                match select(&self.local, |old| self.is_replaced(old) && !is_ready(old)) {
+                let in_the_way = select(&self.local, |old| {
+                    let is_ready = old.set_aside && !old.running;
+                    self.is_replaced(old) && !is_ready
+                });
+                match in_the_way {
                     Some((_, names)) => refuse(
                         format!("these Docker Compose containers have not been set aside: {names}"),
                         "run `fizz up --adopt` again".to_owned(),
@@ -200,12 +202,12 @@ fn adopt_data(
         let service = project.services.values().find(|spec| spec.name.as_str() == old.service);
         let (Some(service), Some(replica)) = (service, old.replica) else { continue };
         // They are free once the container is set aside.
-        request.taken_ports_and_names.iter_mut().for_each(|all| {
+        if let Some(all) = &mut request.taken_ports_and_names {
             all.retain(|taken| match taken {
                 TakenPortOrName::Name(name) => name.as_str() != old.name,
                 TakenPortOrName::Port { port, .. } => !old.ports.contains(&port.port),
             });
-        });
+        }
         let mut data = old
             .mounts
             .iter()
@@ -312,8 +314,9 @@ mod tests {
     }
 
     fn text(result: ApiResult<()>) -> String {
-        let describe = |problem: wire::Problem| format!("{} | {}", problem.detail, problem.hint);
-        result.map_or_else(|error| describe(error.problem()), |()| "ok".to_owned())
+        let Err(error) = result else { return "ok".to_owned() };
+        let problem = error.problem();
+        format!("{} | {}", problem.detail, problem.hint)
     }
 
     #[test]

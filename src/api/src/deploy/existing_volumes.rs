@@ -26,12 +26,12 @@ impl ExistingVolumes {
     /// Asks the nodes, unless the records of data tell all that matters.
     pub(super) async fn find(app: &App, project: &ProjectSpec) -> Self {
         let state = app.backend.view().state.clone();
-        let is_known = |spec: &VolumeSpec| {
+        let are_all_known = own_volumes(project).all(|spec| {
             spec.driver.is_none()
                 && spec.driver_options.is_empty()
                 && state.data_named(&spec.name).next().is_some()
-        };
-        if own_volumes(project).all(is_known) {
+        });
+        if are_all_known {
             return Self::default();
         }
         let app = app.clone().limited_to(ProjectSelector::all());

@@ -60,9 +60,10 @@ pub(super) async fn warnings(app: &App, project: &Arc<ProjectSpec>) -> Vec<Field
         let mut routes = deployed_routes(&projects)
             .into_iter()
             .filter(|deployed| deployed.route.source.is_none());
-        let is_concerned =
-            |service: &ServiceKey| [&service.project, &publisher.project].contains(&&project.name);
-        if let Some(deployed) = routes.find(|deployed| is_concerned(&deployed.service)) {
+        let concerned = routes.find(|deployed| {
+            deployed.service.project == project.name || publisher.project == project.name
+        });
+        if let Some(deployed) = concerned {
             let is_visible = |service: &ServiceKey| app.is_visible(service.project.as_str());
             let route = if is_visible(&deployed.service) {
                 deployed.route.name()

@@ -9,7 +9,7 @@ use std::{
 
 use fizz_model::{
     RuntimeId,
-    spec::{Mount, MountKind, NamespaceMode, NetworkMode, ProjectSpec, ServiceSpec, VolumeSpec},
+    spec::{Mount, MountKind, NamespaceMode, NetworkMode, ProjectSpec, ServiceSpec},
 };
 use fizz_node::{DeploymentPlan, FieldError, PlannedAction};
 use fizz_runtime::{RuntimeError, RuntimeInfo};
@@ -56,12 +56,8 @@ async fn check_external_volumes(
     project: &ProjectSpec,
     services: &[&ServiceSpec],
 ) -> Vec<FieldError> {
-    let key = |mount: &Mount| match &mount.kind {
-        MountKind::Volume { name, .. } => name.clone(),
-        MountKind::Bind(_) | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
-    };
-    let used: BTreeSet<String> =
-        services.iter().flat_map(|service| &service.container.mounts).filter_map(key).collect();
+    let mounts = services.iter().flat_map(|service| &service.container.mounts);
+    let used: BTreeSet<String> = mounts.filter_map(volume_key).collect();
     let external = used.iter().filter_map(|key| Some((key, project.volumes.get(key)?)));
     let external: Vec<_> = external.filter(|(_, volume)| volume.external).collect();
     let view = app.backend.view();
@@ -76,14 +72,23 @@ async fn check_external_volumes(
     let missing = external.into_iter().filter(|(_, spec)| {
         warnings.is_empty() && !existing.iter().any(|volume| volume.name == spec.name)
     });
-    let error = |(key, spec): (&String, &VolumeSpec)| {
+    let mut errors = vec![];
+    for (key, spec) in missing {
         let name = &spec.name;
         let message = format!(
             "external volume `{name}` not found; create it with `docker volume create {name}`, or remove `external`"
         );
-        FieldError::new(&["volumes", key], message)
-    };
-    missing.map(error).collect()
+        errors.push(FieldError::new(&["volumes", key], message));
+    }
+    errors
+}
+
+/// The key in the Compose file of the named volume that a mount uses.
+fn volume_key(mount: &Mount) -> Option<String> {
+    match &mount.kind {
+        MountKind::Volume { name, .. } => name.clone(),
+        MountKind::Bind(_) | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
+    }
 }
 
 async fn check_external_networks(
@@ -138,7 +143,6 @@ async fn check_subnets(
         .into_iter()
         .filter_map(|(name, network)| Some((name, network.parse().ok()?)))
         .collect();
-    let overlaps = |one: &IpNet, other: &IpNet| one.contains(other) || other.contains(one);
     let errors = new_subnets.into_iter().filter_map(|(key, name, subnet)| {
         let (other, other_subnet) = existing
             .iter()
@@ -154,6 +158,10 @@ async fn check_subnets(
         Some(FieldError::new(&["networks", key, "ipam"], message))
     });
     errors.collect()
+}
+
+fn overlaps(one: &IpNet, other: &IpNet) -> bool {
+    one.contains(other) || other.contains(one)
 }
 
 /// Finds references of a service to containers outside the project that do not exist. A reference is a name or an id.
@@ -173,15 +181,9 @@ async fn check_containers(
         | NetworkMode::Service(_)
         | NetworkMode::Named(_) => None,
     };
-    let container_name = |mode: &'_ Option<NamespaceMode>| match mode {
-        Some(NamespaceMode::Container(name)) => Some(name.clone()),
-        Some(NamespaceMode::Host | NamespaceMode::Service(_) | NamespaceMode::Other(_)) | None => {
-            None
-        }
-    };
     let mut references = vec![("network_mode", network.cloned())];
-    references.push(("ipc", container_name(&spec.security.ipc)));
-    references.push(("pid", container_name(&spec.security.pid)));
+    references.push(("ipc", container_name(spec.security.ipc.as_ref())));
+    references.push(("pid", container_name(spec.security.pid.as_ref())));
     let volumes = spec.volumes_from.iter().filter_map(|text| text.strip_prefix("container:"));
     let volumes = volumes.map(|volume| volume.split(':').next().map(str::to_owned));
     references.extend(volumes.map(|volume| ("volumes_from", volume)));
@@ -192,8 +194,10 @@ async fn check_containers(
     );
     let mut errors = vec![];
     for (key, name) in references {
-        let is_known = |text: &String| existing.contains(text) || belongs_to_project(project, text);
-        let Some(name) = name.filter(|name| !is_known(name)) else { continue };
+        let Some(name) = name else { continue };
+        if existing.contains(&name) || belongs_to_project(project, &name) {
+            continue;
+        }
         let result = app.backend.runtime.inspect(&RuntimeId(name.as_str().into())).await;
         if let Err(RuntimeError::NotFound { .. }) = result {
             let message = format!("container `{name}` not found; start it first");
@@ -201,6 +205,14 @@ async fn check_containers(
         }
     }
     errors
+}
+
+/// The container whose namespace a service joins.
+fn container_name(mode: Option<&NamespaceMode>) -> Option<String> {
+    match mode? {
+        NamespaceMode::Container(name) => Some(name.clone()),
+        NamespaceMode::Host | NamespaceMode::Service(_) | NamespaceMode::Other(_) => None,
+    }
 }
 
 /// Whether a name is that of one of the project's own containers.

@@ -23,7 +23,9 @@ pub(super) fn deploy_request(
 ) -> ApiResult<(ProjectName, DeployRequest)> {
     let mut problems = Vec::new();
     let project = deploy.model["name"].as_str().unwrap_or_default().parse::<ProjectName>();
-    let project = project.map_err(|why| problems.push(format!("model.name: {why}"))).ok();
+    if let Err(why) = &project {
+        problems.push(format!("model.name: {why}"));
+    }
     let services = parse_services("services", &deploy.services, &mut problems);
     let inactive = parse_services("inactive", &deploy.inactive, &mut problems);
     let scale = parse_service_map("scale", deploy.scale, &mut problems);
@@ -36,21 +38,22 @@ pub(super) fn deploy_request(
             Err(why) => problems.push(format!("secrets.{key}: {why}; send its bytes in base64")),
         }
     }
-    let (Some(project), true) = (project, problems.is_empty()) else {
-        return Err(ApiError::Invalid(problems));
+    let project = match project {
+        Ok(project) if problems.is_empty() => project,
+        Ok(_) | Err(_) => return Err(ApiError::Invalid(problems)),
     };
-    let seal_secret = |(key, bytes): (String, Zeroizing<Vec<u8>>)| {
-        let secret =
-            seal_bytes(seal, &SecretPath::Project(project.clone(), key.clone()), &bytes, &key)?;
-        Ok((key, secret))
-    };
-    let secrets = secrets.into_iter().map(seal_secret).collect::<ApiResult<_>>()?;
+    let mut sealed_secrets = BTreeMap::new();
+    for (key, bytes) in secrets {
+        let path = SecretPath::Project(project.clone(), key.clone());
+        let secret = seal_bytes(seal, &path, &bytes, &key)?;
+        sealed_secrets.insert(key, secret);
+    }
     let credentials =
         deploy.credentials.iter().map(|credentials| seal_credentials(seal, credentials));
     let request = DeployRequest {
         model: if deploy.escaped { unescape(deploy.model) } else { deploy.model },
         parsed_compose: None,
-        secrets,
+        secrets: sealed_secrets,
         credentials: credentials.collect::<ApiResult<_>>()?,
         working_dir: deploy.working_dir,
         files: deploy.files,
@@ -174,16 +177,17 @@ mod tests {
         assert_eq!(problems.len(), 4, "{problems:?}");
     }
 
+    /// The script in the command of a deployed service that has dollar signs.
+    fn command(escaped: bool) -> String {
+        let words = ["sh", "-c", "echo $$HOME $$$$"];
+        let model = serde_json::json!({"name": "shop", "services": {"web": {"command": words}}});
+        let deploy = wire::Deploy { model, escaped, ..wire::Deploy::default() };
+        let request = deploy_request(deploy, &sealer()).unwrap().1;
+        request.model["services"]["web"]["command"][2].as_str().unwrap().to_owned()
+    }
+
     #[test]
     fn the_output_of_fizz_config_is_deployed_with_single_dollar_signs() {
-        let command = |escaped| {
-            let words = ["sh", "-c", "echo $$HOME $$$$"];
-            let model =
-                serde_json::json!({"name": "shop", "services": {"web": {"command": words}}});
-            let deploy = wire::Deploy { model, escaped, ..wire::Deploy::default() };
-            let request = deploy_request(deploy, &sealer()).unwrap().1;
-            request.model["services"]["web"]["command"][2].as_str().unwrap().to_owned()
-        };
         assert_eq!(command(true), "echo $HOME $$");
         assert_eq!(command(false), "echo $$HOME $$$$");
     }

@@ -151,8 +151,9 @@ impl Filter {
         match rule {
             Rule::Definition(path) if self.hides_values => Hide::Values.apply(path, value),
             Rule::Options if self.hides_values => {
-                let options = value.as_object_mut().into_iter().flatten();
-                options.for_each(|(_, option)| *option = HIDDEN.into());
+                for (_, option) in value.as_object_mut().into_iter().flatten() {
+                    *option = HIDDEN.into();
+                }
             }
             Rule::Definition(_) | Rule::Options => {}
             Rule::Service => {
@@ -167,11 +168,17 @@ impl Filter {
     fn texts(&self, others: &OtherProjects<'_>, value: &mut Value) {
         match value {
             Value::Object(fields) => {
-                let own =
-                    fields.iter_mut().filter(|(key, _)| !QUOTED_FIELDS.contains(&key.as_str()));
-                own.for_each(|(_, field)| self.texts(others, field));
+                for (key, field) in fields {
+                    if !QUOTED_FIELDS.contains(&key.as_str()) {
+                        self.texts(others, field);
+                    }
+                }
             }
-            Value::Array(items) => items.iter_mut().for_each(|item| self.texts(others, item)),
+            Value::Array(items) => {
+                for item in items {
+                    self.texts(others, item);
+                }
+            }
             Value::String(text) => {
                 if self.hides_values {
                     hide_url_passwords(text);

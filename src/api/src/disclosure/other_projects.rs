@@ -54,8 +54,10 @@ impl OtherProjects<'_> {
             (None, None) => return false,
         };
         if OWNER_PREFIXES.iter().any(|prefix| before.ends_with(prefix)) {
-            let is_visible = |name: &str| name.parse().is_ok_and(|it| self.visible.includes(&it));
-            if !readings.is_empty() && !readings.iter().any(|(project, _)| is_visible(project)) {
+            let may_be_visible = readings
+                .iter()
+                .any(|(project, _)| project.parse().is_ok_and(|it| self.visible.includes(&it)));
+            if !readings.is_empty() && !may_be_visible {
                 return true;
             }
         }

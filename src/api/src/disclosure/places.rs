@@ -55,13 +55,22 @@ impl Place {
 
 fn visit(path: &[Step], value: &mut Value, function: &impl Fn(&mut Value)) {
     let Some((step, rest)) = path.split_first() else { return function(value) };
-    let descend = |child: &mut Value| visit(rest, child, function);
     match (step, value) {
         (Step::Field(name), Value::Object(fields)) => {
-            fields.get_mut(name).into_iter().for_each(descend)
+            if let Some(field) = fields.get_mut(name) {
+                visit(rest, field, function);
+            }
         }
-        (Step::Each, Value::Object(fields)) => fields.values_mut().for_each(descend),
-        (Step::Each, Value::Array(items)) => items.iter_mut().for_each(descend),
+        (Step::Each, Value::Object(fields)) => {
+            for field in fields.values_mut() {
+                visit(rest, field, function);
+            }
+        }
+        (Step::Each, Value::Array(items)) => {
+            for item in items {
+                visit(rest, item, function);
+            }
+        }
         (Step::Field(_) | Step::Each, _) => {}
     }
 }
@@ -128,6 +137,12 @@ mod tests {
 
     use super::*;
 
+    fn is_untyped(schema: &Value) -> bool {
+        let keys = ["$ref", "allOf", "oneOf", "properties", "additionalProperties"];
+        keys.iter().all(|key| schema.get(key).is_none())
+            && schema.get("type").is_none_or(|kind| kind.to_string().contains("object"))
+    }
+
     #[test]
     fn every_field_exists_and_every_untyped_field_has_a_rule() {
         let document = serde_json::to_value(crate::document()).unwrap();
@@ -135,11 +150,6 @@ mod tests {
         for (owner, field, _) in FIELDS {
             assert!(schemas[owner]["properties"][field].is_object(), "{owner}.{field}");
         }
-        let is_untyped = |schema: &Value| {
-            let keys = ["$ref", "allOf", "oneOf", "properties", "additionalProperties"];
-            keys.iter().all(|key| schema.get(key).is_none())
-                && schema.get("type").is_none_or(|kind| kind.to_string().contains("object"))
-        };
         let mut untyped = vec![];
         for (owner, schema) in entries(schemas).filter(|(name, _)| !name.starts_with("Backup")) {
             let fields = entries(&schema["properties"]).filter(|(_, schema)| is_untyped(schema));

@@ -61,13 +61,11 @@ impl TypedMetric for Durations {
 impl EncodeMetric for Durations {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         let traffic = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let seconds =
-            |up_to_ms: Option<u64>| up_to_ms.map_or(f64::INFINITY, |millis| millis as f64 / 1e3);
-        let buckets: Vec<(f64, u64)> = traffic
-            .durations
-            .iter()
-            .map(|bucket| (seconds(bucket.up_to_ms), bucket.requests))
-            .collect();
+        let mut buckets = Vec::new();
+        for bucket in &traffic.durations {
+            let seconds = bucket.up_to_ms.map_or(f64::INFINITY, |millis| millis as f64 / 1e3);
+            buckets.push((seconds, bucket.requests));
+        }
         let count = buckets.iter().map(|(_, requests)| requests).sum();
         encoder.encode_histogram::<NoLabelSet>(
             traffic.duration_sum_us as f64 / 1e6,
@@ -136,7 +134,9 @@ impl HttpMetrics {
         }
         self.connections.set(i64::try_from(proxy.connections).unwrap_or(i64::MAX));
         self.unrouted.inner().store(proxy.unrouted, Ordering::Relaxed);
-        proxy.routes.iter().for_each(|traffic| self.update_route(traffic));
+        for traffic in &proxy.routes {
+            self.update_route(traffic);
+        }
         for certificate in
             certificates.iter().filter(|certificate| !certificate.services.is_empty())
         {

@@ -3,19 +3,20 @@
 /// Removes the samples of projects that are not visible. The label `project` names a sample's project, or `service`
 /// names one or more services as `PROJECT/SERVICE`, separated by commas.
 pub(crate) fn filter_by_project(text: &str, is_visible: impl Fn(&str) -> bool) -> String {
-    let is_kept = |line: &&str| {
-        if line.starts_with('#') {
-            return true;
-        }
-        let is_service_visible =
-            |service: &str| service.split_once('/').is_some_and(|(project, _)| is_visible(project));
-        match (label(line, "project"), label(line, "service")) {
-            (Some(project), _) => is_visible(project),
-            (None, Some(services)) => services.split(',').all(is_service_visible),
-            (None, None) => true,
-        }
-    };
-    text.split_inclusive('\n').filter(is_kept).collect()
+    text.split_inclusive('\n').filter(|line| is_kept(line, &is_visible)).collect()
+}
+
+fn is_kept(line: &str, is_visible: &impl Fn(&str) -> bool) -> bool {
+    if line.starts_with('#') {
+        return true;
+    }
+    match (label(line, "project"), label(line, "service")) {
+        (Some(project), _) => is_visible(project),
+        (None, Some(services)) => services
+            .split(',')
+            .all(|service| service.split_once('/').is_some_and(|(project, _)| is_visible(project))),
+        (None, None) => true,
+    }
 }
 
 /// The value of a label. Names of projects and services need no escapes.

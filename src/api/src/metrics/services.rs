@@ -133,7 +133,9 @@ impl ServiceMetrics {
     }
 
     fn update_groups(&self, view: &NodeView) {
-        self.group_gauges().into_iter().for_each(Family::clear);
+        for family in self.group_gauges() {
+            family.clear();
+        }
         for group in &view.groups {
             let label =
                 GroupLabel { project: group.project.to_string(), group: group.name.to_string() };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fizz_cluster::state::{Change, DataCondition, DataKey, DataKind, DataRecord, DesiredState};
-use fizz_model::{ProjectName, ServiceKey, ServiceName};
+use fizz_model::{ProjectName, ServiceKey};
 use fizz_node::{NodeView, describe_data};
 use fizz_runtime::labels;
 use fizz_wire::{ActionPlan, DataChange, DataEffect};
@@ -20,15 +20,16 @@ pub fn is_deleted_with_project(
     volume: &DataKey,
     volume_labels: &BTreeMap<String, String>,
 ) -> bool {
-    let is_shared = || {
-        let users = view.volume_users().remove(volume.name.as_str()).unwrap_or_default();
-        users.iter().any(|user| user.project != *project)
-    };
     let record = view.state.data(&volume.name, volume.node);
     let is_recorded = record.is_some_and(|data| data.kind == DataKind::Volume);
     labels::project_of(volume_labels).is_some_and(|name| name == project.as_str())
         && (is_recorded || volume_labels.contains_key(labels::PROJECT))
-        && !is_shared()
+        && !is_used_by_other_projects(view, project, &volume.name)
+}
+
+fn is_used_by_other_projects(view: &NodeView, project: &ProjectName, volume: &str) -> bool {
+    let users = view.volume_users().remove(volume).unwrap_or_default();
+    users.iter().any(|user| user.project != *project)
 }
 
 pub(super) async fn describe(
@@ -37,14 +38,16 @@ pub(super) async fn describe(
     changes: &[Change],
     plan: &mut ActionPlan,
 ) {
-    let removed: BTreeMap<&ServiceKey, bool> = changes.iter().filter_map(removed_service).collect();
+    let removals = changes.iter().filter_map(removed_service);
+    let removed: BTreeMap<&ServiceKey, bool> =
+        removals.map(|removal| (removal.service, removal.with_volumes)).collect();
     let mut is_deleted = BTreeMap::new();
     for (key, record) in view.state.all_data() {
-        let removal = |service: &ServiceName| {
+        let removal = record.services.iter().find_map(|service| {
             let key = ServiceKey { project: record.project.clone(), service: service.clone() };
             removed.get(&key).copied()
-        };
-        let Some(with_volumes) = record.services.iter().find_map(removal) else { continue };
+        });
+        let Some(with_volumes) = removal else { continue };
         if view.state.is_current_data(key) && record.condition != DataCondition::Released {
             let is_released =
                 changes.iter().any(|it| matches!(it, Change::Data(own, _) if own == key));
@@ -64,19 +67,25 @@ pub(super) async fn describe(
                 is_deleted.insert(key, true);
             }
         }
-        let incomplete = |why| format!("the list of volumes may be incomplete: {why}");
-        plan.warnings.extend(warnings.into_iter().map(incomplete));
+        for why in warnings {
+            plan.warnings.push(format!("the list of volumes may be incomplete: {why}"));
+        }
     }
     plan.data
         .extend(is_deleted.iter().map(|(key, is_deleted)| data_change(view, key, *is_deleted)));
 }
 
-/// The service that a change removes, and whether with its volumes.
-pub(super) fn removed_service(change: &Change) -> Option<(&ServiceKey, bool)> {
+/// A service that a change removes.
+pub(super) struct RemovedService<'a> {
+    service: &'a ServiceKey,
+    with_volumes: bool,
+}
+
+pub(super) fn removed_service(change: &Change) -> Option<RemovedService<'_>> {
     let Change::Service(key, Some(record)) = change else { return None };
     match record.desired_state {
         DesiredState::DeleteService { volumes } | DesiredState::RemoveContainers { volumes } => {
-            Some((key, volumes))
+            Some(RemovedService { service: key, with_volumes: volumes })
         }
         DesiredState::Run | DesiredState::Stop => None,
     }

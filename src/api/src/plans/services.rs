@@ -60,37 +60,20 @@ fn service(
 ) {
     let containers: Vec<_> = containers_of(view, key).collect();
     let is_global = spec_of(view, key).is_some_and(|spec| spec.deploy.mode.is_global());
-    // A replica whose successor exists is about to be removed anyway.
-    let is_updated = |replica: &ContainerRecord| {
-        containers.iter().any(|it| {
-            it.slot == replica.slot
-                && (!is_global || it.node == replica.node)
-                && it.matches_template(&new.template)
-        })
-    };
     let rolls_out = old.rollout != new.rollout
         && matches!(new.rollout.stage, Stage::Progressing | Stage::RollingBack);
-    let action = |it: &ContainerRecord| match new.desired_state {
-        DesiredState::DeleteService { .. } | DesiredState::RemoveContainers { .. } => {
-            Some(ContainerAction::Remove)
+    for replica in &containers {
+        // A replica whose successor exists is about to be removed anyway.
+        let is_replaced = rolls_out
+            && !containers.iter().any(|it| {
+                it.slot == replica.slot
+                    && (!is_global || it.node == replica.node)
+                    && it.matches_template(&new.template)
+            });
+        if let Some(action) = container_action(replica, (old, new), is_replaced) {
+            plan.containers.push(planned_container(view, replica, action));
         }
-        DesiredState::Stop | DesiredState::Run if it.one_off.is_some() => None,
-        DesiredState::Stop => (!it.state.has_ended()).then_some(ContainerAction::Stop),
-        DesiredState::Run if new.replicas < old.replicas && new.replicas < it.slot.0 => {
-            Some(ContainerAction::Remove)
-        }
-        DesiredState::Run if rolls_out && !is_updated(it) => Some(ContainerAction::Replace),
-        DesiredState::Run if it.state.has_ended() => {
-            let is_asked = old.start_requests < new.start_requests
-                || old.restart_requests < new.restart_requests;
-            is_asked.then_some(ContainerAction::Start)
-        }
-        DesiredState::Run => {
-            (old.restart_requests < new.restart_requests).then_some(ContainerAction::Restart)
-        }
-    };
-    let planned = containers.iter().filter_map(|it| Some(planned_container(view, it, action(it)?)));
-    plan.containers.extend(planned);
+    }
     let name = &key.service;
     if old.replicas != new.replicas {
         plan.steps.push(format!(
@@ -109,25 +92,49 @@ fn service(
     }
 }
 
+/// What a new record of a service means for one of its containers. `is_replaced` is whether a rollout replaces it.
+fn container_action(
+    container: &ContainerRecord,
+    (old, new): (&ServiceRecord, &ServiceRecord),
+    is_replaced: bool,
+) -> Option<ContainerAction> {
+    match new.desired_state {
+        DesiredState::DeleteService { .. } | DesiredState::RemoveContainers { .. } => {
+            Some(ContainerAction::Remove)
+        }
+        DesiredState::Stop | DesiredState::Run if container.one_off.is_some() => None,
+        DesiredState::Stop => (!container.state.has_ended()).then_some(ContainerAction::Stop),
+        DesiredState::Run if new.replicas < old.replicas && container.slot.0 > new.replicas => {
+            Some(ContainerAction::Remove)
+        }
+        DesiredState::Run if is_replaced => Some(ContainerAction::Replace),
+        DesiredState::Run if container.state.has_ended() => {
+            let is_asked = old.start_requests < new.start_requests
+                || old.restart_requests < new.restart_requests;
+            is_asked.then_some(ContainerAction::Start)
+        }
+        DesiredState::Run => {
+            (old.restart_requests < new.restart_requests).then_some(ContainerAction::Restart)
+        }
+    }
+}
+
 fn replicas(view: &NodeView, key: &ServiceKey, new: &ReplicaRequests, plan: &mut ActionPlan) {
     let old = view.state.replica_requests().get(key);
     if new.forced.is_some() && old.is_none_or(|old| old.forced != new.forced) {
         let service = &key.service;
         plan.steps.push(format!("the changes of {service} continue without the missing members"));
     }
-    let action = |it: &ContainerRecord| {
-        let was_stopped = old.is_some_and(|old| old.stopped.contains(&it.slot));
-        match (was_stopped, new.stopped.contains(&it.slot)) {
-            (false, true) => Some(ContainerAction::Stop),
-            (true, false) => Some(ContainerAction::Start),
-            (true, true) | (false, false) => {
-                new.restarts.contains_key(&it.run()).then_some(ContainerAction::Restart)
-            }
-        }
-    };
-    let replicas = containers_of(view, key).filter(|it| it.one_off.is_none());
-    plan.containers
-        .extend(replicas.filter_map(|it| Some(planned_container(view, it, action(it)?))));
+    for replica in containers_of(view, key).filter(|it| it.one_off.is_none()) {
+        let was_stopped = old.is_some_and(|old| old.stopped.contains(&replica.slot));
+        let action = match (was_stopped, new.stopped.contains(&replica.slot)) {
+            (false, true) => ContainerAction::Stop,
+            (true, false) => ContainerAction::Start,
+            _ if new.restarts.contains_key(&replica.run()) => ContainerAction::Restart,
+            _ => continue,
+        };
+        plan.containers.push(planned_container(view, replica, action));
+    }
 }
 
 fn one_off(view: &NodeView, container: &ContainerRecord, plan: &mut ActionPlan) {

@@ -48,17 +48,13 @@ fn deployed_images(view: &NodeView) -> Vec<wire::ClusterImage> {
             *at = revision.created.0.min(*at);
         }
     }
-    let name_of = |key: &ServiceKey| {
-        let service = view.projects.get(&key.project)?.services.get(&key.service)?;
-        Some(service.container.image.parse::<ImageName>().ok()?.to_string())
-    };
     let images = view.state.services().iter().filter_map(|(key, service)| {
         let image = image_of(&service.template)?;
         let named_ms = first_deployed.get(&image.digest).copied().unwrap_or_default();
         Some(wire::ClusterImage {
             reference: image.to_string(),
             digest: Digest::from(image.digest).to_string(),
-            names: name_of(key)
+            names: image_name(view, key)
                 .map(|name| ClusterImageName { name, named_ms })
                 .into_iter()
                 .collect(),
@@ -67,6 +63,12 @@ fn deployed_images(view: &NodeView) -> Vec<wire::ClusterImage> {
         })
     });
     images.collect()
+}
+
+/// The name by which a service knows its image.
+fn image_name(view: &NodeView, key: &ServiceKey) -> Option<String> {
+    let service = view.projects.get(&key.project)?.services.get(&key.service)?;
+    Some(service.container.image.parse::<ImageName>().ok()?.to_string())
 }
 
 /// Merges the entries with the same digest. Each name stays with the image that got it last.

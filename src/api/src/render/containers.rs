@@ -83,12 +83,12 @@ pub(crate) fn container(view: &NodeView, record: &ContainerRecord) -> wire::Cont
 /// can be derived from the replicated state.
 fn activity(view: &NodeView, record: &ContainerRecord) -> Option<Activity> {
     let service = view.state.services().get(&record.service);
-    let is_wanted = || service.is_some_and(|service| service.desired_state == DesiredState::Run);
-    let is_stopping = || record.one_off.is_none() && record.state.is_up() && !is_wanted();
+    let is_wanted = service.is_some_and(|service| service.desired_state == DesiredState::Run);
+    let is_stopping = record.one_off.is_none() && record.state.is_up() && !is_wanted;
     match view.activities.get(&record.id) {
         Some(activity) => Some(activity.clone()),
         None if record.node == view.me => None,
-        None => (record.is_terminating() || is_stopping()).then_some(Activity::Stopping),
+        None => (record.is_terminating() || is_stopping).then_some(Activity::Stopping),
     }
 }
 
@@ -147,21 +147,29 @@ pub(crate) fn definition(view: &NodeView, record: &ContainerRecord) -> Value {
 
 /// The command of a service's spec.
 fn spec_command(spec: &ServiceSpec) -> String {
-    let list = |line: &CommandLine| match line {
-        CommandLine::Image => Vec::new(),
-        CommandLine::Words(words) => words.clone(),
-    };
-    [list(&spec.container.entrypoint), list(&spec.container.command)].concat().join(" ")
+    [words_of(&spec.container.entrypoint), words_of(&spec.container.command)].concat().join(" ")
+}
+
+fn words_of(line: &CommandLine) -> &[String] {
+    match line {
+        CommandLine::Image => &[],
+        CommandLine::Words(words) => words,
+    }
 }
 
 /// The command of a definition.
 fn defined_command(definition: &Value) -> String {
-    let list = |key: &str| match &definition[key] {
+    let entrypoint = command_text(&definition["entrypoint"]);
+    let command = command_text(&definition["command"]);
+    format!("{entrypoint} {command}").trim().to_owned()
+}
+
+fn command_text(command: &Value) -> String {
+    match command {
         Value::String(line) => line.clone(),
         Value::Array(words) => words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => String::new(),
-    };
-    format!("{} {}", list("entrypoint"), list("command")).trim().to_owned()
+    }
 }
 
 fn port(port: &ObservedPort) -> wire::Port {

@@ -14,13 +14,12 @@ use crate::dns_settings::settings_of;
 pub(crate) fn dns_provider(view: &NodeView, zone: &DnsZone<'_>, now: WallTime) -> DnsProvider {
     let desired = zone.desired(now);
     let state = zone.state(&desired);
-    let host = |host: &HostName| DnsHost {
-        name: host.to_string(),
-        conflict: zone
-            .status
-            .and_then(|it| it.conflicts.get(host))
-            .map(|it| describe_conflict(*it).to_owned()),
-    };
+    let mut hosts = Vec::new();
+    for host in &desired.hosts {
+        let conflict = zone.status.and_then(|status| status.conflicts.get(host));
+        let conflict = conflict.map(|conflict| describe_conflict(*conflict).to_owned());
+        hosts.push(DnsHost { name: host.to_string(), conflict });
+    }
     DnsProvider {
         zone: zone.name.to_string(),
         settings: settings_of(zone.provider),
@@ -33,7 +32,7 @@ pub(crate) fn dns_provider(view: &NodeView, zone: &DnsZone<'_>, now: WallTime) -
             }
         },
         summary: state.describe().to_owned(),
-        hosts: desired.hosts.iter().map(host).collect(),
+        hosts,
         addresses: zone
             .status
             .iter()
@@ -52,10 +51,6 @@ pub(crate) fn planned_dns_records(
     planned: &ProjectSpec,
     now: WallTime,
 ) -> Vec<PlannedDnsRecord> {
-    let hosts_of = |project: &ProjectSpec| -> BTreeSet<HostName> {
-        let routes = project.route_targets().flat_map(|spec| &spec.x_fizz.http);
-        routes.filter_map(|route| route.host.clone()).collect()
-    };
     let deployed = view.projects.get(&planned.name).map(|project| hosts_of(project));
     let new = &hosts_of(planned) - &deployed.unwrap_or_default();
     let mut records = vec![];
@@ -71,4 +66,9 @@ pub(crate) fn planned_dns_records(
         );
     }
     records
+}
+
+fn hosts_of(project: &ProjectSpec) -> BTreeSet<HostName> {
+    let routes = project.route_targets().flat_map(|spec| &spec.x_fizz.http);
+    routes.filter_map(|route| route.host.clone()).collect()
 }

@@ -31,16 +31,16 @@ pub(crate) fn http_routes(view: &NodeView, now: WallTime) -> Vec<wire::HttpRoute
         replicas.insert(key, u32::try_from(route.endpoints.len()).unwrap_or(u32::MAX));
     }
     let states = certificate_states(view, now);
-    let with_state = |deployed: DeployedRoute<'_>| wire::HttpRoute {
+    let routes = deployed_routes(&view.projects).into_iter().map(|deployed| wire::HttpRoute {
         replicas: replicas.get(&deployed.service).copied().unwrap_or(0),
         certificate: deployed.route.certificate_host().and_then(|host| states.get(host)).cloned(),
         ..wire_route(&deployed)
-    };
+    });
     let console = view.state.console().map(|console| wire::HttpRoute {
         certificate: states.get(&console.host).cloned(),
         ..console_route(view, console.host.as_str())
     });
-    deployed_routes(&view.projects).into_iter().map(with_state).chain(console).collect()
+    routes.chain(console).collect()
 }
 
 /// The route of the published console, which every live node serves.
@@ -66,21 +66,22 @@ fn console_route(view: &NodeView, host: &str) -> wire::HttpRoute {
 
 /// The routes of a planned project that can forward requests, and are new or have other access restrictions than before.
 pub(crate) fn opened_routes(view: &NodeView, planned: &Arc<ProjectSpec>) -> Vec<wire::HttpRoute> {
-    let routes_of = |project: &Arc<ProjectSpec>| -> Vec<wire::HttpRoute> {
-        let projects = [(project.name.clone(), Arc::clone(project))].into();
-        deployed_routes(&projects)
-            .iter()
-            .filter(|deployed| deployed.route.forwards())
-            .map(wire_route)
-            .collect()
-    };
     let exposure = |route: &wire::HttpRoute| {
         let kinds = [route.path_match.to_string(), route.tls.to_string()];
         (route.name.clone(), route.service.clone(), kinds, route.login, route.allow.clone())
     };
-    let current = view.projects.get(&planned.name).map(routes_of).unwrap_or_default();
+    let current = view.projects.get(&planned.name).map(forwarding_routes).unwrap_or_default();
     let current: BTreeSet<_> = current.iter().map(exposure).collect();
-    routes_of(planned).into_iter().filter(|route| !current.contains(&exposure(route))).collect()
+    forwarding_routes(planned)
+        .into_iter()
+        .filter(|route| !current.contains(&exposure(route)))
+        .collect()
+}
+
+fn forwarding_routes(project: &Arc<ProjectSpec>) -> Vec<wire::HttpRoute> {
+    let projects = [(project.name.clone(), Arc::clone(project))].into();
+    let routes = deployed_routes(&projects);
+    routes.iter().filter(|deployed| deployed.route.forwards()).map(wire_route).collect()
 }
 
 /// A route without the state of its replicas and its certificate.

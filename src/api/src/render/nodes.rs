@@ -224,10 +224,7 @@ pub(crate) mod tests {
             ("c", NodeState::Left, None),
         ]);
         let states = |all, now| -> Vec<String> {
-            nodes(&view, all, WallTime(now))
-                .into_iter()
-                .map(|node| node.state.to_string())
-                .collect()
+            nodes(&view, all, WallTime(now)).iter().map(|node| node.state.to_string()).collect()
         };
         assert_eq!(states(false, 60_000), ["alive", "joining"]);
         assert_eq!(states(false, 62_000), ["alive", "failed"]);
@@ -245,11 +242,9 @@ pub(crate) mod tests {
             ("f", NodeState::Alive, admitted_with(3, 0)),
         ]);
         let all = nodes(&view, false, WallTime(0));
-        let marked = |node: &wire::Node| {
-            node.admission.as_ref().is_some_and(|admission| admission.token_overused)
-        };
-        let marked: Vec<&str> =
-            all.iter().filter(|node| marked(node)).map(|node| node.name.as_str()).collect();
+        let marked =
+            all.iter().filter(|node| node.admission.as_ref().is_some_and(|it| it.token_overused));
+        let marked: Vec<&str> = marked.map(|node| node.name.as_str()).collect();
         assert_eq!(marked, ["b", "c"]);
         let admission = all[1].admission.as_ref().unwrap();
         assert_eq!(

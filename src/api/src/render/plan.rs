@@ -13,22 +13,10 @@ use fizz_wire as wire;
 
 /// The changes that a deployment makes.
 pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) -> wire::Plan {
-    let service = |plan: PlannedService| wire::ServicePlan {
-        service: plan.service.to_string(),
-        action: action(plan.action),
-        replicas_before: plan.replicas_before,
-        replicas_after: plan.replicas_after,
-        changes: plan.changes().into_iter().map(field_change).collect(),
-        reasons: plan.reasons().into_iter().map(replace_reason).collect(),
-        rolled_back: plan.rolled_back.map(|rolled_back| wire::RolledBack {
-            version: rolled_back.version,
-            failure: rolled_back.failure.map(|failure| failure.to_string()),
-        }),
-    };
     wire::Plan {
         project,
         version: planned.version_before,
-        services: planned.services.into_iter().map(service).collect(),
+        services: planned.services.into_iter().map(service_plan).collect(),
         networks: planned.networks,
         volumes: planned.volumes,
         orphans: planned.orphans.iter().map(ToString::to_string).collect(),
@@ -48,9 +36,26 @@ pub(crate) fn plan(view: &NodeView, project: String, planned: DeploymentPlan) ->
     }
 }
 
+fn service_plan(plan: PlannedService) -> wire::ServicePlan {
+    wire::ServicePlan {
+        service: plan.service.to_string(),
+        action: action(plan.action),
+        replicas_before: plan.replicas_before,
+        replicas_after: plan.replicas_after,
+        changes: plan.changes().into_iter().map(field_change).collect(),
+        reasons: plan.reasons().into_iter().map(replace_reason).collect(),
+        rolled_back: plan.rolled_back.map(|rolled_back| wire::RolledBack {
+            version: rolled_back.version,
+            failure: rolled_back.failure.map(|failure| failure.to_string()),
+        }),
+    }
+}
+
 /// Plans end up on shared screens and in the logs of pipelines, so no client gets credentials in them.
 fn field_change(Change { path, mut old, mut new }: Change) -> wire::FieldChange {
-    old.iter_mut().chain(&mut new).for_each(|value| Hide::Credentials.apply(&path, value));
+    for value in old.iter_mut().chain(&mut new) {
+        Hide::Credentials.apply(&path, value);
+    }
     wire::FieldChange { path, before: old, after: new }
 }
 

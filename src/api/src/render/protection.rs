@@ -24,13 +24,12 @@ pub(crate) fn protections(view: &NodeView) -> Vec<VolumeProtection> {
     }
     for ConfiguredBackup { source, project, spec, .. } in ConfiguredBackup::all(view) {
         let location = spec.repository.as_str();
-        let is_untried = |node: &NodeId| {
+        let untried = living_holders(view, &source).into_iter().filter(|node| {
             source.record(view, *node).is_none_or(|record| {
                 let known = record.backup.repository.as_ref();
                 record.backup.failure.is_some() || known.is_none_or(|r| r.location != location)
             })
-        };
-        let untried = living_holders(view, &source).into_iter().filter(is_untried);
+        });
         let configured = VolumeProtection {
             repository: Some(location.to_owned()),
             is_scheduled: spec.schedule.is_some(),
@@ -43,14 +42,6 @@ pub(crate) fn protections(view: &NodeView) -> Vec<VolumeProtection> {
 }
 
 fn protection(view: &NodeView, source: &BackupSource, project: &ProjectName) -> VolumeProtection {
-    let lost_copy = |node| {
-        let node_name = view.name_of(node);
-        let is_member = view
-            .state
-            .members()
-            .any(|(id, record)| !view.is_dead(id) && record.name.as_str() == node_name);
-        LostCopy { node_name, is_member }
-    };
     VolumeProtection {
         volume: source.to_string(),
         project: project.to_string(),
@@ -58,7 +49,7 @@ fn protection(view: &NodeView, source: &BackupSource, project: &ProjectName) -> 
         is_scheduled: false,
         nodes: living_holders(view, source).into_iter().map(|node| view.name_of(node)).collect(),
         untried_on: Vec::new(),
-        lost: source.lost_on(view).into_iter().map(lost_copy).collect(),
+        lost: source.lost_on(view).into_iter().map(|node| lost_copy(view, node)).collect(),
         group: view.group_volume_of(source.as_str()).map(|volume| GroupProtection {
             volume: volume.name(),
             is_lost: volume.is_lost(),
@@ -66,6 +57,14 @@ fn protection(view: &NodeView, source: &BackupSource, project: &ProjectName) -> 
             ways_out: volume.ways_out_of_loss(),
         }),
     }
+}
+
+fn lost_copy(view: &NodeView, node: NodeId) -> LostCopy {
+    let node_name = view.name_of(node);
+    let mut members = view.state.members();
+    let is_member =
+        members.any(|(id, record)| !view.is_dead(id) && record.name.as_str() == node_name);
+    LostCopy { node_name, is_member }
 }
 
 fn living_holders(view: &NodeView, source: &BackupSource) -> Vec<NodeId> {

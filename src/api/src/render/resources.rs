@@ -62,15 +62,18 @@ pub(crate) fn volume(view: &NodeView, info: VolumeInfo) -> wire::Volume {
 mod tests {
     use super::*;
 
+    fn state(layer: Option<&str>, status: &str) -> Option<wire::LayerState> {
+        let step = fizz_runtime::Progress {
+            layer: layer.map(str::to_owned),
+            status: status.to_owned(),
+            current_bytes: None,
+            total_bytes: None,
+        };
+        wire::Progress::from(step).layer_state
+    }
+
     #[test]
     fn a_step_has_the_state_of_its_layer() {
-        let state = |layer: Option<&str>, status: &str| {
-            let layer = layer.map(str::to_owned);
-            let status = status.to_owned();
-            let step =
-                fizz_runtime::Progress { layer, status, current_bytes: None, total_bytes: None };
-            wire::Progress::from(step).layer_state
-        };
         assert_eq!(state(Some("a"), "Downloading"), Some(wire::LayerState::Transferring));
         assert_eq!(state(Some("a"), "Extracting"), Some(wire::LayerState::Working));
         assert_eq!(state(Some("a"), "Pull complete"), Some(wire::LayerState::Done));

@@ -61,36 +61,37 @@ pub(crate) fn service(
         || definition["image"].as_str().unwrap_or_default().to_owned(),
         |spec| spec.container.image.clone(),
     );
-    // Containers on dead nodes do not count, as other nodes replace them.
-    let is_alive = |node| view.unreachable_state(node) != Some(NodeState::Dead);
     let all_containers = by_service.get(key).into_iter().flatten().copied();
-    let containers: Vec<&Arc<ContainerRecord>> =
-        all_containers.clone().filter(|container| is_alive(container.node)).collect();
+    // Containers on dead nodes do not count, as other nodes replace them.
+    let containers: Vec<&Arc<ContainerRecord>> = all_containers
+        .clone()
+        .filter(|container| view.unreachable_state(container.node) != Some(NodeState::Dead))
+        .collect();
     let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let current = || {
         containers.iter().copied().filter(|container| container.matches_template(&record.template))
     };
     let is_ready = view.ready.contains(key);
     let cron = cron_with_runs(view, key, all_containers, now);
-    // In a ready service, containers that have stopped are completed jobs or cron runs, which are up to date.
-    let is_updated = |container: &&Arc<ContainerRecord>| {
-        container.is_healthy() || (is_ready && container.state == ContainerState::Stopped)
-    };
     let updated = match cron {
         Some(_) if is_ready => record.replicas,
         // Completed replicas of a job may have no container any more.
         Some(_) | None => {
             let completed = if is_ready { record.completed_job_slots.len() } else { 0 };
-            to_u32(current().filter(is_updated).count().max(completed))
+            // In a ready service, containers that have stopped are completed jobs or cron runs, which are up to date.
+            let updated = current().filter(|container| {
+                container.is_healthy() || (is_ready && container.state == ContainerState::Stopped)
+            });
+            to_u32(updated.count().max(completed))
         }
     };
     // `update_config.monitor` of the Compose file.
     let monitor =
         spec.map_or(UpdateSpec::default().monitor, |spec| record.update_spec(&spec.deploy).monitor);
-    let is_failing = |container: &&Arc<ContainerRecord>| {
+    let failing = current().filter(|container| {
         let time_in_state = Millis(now.0.saturating_sub(container.state_since.0));
         container.is_failing(time_in_state, monitor)
-    };
+    });
     let failed = record.rollout.last_failure.as_ref().map(|(revision, why)| wire::FailedChange {
         revision: revision.to_string(),
         why: why.to_string(),
@@ -111,7 +112,7 @@ pub(crate) fn service(
         previous: record.previous.as_ref().map(|template| template.hash.to_string()),
         stage: stage(record.rollout.stage),
         updated,
-        failing: to_u32(current().filter(is_failing).count()),
+        failing: to_u32(failing.count()),
         // From the service's `x-fizz` settings.
         canaries: spec.and_then(|spec| spec.x_fizz.canary),
         failed,
@@ -123,13 +124,17 @@ pub(crate) fn service(
 /// The number of containers on each node.
 fn count_by_node(view: &NodeView, nodes: impl Iterator<Item = NodeId>) -> Vec<wire::ServiceNode> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
-    nodes.for_each(|node| *counts.entry(node).or_default() += 1);
-    let node = |(node, containers): (NodeId, u32)| wire::ServiceNode {
-        node: node.to_string(),
-        name: view.name_of(node),
-        containers,
-    };
-    let mut nodes: Vec<wire::ServiceNode> = counts.into_iter().map(node).collect();
+    for node in nodes {
+        *counts.entry(node).or_default() += 1;
+    }
+    let mut nodes = Vec::new();
+    for (node, containers) in counts {
+        nodes.push(wire::ServiceNode {
+            node: node.to_string(),
+            name: view.name_of(node),
+            containers,
+        });
+    }
     nodes.sort_by(|a, b| (&a.name, &a.node).cmp(&(&b.name, &b.node)));
     nodes
 }

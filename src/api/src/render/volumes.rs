@@ -140,18 +140,6 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
     let is_renamed = source
         .is_none_or(|node| !record.group.iter().any(|name| node.local_resources.contains(name)));
     let services = moving.services.iter().filter(|key| view.state.services().get(key).is_some());
-    let service = |key: &ServiceKey| {
-        let containers = view.state.containers().filter(|container| container.service == *key);
-        let running =
-            containers.filter(|container| container.node == moving.to && container.state.is_up());
-        wire::MovedService {
-            service: key.to_string(),
-            ready_since_ms: running.map(|container| container.state_since.0).max(),
-            ready: view.ready.contains(key),
-            stuck: view.stuck.get(key).map(ToString::to_string),
-            waiting: (!view.ready.contains(key)).then(|| waiting_reason(view, key, moving.to)),
-        }
-    };
     wire::VolumeMove {
         from_name: view.name_of(moving.from),
         to_name: view.name_of(moving.to),
@@ -163,8 +151,20 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
         sent_bytes: moving.progress.sent_bytes,
         total_bytes: moving.progress.total_bytes,
         volumes: record.group.clone(),
-        services: services.map(service).collect(),
+        services: services.map(|key| moved_service(view, key, moving.to)).collect(),
         kept_as,
         set_aside: is_current && is_renamed,
+    }
+}
+
+fn moved_service(view: &NodeView, key: &ServiceKey, to: NodeId) -> wire::MovedService {
+    let containers = view.state.containers().filter(|container| container.service == *key);
+    let running = containers.filter(|container| container.node == to && container.state.is_up());
+    wire::MovedService {
+        service: key.to_string(),
+        ready_since_ms: running.map(|container| container.state_since.0).max(),
+        ready: view.ready.contains(key),
+        stuck: view.stuck.get(key).map(ToString::to_string),
+        waiting: (!view.ready.contains(key)).then(|| waiting_reason(view, key, to)),
     }
 }

@@ -59,10 +59,13 @@ async fn add(
 ) -> ApiResult<(StatusCode, Json<wire::FloatingAddress>)> {
     let address = parse_address(&payload.address)?;
     let view = app.backend.view();
-    let name_of = |text: &String| lookup::node(&view, text).map(|(_, node)| node.name.clone());
+    let names = payload
+        .nodes
+        .iter()
+        .map(|text| lookup::node(&view, text).map(|(_, node)| node.name.clone()));
     let mut record = FloatingRecord {
         created: (app.backend.clock)().wall,
-        nodes: payload.nodes.iter().map(name_of).collect::<ApiResult<_>>()?,
+        nodes: names.collect::<ApiResult<_>>()?,
         on_move: payload.on_move.as_deref().map(parse_job).transpose()?,
         ..FloatingRecord::default()
     };
@@ -120,8 +123,9 @@ fn target_of_move(view: &NodeView, floating: &Floating<'_>, to: Option<&str>) ->
     let address = floating.address;
     let Some(text) = to else {
         let mut others = candidates.into_iter().filter(|node| Some(*node) != floating.holder());
-        let none = || ApiError::hinted(format!("no other node can hold {address}"), SEE_ADDRESSES);
-        return others.find(|node| !is_drained(node)).ok_or_else(none);
+        return others.find(|node| !is_drained(node)).ok_or_else(|| {
+            ApiError::hinted(format!("no other node can hold {address}"), SEE_ADDRESSES)
+        });
     };
     let (node, record) = lookup::node(view, text)?;
     let name = &record.name;
@@ -145,8 +149,8 @@ async fn remove(
 }
 
 fn find(view: &NodeView, address: IpAddr) -> ApiResult<Floating<'_>> {
-    let missing = || ApiError::NotFound { kind: "floating address", name: address.to_string() };
-    view.floating(address).ok_or_else(missing)
+    view.floating(address)
+        .ok_or_else(|| ApiError::NotFound { kind: "floating address", name: address.to_string() })
 }
 
 fn show(app: &App, address: IpAddr) -> ApiResult<Json<wire::FloatingAddress>> {
@@ -182,8 +186,9 @@ fn parse_address(text: &str) -> ApiResult<IpAddr> {
 }
 
 fn parse_job(text: &str) -> ApiResult<ServiceKey> {
-    let rule = || ApiError::Invalid(vec!["on_move: must have the form PROJECT/JOB".to_owned()]);
-    let (project, service) = text.split_once('/').ok_or_else(rule)?;
+    let (project, service) = text.split_once('/').ok_or_else(|| {
+        ApiError::Invalid(vec!["on_move: must have the form PROJECT/JOB".to_owned()])
+    })?;
     Ok(ServiceKey {
         project: lookup::parse_project(project)?,
         service: lookup::parse_service(service)?,

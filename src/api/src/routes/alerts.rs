@@ -119,16 +119,21 @@ fn concerns_caller(app: &App, view: &NodeView, alert: &wire::Alert) -> bool {
     if let Some(project) = &alert.project {
         return app.is_visible(project);
     }
-    let uses_certificate = |name: &str| {
-        let certificates = crate::certificates(view, (app.backend.clock)().wall);
-        let users = certificates.iter().filter(|it| it.name == name).flat_map(|it| &it.services);
-        users.filter_map(|it| it.split_once('/')).any(|(project, _)| app.is_visible(project))
-    };
     app.projects.is_all()
         || [AlertKind::NodeDown, AlertKind::RuntimeDown].contains(&alert.kind)
         || (alert.kind == AlertKind::CheckFailed && alert.severity == wire::AlertSeverity::Critical)
         || (alert.kind == AlertKind::ListenerFailed && alert.id.ends_with(PROXY_LISTENER))
-        || alert.subject.strip_prefix("certificate:").is_some_and(uses_certificate)
+        || alert
+            .subject
+            .strip_prefix("certificate:")
+            .is_some_and(|name| uses_certificate(app, view, name))
+}
+
+/// Whether one of the caller's projects uses a certificate.
+fn uses_certificate(app: &App, view: &NodeView, name: &str) -> bool {
+    let certificates = crate::certificates(view, (app.backend.clock)().wall);
+    let users = certificates.iter().filter(|it| it.name == name).flat_map(|it| &it.services);
+    users.filter_map(|it| it.split_once('/')).any(|(project, _)| app.is_visible(project))
 }
 
 async fn silences(State(app): State<App>) -> Json<Vec<wire::Silence>> {

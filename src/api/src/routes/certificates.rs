@@ -40,9 +40,9 @@ pub(super) struct KindQuery {
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Certificate>> {
     let mut all = render::certificates(&app.backend.view(), (app.backend.clock)().wall);
     if !app.projects.is_all() {
-        all.iter_mut().for_each(|certificate| {
-            certificate.services.retain(|service| app.is_service_visible(service))
-        });
+        for certificate in &mut all {
+            certificate.services.retain(|service| app.is_service_visible(service));
+        }
         all.retain(|certificate| !certificate.services.is_empty());
     }
     Json(all)
@@ -58,10 +58,9 @@ pub(super) async fn add(
     let sealed = (app.backend.seal)(&SecretPath::Certificate(key.clone()), bundle.pem.as_bytes());
     let sealed = sealed.map_err(|why| ApiError::Encryption { name: key.name.to_string(), why })?;
     send_change(&app, CertificateRequest::Add(key.clone(), bundle.info, sealed)).await?;
-    let is_added = |certificate: &wire::Certificate| {
+    let stored = render::certificates(&app.backend.view(), now).into_iter().find(|certificate| {
         certificate.name == key.name.as_str() && certificate.kind == key.kind.into()
-    };
-    let stored = render::certificates(&app.backend.view(), now).into_iter().find(is_added);
+    });
     Ok((StatusCode::CREATED, Json(stored.ok_or_else(|| not_found(&key.name))?)))
 }
 
@@ -141,10 +140,10 @@ pub(super) async fn remove(
     let name = parse_name(&name)?;
     let view = app.backend.view();
     let keys = view.state.certificates().iter().map(|(key, _)| key);
-    let is_requested = |key: &&CertificateId| {
+    let requested = keys.filter(|key| {
         key.name == name && query.kind.as_ref().is_none_or(|kind| *kind == key.kind.into())
-    };
-    let key = match keys.filter(is_requested).collect::<Vec<_>>()[..] {
+    });
+    let key = match requested.collect::<Vec<_>>()[..] {
         [] => return Err(not_found(&name)),
         [key] => key.clone(),
         ref several => {
@@ -184,12 +183,7 @@ fn parse_account(
         .or(current.map(|account| account.directory))
         .unwrap_or_else(|| LETS_ENCRYPT.to_owned());
     let mut problems = vec![];
-    let is_address = |(user, domain): (&str, &str)| {
-        !user.is_empty()
-            && user.bytes().all(|byte| byte.is_ascii_graphic())
-            && domain.parse::<HostName>().is_ok()
-    };
-    if !email.rsplit_once('@').is_some_and(is_address) {
+    if !is_email_address(&email) {
         problems.push(format!("email: `{email}` is invalid; use the form `ops@example.com`"));
     }
     if !directory.starts_with("https://") || directory.parse::<axum::http::Uri>().is_err() {
@@ -206,6 +200,13 @@ fn parse_account(
     let registration =
         Registration { email, directory, roots, external_account: external_id.zip(external_key) };
     if problems.is_empty() { Ok(registration) } else { Err(problems) }
+}
+
+fn is_email_address(text: &str) -> bool {
+    let Some((user, domain)) = text.rsplit_once('@') else { return false };
+    !user.is_empty()
+        && user.bytes().all(|byte| byte.is_ascii_graphic())
+        && domain.parse::<HostName>().is_ok()
 }
 
 pub(super) async fn remove_account(State(app): State<App>) -> ApiResult<StatusCode> {

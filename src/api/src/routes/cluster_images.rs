@@ -124,8 +124,9 @@ async fn load(
 ) -> ApiResult<Json<Vec<wire::ClusterImage>>> {
     require_support(&app)?;
     let name = query.name.as_deref().map(parse_name).transpose()?;
-    let require_own = |name: &ImageName| require_own_name(&app, trust, &name.to_string());
-    name.iter().try_for_each(require_own)?;
+    if let Some(name) = &name {
+        require_own_name(&app, trust, &name.to_string())?;
+    }
     let _permit = app.stream_permit()?;
     let store = app.backend.images.registry().store();
     let loaded = store.load(StreamReader::new(archive)).await.map_err(store_error)?;
@@ -137,7 +138,9 @@ async fn load(
         return Err(ApiError::Invalid(vec![problem]));
     }
     if name.is_none() {
-        loaded.iter().filter_map(|(own_name, _)| own_name.as_ref()).try_for_each(require_own)?;
+        for own_name in loaded.iter().filter_map(|(own_name, _)| own_name.as_ref()) {
+            require_own_name(&app, trust, &own_name.to_string())?;
+        }
     }
     let now = (app.backend.clock)().wall;
     for (own_name, digest) in &loaded {

@@ -62,7 +62,7 @@ async fn list(
 /// Containers of this node, as clients get them.
 pub(crate) fn render(app: &App, containers: &[ComposeContainer]) -> Vec<wire::ComposeContainer> {
     let view = app.backend.view();
-    let render = |container: &ComposeContainer| wire::ComposeContainer {
+    let rendered = containers.iter().map(|container| wire::ComposeContainer {
         id: container.id.to_string(),
         name: container.name.clone(),
         node_name: view.name_of(view.me),
@@ -70,8 +70,8 @@ pub(crate) fn render(app: &App, containers: &[ComposeContainer]) -> Vec<wire::Co
         one_off: container.replica.is_none(),
         running: container.is_running,
         set_aside: container.is_set_aside,
-    };
-    containers.iter().map(render).collect()
+    });
+    rendered.collect()
 }
 
 /// A project's containers on the other nodes that are alive, and a warning for each that does not list them.

@@ -151,8 +151,8 @@ fn limit_to(approver: &Authenticated, login: &mut GrantRecord) -> ApiResult<()> 
     if *is_login {
         return Err(invalid("a login can't approve other logins; use an access token".to_owned()));
     }
-    let denied = |why| ApiError::Denied { token: name.clone(), why };
-    authorize(grant, login.role, Target::Common).map_err(denied)?;
+    authorize(grant, login.role, Target::Common)
+        .map_err(|why| ApiError::Denied { token: name.clone(), why })?;
     if !grant.projects.covers(&login.projects) {
         let granted = &grant.projects;
         return Err(invalid(format!(

@@ -225,7 +225,8 @@ fn exit_code_of(view: &NodeView, id: ContainerId) -> Option<ApiResult<i64>> {
     if !record.state.has_ended() {
         return None;
     }
-    let reason = record.reason.as_deref().unwrap_or("unknown reason");
-    let did_not_run = || ApiError::Conflict(format!("`{}` did not run: {reason}", record.name));
-    Some(record.exit_code.ok_or_else(did_not_run))
+    Some(record.exit_code.ok_or_else(|| {
+        let reason = record.reason.as_deref().unwrap_or("unknown reason");
+        ApiError::Conflict(format!("`{}` did not run: {reason}", record.name))
+    }))
 }

@@ -116,12 +116,12 @@ async fn check_content(app: &App, name: &str) -> ApiResult<Option<ProjectName>> 
         app.backend.runtime.volumes(None).await?.into_iter().find(|volume| volume.name == name);
     let project =
         volume.as_ref().and_then(|volume| labels::project_of(&volume.labels)?.parse().ok());
-    let probe = move || match (path, volume) {
+    let probing = spawn_blocking(move || match (path, volume) {
         (Some(path), _) => probe_path(&path).map(Some).map_err(|error| error.to_string()),
         (None, Some(volume)) => Ok(probe_volume(&volume)),
         (None, None) => Ok(Some(DataFinding::Missing)),
-    };
-    let probed = timeout(DISK_TIMEOUT, spawn_blocking(probe)).await.ok().and_then(Result::ok);
+    });
+    let probed = timeout(DISK_TIMEOUT, probing).await.ok().and_then(Result::ok);
     let problem = match probed.unwrap_or_else(|| Err("its disk is not responding".to_owned())) {
         Ok(Some(DataFinding::Filled(_))) => return Ok(project),
         Ok(Some(DataFinding::Missing)) => "does not exist".to_owned(),

@@ -36,11 +36,11 @@ async fn list(State(app): State<App>, scope: Scope) -> (HeaderMap, Json<Vec<wire
         warnings.push(format!("{} could not measure its data", view.name_of(view.me)));
     }
     let all = own.into_iter().chain(others.into_iter().map(|(_, sizes)| sizes)).flatten();
-    let is_visible = |size: &wire::DataSize| {
+    let visible = all.filter(|size| {
         let record = size.node.parse().ok().and_then(|node| view.state.data(&size.name, node));
         record.is_some_and(|record| app.projects.includes(&record.project))
-    };
-    (fan_out::warning_headers(&warnings), Json(all.filter(is_visible).collect()))
+    });
+    (fan_out::warning_headers(&warnings), Json(visible.collect()))
 }
 
 async fn own_sizes(app: &App) -> Option<Vec<wire::DataSize>> {
@@ -58,7 +58,7 @@ async fn own_sizes(app: &App) -> Option<Vec<wire::DataSize>> {
     let mut disk_use = Arc::clone(&app.disk_use).lock_owned().await;
     let clock = Arc::clone(&app.backend.clock);
     let node = view.me.to_string();
-    let measure = move || {
+    let measuring = spawn_blocking(move || {
         disk_use.refresh(&paths.values().cloned().collect(), || clock().monotonic);
         let sizes = paths.into_iter().filter_map(|(name, path)| {
             let size = disk_use.of(&path)?;
@@ -66,6 +66,6 @@ async fn own_sizes(app: &App) -> Option<Vec<wire::DataSize>> {
             Some(wire::DataSize { name, node, bytes: size.bytes, is_complete: size.is_complete })
         });
         sizes.collect()
-    };
-    spawn_blocking(measure).await.ok()
+    });
+    measuring.await.ok()
 }

@@ -36,8 +36,9 @@ pub(super) async fn get_one(
 ) -> ApiResult<Json<wire::Deployment>> {
     let view = app.backend.view();
     let name = lookup::parse_project(&project)?;
-    let not_found = || ApiError::NotFound { kind: "deployment", name: project };
-    let record = view.state.deployments().get(&name).ok_or_else(not_found)?;
+    let Some(record) = view.state.deployments().get(&name) else {
+        return Err(ApiError::NotFound { kind: "deployment", name: project });
+    };
     let containers = render::containers_by_service(&view);
     Ok(Json(render::deployment(&view, &containers, &name, record, (app.backend.clock)().wall)))
 }

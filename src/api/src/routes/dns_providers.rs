@@ -172,8 +172,9 @@ async fn remove(
 }
 
 fn find<'a>(view: &'a NodeView, name: &HostName) -> ApiResult<DnsZone<'a>> {
-    let missing = || ApiError::NotFound { kind: "DNS zone", name: name.to_string() };
-    view.dns_zones().find(|zone| zone.name == name).ok_or_else(missing)
+    view.dns_zones()
+        .find(|zone| zone.name == name)
+        .ok_or_else(|| ApiError::NotFound { kind: "DNS zone", name: name.to_string() })
 }
 
 fn show(app: &App, name: &HostName) -> ApiResult<Json<wire::DnsProvider>> {

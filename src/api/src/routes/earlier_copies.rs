@@ -60,18 +60,21 @@ pub(super) async fn own_copies(app: &App, volume: &str) -> ApiResult<Vec<wire::E
     let names =
         listed.map_err(|why| ApiError::Conflict(format!("can't look beside {volume}: {why}")))?;
     let view = app.backend.view();
-    let copy = |name: String| {
-        let (_, time) = earlier_copy_of(&name).filter(|(data, _)| *data == volume)?;
-        let node_name = view.name_of(view.me);
-        Some(wire::EarlierCopy {
-            name,
-            node: view.me.to_string(),
-            node_name,
-            time_ms: time.0,
-            missing_for: vec![],
-        })
-    };
-    Ok(names.into_iter().filter_map(copy).collect())
+    let mut copies = Vec::new();
+    for name in names {
+        if let Some((data, time)) = earlier_copy_of(&name)
+            && data == volume
+        {
+            copies.push(wire::EarlierCopy {
+                name,
+                node: view.me.to_string(),
+                node_name: view.name_of(view.me),
+                time_ms: time.0,
+                missing_for: vec![],
+            });
+        }
+    }
+    Ok(copies)
 }
 
 /// Whether the directory of a volume was meant for the previous data of a restore that was interrupted. A revert to it

@@ -46,16 +46,13 @@ pub(super) async fn get(
     let last_seen = last_event_id(&headers)?.or(query.since);
     let subscription = app.backend.events.subscribe(last_seen);
     let project = project.map(|project| project.to_string());
-    let state = app.clone();
-    let is_wanted = move |event: &wire::Event| {
-        let is_selected = event.project.is_none() || project.is_none() || event.project == project;
-        is_selected && is_visible(&state, event)
-    };
-    let events =
-        stream::unfold((subscription, is_wanted), |(mut subscription, is_wanted)| async move {
-            let event = next(&mut subscription, &is_wanted).await;
-            Some((Ok::<_, Infallible>(event), (subscription, is_wanted)))
-        });
+    let events = stream::unfold(
+        (app.clone(), project, subscription),
+        |(app, project, mut subscription)| async move {
+            let event = next(&app, project.as_deref(), &mut subscription).await;
+            Some((Ok::<_, Infallible>(event), (app, project, subscription)))
+        },
+    );
     let keep_alive = KeepAlive::new().interval(KEEP_ALIVE);
     Ok(Sse::new(app.hold_permit(permit, events)).keep_alive(keep_alive).into_response())
 }
@@ -88,15 +85,19 @@ fn last_event_id(headers: &HeaderMap) -> ApiResult<Option<u64>> {
     id.map(Some).ok_or_else(|| ApiError::Query("Last-Event-ID is not an event id".into()))
 }
 
-async fn next(
-    subscription: &mut EventSubscription,
-    is_wanted: &impl Fn(&wire::Event) -> bool,
-) -> Event {
+/// Waits for the next event that the client wants and may see.
+async fn next(app: &App, project: Option<&str>, subscription: &mut EventSubscription) -> Event {
     loop {
         match subscription.next().await {
             LogEntry::Gap(id) => return to_sse(&gap(id, subscription.lost_until_ms())),
-            LogEntry::Event(event) if is_wanted(&event) => return to_sse(&event),
-            LogEntry::Event(_) => {}
+            LogEntry::Event(event) => {
+                let is_selected = event.project.is_none()
+                    || project.is_none()
+                    || event.project.as_deref() == project;
+                if is_selected && is_visible(app, &event) {
+                    return to_sse(&event);
+                }
+            }
         }
     }
 }

@@ -192,13 +192,14 @@ pub(crate) fn warnings(state: &ClusterState, project: &Arc<ProjectSpec>) -> Vec<
         }));
     }
     named.retain(|(_, name)| state.neighbours().get(name).is_none());
-    let warning = |(path, name): (Vec<&str>, _)| {
+    let mut warnings = vec![];
+    for (path, name) in named {
         let message = format!(
             "`{name}` is not a neighbour of this cluster yet; check the name with `fizz federation ls`"
         );
-        FieldError::new(&path, message)
-    };
-    named.into_iter().map(warning).collect()
+        warnings.push(FieldError::new(&path, message));
+    }
+    warnings
 }
 
 /// The warnings about imports whose routes need a port that a neighbour does not export.

@@ -55,9 +55,10 @@ pub(crate) async fn warnings(app: &App, project: &ProjectSpec) -> Vec<FieldError
     }
     let (rules, unknown) = collect(app, Scope::Cluster).await;
     let Some(message) = warning(rules, &unknown) else { return vec![] };
-    let path = |name| ["services", name, "ports"];
     open.iter()
-        .map(|service| FieldError::new(&path(service.name.as_str()), message.clone()))
+        .map(|service| {
+            FieldError::new(&["services", service.name.as_str(), "ports"], message.clone())
+        })
         .collect()
 }
 

@@ -103,9 +103,15 @@ struct GrantRequest {
 /// Checks a request. The error lists all problems.
 fn parse_request(payload: &wire::CreateGrant) -> ApiResult<GrantRequest> {
     let mut problems = Vec::new();
-    let name = payload.name.parse().map_err(|why| problems.push(format!("name: {why}"))).ok();
+    let name = payload.name.parse::<GrantName>();
+    if let Err(why) = &name {
+        problems.push(format!("name: {why}"));
+    }
     let role = payload.role.as_str().parse::<AccessRole>();
-    let role = role.map_err(|why| problems.push(format!("role: {why}"))).ok();
+    if let Err(why) = &role {
+        problems.push(format!("role: {why}"));
+    }
+    let role = role.ok();
     let mut projects = Vec::new();
     for text in &payload.projects {
         match text.parse::<ProjectPattern>() {
@@ -127,7 +133,7 @@ fn parse_request(payload: &wire::CreateGrant) -> ApiResult<GrantRequest> {
     }
     let trusted = payload.trusted || role == Some(AccessRole::Admin);
     match (name, role) {
-        (Some(name), Some(role)) if problems.is_empty() => {
+        (Ok(name), Some(role)) if problems.is_empty() => {
             Ok(GrantRequest { name, role, projects, trusted, ttl_ms: payload.ttl_ms })
         }
         _ => Err(ApiError::Invalid(problems)),

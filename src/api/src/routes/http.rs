@@ -128,11 +128,13 @@ impl NodeLog {
             Some((log.open(0, true).await, (log, REOPEN_PAUSE)))
         });
         let mut was_warning = false;
-        let is_new = move |entry: &wire::HttpLogEntry| {
+        let entries = streams.flatten().filter(move |entry| {
             let is_warning = entry.warning.is_some();
-            ready(!(std::mem::replace(&mut was_warning, is_warning) && is_warning))
-        };
-        streams.flatten().filter(is_new).boxed()
+            let is_repeated = was_warning && is_warning;
+            was_warning = is_warning;
+            ready(!is_repeated)
+        });
+        entries.boxed()
     }
 
     async fn open(&self, tail: usize, follow: bool) -> BoxStream<'static, wire::HttpLogEntry> {

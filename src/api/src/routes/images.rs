@@ -75,7 +75,9 @@ pub(super) async fn list(
             entry.or_insert_with(|| wire::Image { containers: Vec::new(), ..image.clone() });
         merged.containers.extend(image.containers);
     }
-    images.values_mut().for_each(|image| retain_own_names(&app, None, image));
+    for image in images.values_mut() {
+        retain_own_names(&app, None, image);
+    }
     Ok((fan_out::warning_headers(&warnings), Json(images.into_values().collect())))
 }
 
@@ -240,18 +242,18 @@ pub(super) async fn build(
 ) -> ApiResult<Response> {
     let build: wire::Build = serde_json::from_str(&query.request)
         .map_err(|why| ApiError::Query(format!("`request`: {why}")))?;
-    build
-        .tags
-        .iter()
-        .chain(build.bases.keys())
-        .try_for_each(|tag| require_own_name(&app, trust, tag))?;
-    let bases = build.bases.iter().map(|(name, reference)| {
-        let image = ClusterImage::from_image_id(&ImageId(reference.as_str().into()));
-        let invalid =
-            || ApiError::Query(format!("`request`: bases.{name} is no image of the cluster"));
-        Ok((name.clone(), image.ok_or_else(invalid)?.digest))
-    });
-    let bases: Vec<_> = bases.collect::<ApiResult<_>>()?;
+    for name in build.tags.iter().chain(build.bases.keys()) {
+        require_own_name(&app, trust, name)?;
+    }
+    let mut bases = Vec::new();
+    for (name, reference) in &build.bases {
+        let Some(image) = ClusterImage::from_image_id(&ImageId(reference.as_str().into())) else {
+            return Err(ApiError::Query(format!(
+                "`request`: bases.{name} is no image of the cluster"
+            )));
+        };
+        bases.push((name.clone(), image.digest));
+    }
     let images = app.backend.images.clone();
     let credentials = if app.is_automatic {
         stored_logins(&app).await?
@@ -265,15 +267,10 @@ pub(super) async fn build(
     let memory = app.build_memory;
     let task = async move {
         for (name, digest) in bases {
-            let failed = |why: String| RuntimeError::Failed {
-                operation: format!("fetch the base image {name}"),
-                why,
-            };
-            images
-                .registry()
-                .fetch_image(&digest.into())
-                .await
-                .map_err(|why| failed(why.to_string()))?;
+            if let Err(why) = images.registry().fetch_image(&digest.into()).await {
+                let operation = format!("fetch the base image {name}");
+                return Err(RuntimeError::Failed { operation, why: why.to_string() });
+            }
             images.import(digest, &name, request.platform.as_deref(), progress.clone()).await?;
         }
         match memory {

@@ -136,7 +136,9 @@ async fn open(app: &App, scope: Scope, query: LogsQuery) -> ApiResult<Lines> {
         LogsRequest { follow, tail, since: since_ms.map(WallTime), until: until_ms.map(WallTime) };
     let mut containers = filter.containers(&view);
     if filter.container.is_some() && scope == Scope::Node {
-        containers.iter().try_for_each(|container| lookup::require_local(&view, container))?;
+        for container in &containers {
+            lookup::require_local(&view, container)?;
+        }
     }
     let member_logs = MemberLogs { filter, request, last_line_ns: BTreeMap::new() };
     if follow {
@@ -205,8 +207,9 @@ async fn open_local(
     for record in containers {
         let Some(id) = &record.runtime_id else { continue };
         let lines = runtime.logs(id, request);
-        let convert = move |line| convert_line(&record, line, is_single);
-        let mut rest = lines.filter_map(move |line| std::future::ready(convert(line))).boxed();
+        let mut rest = lines
+            .filter_map(move |line| std::future::ready(convert_line(&record, line, is_single)))
+            .boxed();
         if let Some(line) = rest.next().await.transpose()? {
             sources.push(SortedLines::new(line, rest));
         }
@@ -384,12 +387,13 @@ mod tests {
         }
     }
 
+    fn sorted_lines(mut lines: Vec<wire::LogLine>) -> SortedLines {
+        let first = lines.remove(0);
+        SortedLines::new(first, stream::iter(lines.into_iter().map(Ok)).boxed())
+    }
+
     #[tokio::test]
     async fn lines_of_several_nodes_are_sorted_by_time_after_warnings() {
-        let sorted_lines = |mut lines: Vec<wire::LogLine>| {
-            let first = lines.remove(0);
-            SortedLines::new(first, stream::iter(lines.into_iter().map(Ok)).boxed())
-        };
         let sources = vec![
             sorted_lines(vec![line(3, "three"), line(9, "nine")]),
             sorted_lines(vec![line(2, "two"), line(4, "four")]),

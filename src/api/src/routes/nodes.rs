@@ -132,9 +132,8 @@ pub(super) async fn set_labels(
     extract::Json(wire::Labels(labels)): extract::Json<wire::Labels>,
 ) -> ApiResult<Json<wire::Node>> {
     let node = lookup::node(&app.backend.view(), &id)?.0;
-    let problem =
-        |(key, value): (&String, &Option<String>)| check_label(key, value.as_deref()).err();
-    let problems: Vec<String> = labels.iter().filter_map(problem).collect();
+    let problems: Vec<String> =
+        labels.iter().filter_map(|(key, value)| check_label(key, value.as_deref()).err()).collect();
     if !problems.is_empty() {
         return Err(ApiError::Invalid(problems));
     }

@@ -1,7 +1,7 @@
 //! `POST /v1/deployments/{project}/services/{service}/run`: creates a one-off container of a service, as
 //! `docker compose run` does.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use axum::{
     Json,
@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_model::ServiceKey;
-use fizz_node::{NodeView, Refusal, Request, Response as NodeResponse, RunRequest};
+use fizz_node::{Refusal, Request, Response as NodeResponse, RunRequest};
 use fizz_wire as wire;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
@@ -38,8 +38,11 @@ pub(super) async fn run(
 ) -> ApiResult<Response> {
     let key = parse_key(&project, &service)?;
     let view = app.backend.view();
-    let not_found = || ApiError::NotFound { kind: "service", name: key.to_string() };
-    let record = view.state.services().get(&key).ok_or_else(not_found)?;
+    let record = view
+        .state
+        .services()
+        .get(&key)
+        .ok_or_else(|| ApiError::NotFound { kind: "service", name: key.to_string() })?;
     let definition = serde_json::from_str(&record.template.definition)
         .map_err(|why| ApiError::Internal(format!("invalid definition of {key}: {why}")))?;
     let (request, overrides) = run_request(key, &definition, run.clone())?;
@@ -73,9 +76,9 @@ pub(super) async fn run(
 /// Waits until this node has the record of a container that another node created, as the client will attach to it here.
 async fn wait_for_record(app: &App, created: &wire::Created) {
     let mut view = app.backend.view.clone();
-    let has_record = |view: &Arc<NodeView>| lookup::container(view, &created.container).is_ok();
+    let has_record = view.wait_for(|view| lookup::container(view, &created.container).is_ok());
     // After the timeout, the client may get the error that there is no such container.
-    let _ = timeout(RECORD_TIMEOUT, view.wait_for(has_record)).await;
+    let _ = timeout(RECORD_TIMEOUT, has_record).await;
 }
 
 /// Builds the request to the node. Also returns the part of the container's definition that differs from the service's.
@@ -89,8 +92,13 @@ fn run_request(
         problems.push("publish: conflicts with `service_ports`; omit one".to_owned());
     }
     let container_name = json!(run.name);
-    let name = run.name.as_deref().map(str::parse);
-    let name = name.and_then(|name| name.map_err(|why| problems.push(format!("name: {why}"))).ok());
+    let name = match run.name.as_deref().map(str::parse).transpose() {
+        Ok(name) => name,
+        Err(why) => {
+            problems.push(format!("name: {why}"));
+            None
+        }
+    };
     let no_deps = run.no_deps;
     let remove = run.remove;
     let waits_for_attach = !run.detach;
@@ -153,9 +161,8 @@ fn patch(definition: &Value, run: wire::RunOneOff, problems: &mut Vec<String>) -
         && let Some(networks) = definition["networks"].as_object()
     {
         let aliased = networks.iter().filter(|(_, network)| network["aliases"].is_array());
-        let without_aliases =
-            |(name, _): (&String, &Value)| (name.clone(), json!({"aliases": null}));
-        let networks: Map<_, _> = aliased.map(without_aliases).collect();
+        let networks: Map<_, _> =
+            aliased.map(|(name, _)| (name.clone(), json!({"aliases": null}))).collect();
         if !networks.is_empty() {
             set("networks", networks.into());
         }

@@ -94,6 +94,7 @@ async fn connect(app: &App, id: &str, port: u16) -> ApiResult<TcpStream> {
     let connected =
         timeout(CONNECT_TIMEOUT, TcpStream::connect(SocketAddr::new(address, port))).await;
     let stream = connected.map_err(|_| refused("it does not respond"))?;
-    let stream = stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
-    stream.map_err(|error| refused(&error.to_string()))
+    let stream = stream.map_err(|error| refused(&error.to_string()))?;
+    stream.set_nodelay(true).map_err(|error| refused(&error.to_string()))?;
+    Ok(stream)
 }

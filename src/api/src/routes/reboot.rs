@@ -42,8 +42,10 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn show(State(app): State<App>) -> Json<wire::Reboot> {
     let view = app.backend.view();
-    let none = || wire::Reboot { state: wire::RebootState::None, ..wire::Reboot::default() };
-    Json(view.state.reboot().map_or_else(none, |it| render(&view, it, (app.backend.clock)().wall)))
+    Json(match view.state.reboot() {
+        Some(reboot) => render(&view, reboot, (app.backend.clock)().wall),
+        None => wire::Reboot { state: wire::RebootState::None, ..wire::Reboot::default() },
+    })
 }
 
 async fn abort(State(app): State<App>) -> ApiResult<Json<wire::Reboot>> {
@@ -118,9 +120,6 @@ async fn interrupted_services(app: &App, view: &NodeView, node: NodeId) -> ApiRe
     for container in replicas.filter(|it| it.node == node || it.is_serving()) {
         *is_only_here.entry(&container.service).or_insert(true) &= container.node == node;
     }
-    let has_standby = |key: &DataKey| {
-        key.node == node && view.state.volume(&key.name).is_some_and(|it| !it.standby.is_empty())
-    };
     let mut interrupted = vec![];
     for (key, _) in is_only_here.into_iter().filter(|(_, is_only_here)| *is_only_here) {
         let Response::Explained(explained) =
@@ -132,10 +131,9 @@ async fn interrupted_services(app: &App, view: &NodeView, node: NodeId) -> ApiRe
             .nodes
             .iter()
             .any(|(other, objections)| *other != node && objections.is_empty());
-        let mut data = view
-            .state
-            .all_data()
-            .filter(|(data, it)| it.project == key.project && has_standby(data));
+        let mut data = view.state.all_data().filter(|(data, it)| {
+            it.project == key.project && data.node == node && has_standby(view, data)
+        });
         let moves_with_data = data.any(|(_, it)| {
             explained
                 .colocated_with
@@ -150,9 +148,14 @@ async fn interrupted_services(app: &App, view: &NodeView, node: NodeId) -> ApiRe
     Ok(interrupted)
 }
 
+fn has_standby(view: &NodeView, key: &DataKey) -> bool {
+    view.state.volume(&key.name).is_some_and(|it| !it.standby.is_empty())
+}
+
 fn render(view: &NodeView, reboot: &RebootRecord, now: WallTime) -> wire::Reboot {
     let state = view.reboot_state(reboot, now);
-    let node = |id: &NodeId| {
+    let mut nodes = Vec::new();
+    for id in &reboot.nodes {
         let (stage, detail) = match (&state, view.reboot_progress(reboot, *id)) {
             (RebootState::Failed(node, why), _) if node == id => {
                 (wire::RebootStage::Failed, why.clone())
@@ -160,8 +163,13 @@ fn render(view: &NodeView, reboot: &RebootRecord, now: WallTime) -> wire::Reboot
             (_, Some(progress)) => (stage(progress.stage), progress.detail.clone()),
             (_, None) => (wire::RebootStage::Waiting, String::new()),
         };
-        wire::NodeReboot { name: view.name_of(*id), stage, detail, interrupted: vec![] }
-    };
+        nodes.push(wire::NodeReboot {
+            name: view.name_of(*id),
+            stage,
+            detail,
+            interrupted: vec![],
+        });
+    }
     wire::Reboot {
         state: match state {
             RebootState::Turn(..) => wire::RebootState::Running,
@@ -171,7 +179,7 @@ fn render(view: &NodeView, reboot: &RebootRecord, now: WallTime) -> wire::Reboot
         },
         started_ms: reboot.started.0,
         timeout_ms: reboot.timeout.0,
-        nodes: reboot.nodes.iter().map(node).collect(),
+        nodes,
         problems: vec![],
     }
 }

@@ -147,9 +147,13 @@ pub(super) async fn control(
     let project = lookup::parse_project(&project)?;
     let mut problems = Vec::new();
     let services = parse_services("services", &payload.services, &mut problems);
-    let verb = verb(payload.action).map_err(|why| problems.push(why)).ok();
-    let (Some(verb), true) = (verb, problems.is_empty()) else {
-        return Err(ApiError::Invalid(problems));
+    let verb = match verb(payload.action) {
+        Ok(verb) if problems.is_empty() => verb,
+        Ok(_) => return Err(ApiError::Invalid(problems)),
+        Err(why) => {
+            problems.push(why);
+            return Err(ApiError::Invalid(problems));
+        }
     };
     let event = app.send_change(Request::Rollout(project, services, verb)).await?;
     Ok((StatusCode::ACCEPTED, Json(wire::Accepted { event })).into_response())

@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use fizz_model::{Millis, NodeState, ProjectName, ServiceKey, ServiceName, Slot};
-use fizz_node::{Request, ServiceVerb};
+use fizz_node::{NodeView, Request, ServiceVerb};
 use fizz_runtime::signal_number;
 use fizz_wire as wire;
 use futures_util::future::join_all;
@@ -57,8 +57,11 @@ pub(super) async fn get_one(
 ) -> ApiResult<Json<wire::Service>> {
     let view = app.backend.view();
     let key = parse_key(&project, &service)?;
-    let not_found = || ApiError::NotFound { kind: "service", name: key.to_string() };
-    let record = view.state.services().get(&key).ok_or_else(not_found)?;
+    let record = view
+        .state
+        .services()
+        .get(&key)
+        .ok_or_else(|| ApiError::NotFound { kind: "service", name: key.to_string() })?;
     let containers = render::containers_by_service(&view);
     Ok(Json(render::service(&view, &containers, &key, record, (app.backend.clock)().wall)))
 }
@@ -129,13 +132,11 @@ fn announce_signal(
     signal: Option<&str>,
 ) {
     let view = app.backend.view();
-    let is_selected = |key: &ServiceKey| {
-        let initialized = render::spec_of(&view, key).and_then(|spec| spec.init_container_of());
-        let is_named =
-            |name: &ServiceName| *name == key.service || initialized == Some(name.as_str());
-        key.project == *project && (services.is_empty() || services.iter().any(is_named))
-    };
-    let running = view.state.containers().filter(|it| it.state.is_up() && is_selected(&it.service));
+    let running = view.state.containers().filter(|it| {
+        it.state.is_up()
+            && it.service.project == *project
+            && is_selected(&view, services, &it.service)
+    });
     app.announce(|plan| {
         for container in running {
             if view.is_dead(container.node) {
@@ -150,6 +151,13 @@ fn announce_signal(
             plan.steps.push(format!("Fizz sends the signal {}", signal.unwrap_or(DEFAULT_SIGNAL)));
         }
     });
+}
+
+/// Whether an action on these services, or on all if there are none, applies to a service or to its init container.
+fn is_selected(view: &NodeView, services: &[ServiceName], key: &ServiceKey) -> bool {
+    let initialized = render::spec_of(view, key).and_then(|spec| spec.init_container_of());
+    services.is_empty()
+        || services.iter().any(|name| *name == key.service || initialized == Some(name.as_str()))
 }
 
 /// Converts an action for the node. A field that does not apply to the action is a problem, and never ignored.

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     body::Body,
     extract::{FromRequestParts, State},
-    http::{HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use fizz_cluster::state::ContainerRecord;
@@ -60,17 +60,18 @@ impl FromRequestParts<App> for Upgrade {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, ApiError> {
-        let has_token = |name, expected: &str| {
-            let values = parts.headers.get_all(name).iter();
-            let mut tokens =
-                values.filter_map(|value| value.to_str().ok()).flat_map(|text| text.split(','));
-            tokens.any(|token| token.trim().eq_ignore_ascii_case(expected))
-        };
-        let is_upgrade =
-            has_token(header::CONNECTION, "upgrade") && has_token(header::UPGRADE, frame::PROTOCOL);
-        let upgrade = is_upgrade.then(|| parts.extensions.remove::<OnUpgrade>()).flatten();
+        let is_upgrade = has_token(&parts.headers, header::CONNECTION, "upgrade")
+            && has_token(&parts.headers, header::UPGRADE, frame::PROTOCOL);
+        let upgrade = if is_upgrade { parts.extensions.remove::<OnUpgrade>() } else { None };
         Ok(Self { upgrade, after_response: parts.extensions.remove::<AfterResponse>() })
     }
+}
+
+/// Whether a header that is a list, separated by commas, has this item.
+fn has_token(headers: &HeaderMap, name: HeaderName, expected: &str) -> bool {
+    let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+    let mut tokens = values.flat_map(|text| text.split(','));
+    tokens.any(|token| token.trim().eq_ignore_ascii_case(expected))
 }
 
 impl Upgrade {
@@ -112,9 +113,10 @@ pub(super) async fn exec(
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let exit_code = async {
-        let no_exit_code =
-            || ApiError::Conflict("the runtime did not report an exit code".to_owned());
-        process.exit_code.await?.ok_or_else(no_exit_code)
+        process
+            .exit_code
+            .await?
+            .ok_or_else(|| ApiError::Conflict("the runtime did not report an exit code".to_owned()))
     };
     let session =
         PendingSession { streams: process.session, stdin, exit_code: Box::pin(exit_code), permit };

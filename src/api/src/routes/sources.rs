@@ -229,8 +229,10 @@ async fn act(
         SourceVerb::Resume => SourceRequest::Pause(false),
         SourceVerb::Approve => {
             let hash = payload.approval.and_then(|text| u128::from_str_radix(&text, 16).ok());
-            let missing = || invalid("approval: give the `approval` of the source".to_owned());
-            SourceRequest::Approve(ContentHash(hash.ok_or_else(missing)?))
+            let Some(hash) = hash else {
+                return Err(invalid("approval: give the `approval` of the source".to_owned()));
+            };
+            SourceRequest::Approve(ContentHash(hash))
         }
         other @ (SourceVerb::Other(_) | _) => {
             return Err(invalid(format!(
@@ -334,13 +336,12 @@ async fn webhook(
 ) -> ApiResult<Json<wire::Webhook>> {
     let project = controlled_project(&app, trust, &project)?;
     let view = app.backend.view();
-    let no_git = || {
-        ApiError::hinted(
+    let Some((url, _)) = existing(&view, &project)?.git else {
+        return Err(ApiError::hinted(
             format!("`{project}` follows no repository"),
             "add one with `fizz git add`",
-        )
+        ));
     };
-    let (url, _) = existing(&view, &project)?.git.ok_or_else(no_git)?;
     let urls = view.webhook_hosts(&url).into_iter().map(|(host, tls)| {
         format!(
             "{}://{host}{}",

@@ -86,8 +86,9 @@ async fn start(
         let planned = planned.map_err(ApiError::Cluster)?;
         return Ok(Json(render::planned_upgrade(&view, &planned)));
     }
-    let no_binary = || ApiError::Invalid(vec!["program: specify the new binary".to_owned()]);
-    let binary = binary.ok_or_else(no_binary)?;
+    let Some(binary) = binary else {
+        return Err(ApiError::Invalid(vec!["program: specify the new binary".to_owned()]));
+    };
     let signature = payload.signature;
     let info = app.backend.cluster.check_binary(binary, signature.as_deref()).await;
     let info = info.map_err(ApiError::Cluster)?;

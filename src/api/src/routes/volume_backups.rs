@@ -129,8 +129,12 @@ async fn restore(
     let is_group = view.group_volume(&request.volume).is_some();
     let node = if is_group { nodes.any_node() } else { nodes.choose_node(true)? };
     if app.is_plan() {
-        let plan = |reply| BackupAction::PlanRestore { from, snapshot, reply };
-        return run(&app, node, RESTORE, request, plan).await;
+        return run(&app, node, RESTORE, request, |reply| BackupAction::PlanRestore {
+            from,
+            snapshot,
+            reply,
+        })
+        .await;
     }
     run(&app, node, RESTORE, request, |reply| BackupAction::Restore { from, snapshot, reply }).await
 }
@@ -389,9 +393,10 @@ fn parse_repository(
         bucket_lookup: request.s3_bucket_lookup.clone(),
     };
     let Some(text) = &request.repository else {
-        let error = || invalid("`secrets` and the S3 options require a `repository`".to_owned());
-        let has_no_options = request.secrets.is_empty() && s3 == S3Options::default();
-        return has_no_options.then_some(None).ok_or_else(error);
+        if request.secrets.is_empty() && s3 == S3Options::default() {
+            return Ok(None);
+        }
+        return Err(invalid("`secrets` and the S3 options require a `repository`".to_owned()));
     };
     let repository: BackupRepository =
         text.parse().map_err(|why| invalid(format!("repository: {why}")))?;

@@ -68,13 +68,10 @@ pub(crate) async fn list_all(
     all: bool,
 ) -> ApiResult<(Vec<wire::Volume>, Vec<String>)> {
     let view = app.backend.view();
-    let is_selected = |volume: &wire::Volume| {
-        project.is_none_or(|name| volume.project.as_deref() == Some(name.as_str()))
-    };
     let nodes = scope.members_to_ask(&view);
-    let project = project.map(|project| format!("project={project}"));
+    let selector = project.map(|project| format!("project={project}"));
     // Nodes with earlier versions do not know `all`, so it is sent only if needed.
-    let query: Vec<String> = project.into_iter().chain(all.then(|| "all=true".into())).collect();
+    let query: Vec<String> = selector.into_iter().chain(all.then(|| "all=true".into())).collect();
     let path = format!("/v1/volumes?{}", query.join("&"));
     let (local_volumes, (remote_lists, warnings)) = tokio::join!(
         app.backend.runtime.volumes(None),
@@ -84,7 +81,9 @@ pub(crate) async fn list_all(
     let mut volumes: Vec<_> = local_volumes
         .into_iter()
         .map(|volume| render::volume(&view, volume))
-        .filter(is_selected)
+        .filter(|volume| {
+            project.is_none_or(|name| volume.project.as_deref() == Some(name.as_str()))
+        })
         .collect();
     volumes.extend(remote_lists.into_iter().flat_map(|(_, list)| list));
     if !app.projects.is_all() {

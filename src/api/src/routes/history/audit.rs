@@ -3,7 +3,7 @@
 use axum::{Extension, Json, extract::State, http::HeaderMap};
 use fizz_history::Selection;
 use fizz_model::{AccessRole, ProjectName, WallTime};
-use fizz_wire::{AuditEntry, AuditPage, Revision};
+use fizz_wire::{AuditPage, Revision};
 
 use super::query::{HistoryQuery, PAGE_LENGTH, gather, member_path};
 use crate::{
@@ -32,15 +32,15 @@ pub(super) async fn list(
     };
     let (pages, warnings) = gather(&app, scope, &member_path(PATH, &selection), own).await?;
     let next_ms = pages.iter().filter_map(|page| page.next_ms).min();
-    let is_selected = |entry: &AuditEntry| {
-        let is_of_project = |name: &String| {
-            entry.project.as_ref() == Some(name) || entry.versions.contains_key(name)
-        };
-        query.project.as_ref().is_none_or(is_of_project)
-            && next_ms.is_none_or(|next| entry.at_ms < next)
-    };
-    let mut entries: Vec<_> =
-        pages.into_iter().flat_map(|page| page.entries).filter(is_selected).collect();
+    let mut entries: Vec<_> = pages.into_iter().flat_map(|page| page.entries).collect();
+    if let Some(project) = &query.project {
+        entries.retain(|entry| {
+            entry.project.as_ref() == Some(project) || entry.versions.contains_key(project)
+        });
+    }
+    if let Some(next_ms) = next_ms {
+        entries.retain(|entry| entry.at_ms < next_ms);
+    }
     entries.sort_by(|a, b| (a.at_ms, &a.id).cmp(&(b.at_ms, &b.id)));
     entries.dedup_by(|a, b| a.id == b.id);
     if caller.is_some_and(|caller| caller.grant.role < AccessRole::Admin) {
@@ -82,18 +82,18 @@ pub(in crate::routes) async fn add_callers(
         let path = format!("/v1/deployments/{project}/revisions?callers=true");
         let (lists, _) = fan_out::fetch_lists::<Revision>(app, nodes, &path).await;
         for found in lists.into_iter().flat_map(|(_, list)| list) {
-            let is_same =
-                |it: &&mut Revision| (it.version, &it.content) == (found.version, &found.content);
-            if let Some(revision) =
-                revisions.iter_mut().find(is_same).filter(|it| it.caller.is_none())
+            let same = revisions
+                .iter_mut()
+                .find(|it| it.version == found.version && it.content == found.content);
+            if let Some(revision) = same
+                && revision.caller.is_none()
             {
                 revision.caller = found.caller;
             }
         }
     }
     // The address is for administrators.
-    revisions
-        .iter_mut()
-        .filter_map(|revision| revision.caller.as_mut())
-        .for_each(|caller| caller.address = None);
+    for caller in revisions.iter_mut().filter_map(|revision| revision.caller.as_mut()) {
+        caller.address = None;
+    }
 }

@@ -69,36 +69,39 @@ fn without_repetitions(mut events: Vec<Event>) -> Vec<Event> {
     events.dedup_by(|a, b| (a.at_ms, &a.recorded_by, a.id) == (b.at_ms, &b.recorded_by, b.id));
     // For each change: when it was first reported, and by which nodes.
     let mut changes: BTreeMap<_, Vec<(u64, Vec<_>)>> = BTreeMap::new();
-    let is_new = events.iter().map(|event| {
+    let mut is_new = Vec::new();
+    for event in &events {
         let subject = [&event.project, &event.service, &event.container, &event.name, &event.state];
         let reports = changes.entry((event.kind.as_str(), subject)).or_default();
         let node = &event.recorded_by;
         reports.retain(|(at_ms, _)| event.at_ms - at_ms <= SAME_CHANGE_MS);
-        let earlier = reports.iter_mut().find(|(_, nodes)| !nodes.contains(&node));
-        let is_new = earlier.map(|(_, nodes)| nodes.push(node)).is_none();
-        if is_new {
+        if let Some((_, nodes)) = reports.iter_mut().find(|(_, nodes)| !nodes.contains(&node)) {
+            nodes.push(node);
+            is_new.push(false);
+        } else {
             reports.push((event.at_ms, vec![node]));
+            is_new.push(true);
         }
-        is_new
-    });
-    let mut is_new = Vec::from_iter(is_new).into_iter();
-    events.retain(|_| is_new.next() == Some(true));
-    events
+    }
+    events.into_iter().zip(is_new).filter_map(|(event, is_new)| is_new.then_some(event)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_change_appears_once_however_many_nodes_report_it() {
-        let event = |(node, at_ms, state): (&str, u64, &str)| Event {
+    fn event((node, at_ms, state): (&str, u64, &str)) -> Event {
+        Event {
             id: at_ms,
             at_ms,
             state: Some(state.into()),
             recorded_by: Some(node.into()),
             ..Event::default()
-        };
+        }
+    }
+
+    #[test]
+    fn each_change_appears_once_however_many_nodes_report_it() {
         let reports = [
             ("a", 1, "down"),
             ("a", 1, "down"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::{Json, extract::State, http::HeaderMap};
+use fizz_cluster::state::ContainerRecord;
 use fizz_history::Selection;
 use fizz_node::NodeView;
 use fizz_wire::ContainerExit;
@@ -46,25 +47,28 @@ fn on_dead_nodes(view: &NodeView, selection: &Selection) -> Vec<ContainerExit> {
         let node = view.name_of(container.node);
         let is_selected = (selection.since..=selection.until).contains(&died)
             && selection.includes(Some(key.project.as_str()), Some(key.service.as_str()));
-        let is_replaced = || {
-            let mut others =
-                view.state.containers().filter(|it| !view.is_dead(it.node) && it.one_off.is_none());
-            others.any(|it| {
-                (&it.service, it.slot) == (key, container.slot)
-                    && container.state_since < it.created
-            })
-        };
         is_selected.then(|| ContainerExit {
             at_ms: died.0,
             container: container.id.to_string(),
             name: container.name.to_string(),
             project: key.project.to_string(),
             service: key.service.to_string(),
-            replaced_because: is_replaced().then(|| "its node died".to_owned()),
+            replaced_because: is_replaced(view, container).then(|| "its node died".to_owned()),
             reason: Some(format!("node {node} is dead")),
             node,
             ..ContainerExit::default()
         })
     });
     exits.collect()
+}
+
+/// Whether a node that is not dead has a newer container of the same replica.
+fn is_replaced(view: &NodeView, container: &ContainerRecord) -> bool {
+    let mut others =
+        view.state.containers().filter(|it| !view.is_dead(it.node) && it.one_off.is_none());
+    others.any(|it| {
+        it.service == container.service
+            && it.slot == container.slot
+            && it.created > container.state_since
+    })
 }

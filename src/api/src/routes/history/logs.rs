@@ -61,22 +61,20 @@ pub(in crate::routes) fn open_all(
     let mut sources = vec![open_own(app, selection, tail)];
     for node in fan_out::live_members(&view) {
         let view = app.backend.view();
-        let warning = move |why: String| {
-            warning_line(&view.name_of(node), fan_out::no_answer_warning(&view, node, &why))
-        };
-        sources.push(
-            fan_out::request_lines(app, node, path.clone())
-                .map(move |line| line.unwrap_or_else(&warning))
-                .boxed(),
-        );
+        let lines = fan_out::request_lines(app, node, path.clone()).map(move |line| {
+            line.unwrap_or_else(|why| {
+                warning_line(&view.name_of(node), fan_out::no_answer_warning(&view, node, &why))
+            })
+        });
+        sources.push(lines.boxed());
     }
-    let warning = |name: String| {
-        warning_line(
-            &name,
-            format!("node {name} is dead, so the logs of its removed containers are missing"),
-        )
-    };
-    sources.push(stream::iter(Vec::from_iter(dead_nodes(&view).map(warning))).boxed());
+    let mut warnings = Vec::new();
+    for name in dead_nodes(&view) {
+        let text =
+            format!("node {name} is dead, so the logs of its removed containers are missing");
+        warnings.push(warning_line(&name, text));
+    }
+    sources.push(stream::iter(warnings).boxed());
     Ok(sources)
 }
 

@@ -75,7 +75,9 @@ pub(super) async fn gather<T: DeserializeOwned>(
     let headers = HeaderMap::new();
     let others = fan_out::fetch_documents(app, fan_out::live_members(&view), path, &headers);
     let (own, (others, mut warnings)) = tokio::join!(own, others);
-    let own = own.map_err(|why| warnings.push(unreadable(&view, &why))).ok();
+    if let Err(why) = &own {
+        warnings.push(unreadable(&view, why));
+    }
     let dead = dead_nodes(&view).map(|name| {
         format!("node {name} is dead; its history is shown as far as other nodes have copies")
     });
