@@ -18,7 +18,10 @@ use axum::{
 use bytes::Bytes;
 use fizz_model::ProjectSelector;
 use fizz_node::{Request, Response as NodeResponse};
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{
+    Stream, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use rand_core::{OsRng, RngCore};
 use serde::Serialize;
 use tokio::{
@@ -286,7 +289,17 @@ impl App {
         content_type: &'static str,
         chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> Response {
-        let chunks = self.hold_permit(permit, chunks.map_err(axum::Error::new));
+        self.stream_body(permit, content_type, chunks.map_err(axum::Error::new).boxed())
+    }
+
+    /// The part of [`Self::stream_bytes`] that is compiled once, and not for each type of stream.
+    fn stream_body(
+        &self,
+        permit: StreamPermit,
+        content_type: &'static str,
+        chunks: BoxStream<'static, Result<Bytes, axum::Error>>,
+    ) -> Response {
+        let chunks = self.hold_permit(permit, chunks);
         let body = Body::from_stream(abort_on_shutdown(chunks, self.shutdown.clone()));
         ([(header::CONTENT_TYPE, HeaderValue::from_static(content_type))], body).into_response()
     }
@@ -303,13 +316,16 @@ impl App {
                 line.push(b'\n');
                 Ok(Bytes::from(line))
             }
-            Err(why) => {
-                debug!(%why, "a stream was interrupted");
-                Err(axum::Error::new(io::Error::other(why.to_string())))
-            }
+            Err(why) => Err(interruption(&why)),
         });
         self.stream_bytes(permit, "application/x-ndjson", lines)
     }
+}
+
+/// Logs why a stream failed, and returns the error that aborts its response.
+fn interruption(why: &dyn Display) -> axum::Error {
+    debug!(%why, "a stream was interrupted");
+    axum::Error::new(io::Error::other(why.to_string()))
 }
 
 /// Appends an error to a stream if it ended because the server stops.

@@ -17,6 +17,7 @@ use axum::{
     extract::FromRequestParts,
     http::{HeaderMap, HeaderName, HeaderValue, Request, header, request::Parts},
 };
+use bytes::Bytes;
 use fizz_cluster::state::{ClusterState, ContainerRecord};
 use fizz_model::{NodeId, NodeState};
 use fizz_node::NodeView;
@@ -156,32 +157,45 @@ pub(super) async fn fetch_documents<T: DeserializeOwned>(
     path: &str,
     headers: &HeaderMap,
 ) -> (Vec<(NodeId, T)>, Vec<String>) {
-    let requests = nodes.into_iter().map(|node| async move {
-        let list = timeout(LIST_TIMEOUT, fetch_list(app, node, path, headers)).await;
-        let timed_out = || Err(format!("no response within {} s", LIST_TIMEOUT.as_secs()));
-        (node, list.unwrap_or_else(|_| timed_out()))
-    });
     let view = app.backend.view();
-    let mut lists = Vec::new();
+    let mut documents = Vec::new();
     let mut warnings = Vec::new();
-    for (node, list) in join_all(requests).await {
-        match list {
-            Ok(list) => lists.push((node, list)),
+    for (node, body) in fetch_bodies(app, nodes.into_iter().collect(), path, headers).await {
+        match body.and_then(|body| member::parse_json(&body)) {
+            Ok(document) => documents.push((node, document)),
             Err(why) => warnings.push(no_answer_warning(&view, node, &why)),
         }
     }
-    (lists, warnings)
+    (documents, warnings)
 }
 
-async fn fetch_list<T: DeserializeOwned>(
+/// Asks all these members at the same time. This is compiled once, and not for each type of document.
+async fn fetch_bodies(
+    app: &App,
+    nodes: Vec<NodeId>,
+    path: &str,
+    headers: &HeaderMap,
+) -> Vec<(NodeId, Result<Bytes, String>)> {
+    let requests = nodes.into_iter().map(|node| async move {
+        let body = timeout(LIST_TIMEOUT, fetch_body(app, node, path, headers)).await;
+        (node, body.unwrap_or_else(|_| Err(no_response_within(LIST_TIMEOUT))))
+    });
+    join_all(requests).await
+}
+
+async fn fetch_body(
     app: &App,
     node: NodeId,
     path: &str,
     headers: &HeaderMap,
-) -> Result<T, String> {
+) -> Result<Bytes, String> {
     let mut request = build_request(app, "GET", path)?;
     request.headers_mut().extend(headers.clone());
-    member::read_json(request_body(app, node, request).await?, LIST_BYTES_MAX).await
+    member::read_body(request_body(app, node, request).await?, LIST_BYTES_MAX).await
+}
+
+fn no_response_within(limit: Duration) -> String {
+    format!("no response within {} s", limit.as_secs())
 }
 
 /// Builds a request to another member on behalf of a client. A header names the projects that the client may see.
@@ -214,10 +228,21 @@ pub(super) async fn post_to_member<A: DeserializeOwned>(
     body: &(impl Serialize + Sync),
 ) -> ApiResult<A> {
     let name = app.backend.view().name_of(node);
-    let unreachable = |why| ApiError::Unreachable { node: name.clone(), why };
-    let internal_error = |why: &dyn std::fmt::Display| ApiError::Internal(why.to_string());
-    let body = serde_json::to_vec(body).map_err(|why| internal_error(&why))?;
-    let mut request = build_request(app, "POST", path).map_err(|why| internal_error(&why))?;
+    let body = serde_json::to_vec(body).map_err(|why| ApiError::Internal(why.to_string()))?;
+    let answer = post_json(app, node, &name, path, body).await?;
+    member::parse_json(&answer).map_err(|why| ApiError::Unreachable { node: name, why })
+}
+
+/// Posts a JSON document to the member with this id and name, and returns the body of a successful response.
+async fn post_json(
+    app: &App,
+    node: NodeId,
+    name: &str,
+    path: &str,
+    body: Vec<u8>,
+) -> ApiResult<Bytes> {
+    let unreachable = |why| ApiError::Unreachable { node: name.to_owned(), why };
+    let mut request = build_request(app, "POST", path).map_err(ApiError::Internal)?;
     let content_type = HeaderValue::from_static(extract::JSON);
     request.headers_mut().insert(header::CONTENT_TYPE, content_type);
     *request.body_mut() = Body::from(body);
@@ -226,20 +251,16 @@ pub(super) async fn post_to_member<A: DeserializeOwned>(
         let member_lost = member::member_lost(app, node);
         let response = member::exchange(stream, request, member_lost, None).await?;
         let (head, body) = response.into_parts();
-        let body = http_body_util::Limited::new(body, LIST_BYTES_MAX);
-        let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-        Ok((head.status, body))
+        Ok((head.status, member::read_body(body, LIST_BYTES_MAX).await?))
     };
-    let timed_out = || Err(format!("no response within {} s", POST_TIMEOUT.as_secs()));
-    let response: Result<_, String> =
-        timeout(POST_TIMEOUT, response).await.unwrap_or_else(|_| timed_out());
+    let response = timeout(POST_TIMEOUT, response).await;
+    let response = response.unwrap_or_else(|_| Err(no_response_within(POST_TIMEOUT)));
     let (status, body) = response.map_err(unreachable)?;
-    let invalid_answer = |why: serde_json::Error| unreachable(format!("invalid response: {why}"));
     if status.is_success() {
-        return serde_json::from_slice(&body).map_err(invalid_answer);
+        return Ok(body);
     }
-    Err(serde_json::from_slice(&body)
-        .map_or_else(invalid_answer, |problem| ApiError::Remote(Box::new(problem))))
+    let problem = member::parse_json(&body).map_err(unreachable)?;
+    Err(ApiError::Remote(Box::new(problem)))
 }
 
 /// Requests a stream of JSON documents, one a line, from a member. An error is the last item.
@@ -248,6 +269,14 @@ pub(super) fn request_lines<T: DeserializeOwned + Send + 'static>(
     node: NodeId,
     path: String,
 ) -> BoxStream<'static, Result<T, String>> {
+    request_text_lines(app, node, path).map(|line| member::parse_json(line?.as_bytes())).boxed()
+}
+
+fn request_text_lines(
+    app: &App,
+    node: NodeId,
+    path: String,
+) -> BoxStream<'static, Result<String, String>> {
     let app = app.clone();
     let response = stream::once(async move {
         let body = async { request_body(&app, node, build_request(&app, "GET", &path)?).await };
@@ -258,11 +287,7 @@ pub(super) fn request_lines<T: DeserializeOwned + Send + 'static>(
         let bytes = body.into_data_stream().map_err(io::Error::other);
         let codec = LinesCodec::new_with_max_length(LINE_BYTES_MAX);
         let lines = FramedRead::new(StreamReader::new(bytes), codec);
-        let documents = lines.map(|line| {
-            let line = line.map_err(|error| error.to_string())?;
-            serde_json::from_str(&line).map_err(|why| format!("invalid response: {why}"))
-        });
-        documents.boxed()
+        lines.map_err(|error| error.to_string()).boxed()
     });
     response.flatten().boxed()
 }

@@ -201,7 +201,7 @@ pub async fn get_from_member<T: DeserializeOwned>(
     stream: MemberStream,
     path: &str,
 ) -> Result<T, String> {
-    read_json(send(stream, empty_request("GET", path)?).await?, RESPONSE_BYTES_MAX).await
+    parse_json(&fetch(stream, empty_request("GET", path)?).await?)
 }
 
 /// Sends bytes to another member, and reads the JSON document of its response.
@@ -211,7 +211,7 @@ pub async fn post_bytes_to_member<T: DeserializeOwned>(
     bytes: Vec<u8>,
 ) -> Result<T, String> {
     let request = empty_request("POST", path)?.map(|_| Body::from(bytes));
-    read_json(send(stream, request).await?, RESPONSE_BYTES_MAX).await
+    parse_json(&fetch(stream, request).await?)
 }
 
 /// Sends a JSON document to another member, and reads that of its response.
@@ -221,16 +221,23 @@ pub async fn post_to_member<T: DeserializeOwned>(
     path: &str,
     document: &(impl Serialize + Sync),
 ) -> Result<T, String> {
-    read_json(send(stream, json_request(path, document)?).await?, RESPONSE_BYTES_MAX).await
+    parse_json(&fetch(stream, json_request(path, document)?).await?)
 }
 
-pub(super) async fn read_json<T: DeserializeOwned>(
-    body: StreamingBody,
-    bytes_max: usize,
-) -> Result<T, String> {
+/// Sends a request, and reads the whole body of a successful response.
+async fn fetch(stream: MemberStream, request: Request<Body>) -> Result<Bytes, String> {
+    read_body(send(stream, request).await?, RESPONSE_BYTES_MAX).await
+}
+
+/// Reads a whole body. Fails if it is longer than `bytes_max`.
+pub(super) async fn read_body(body: StreamingBody, bytes_max: usize) -> Result<Bytes, String> {
     let body = http_body_util::Limited::new(body, bytes_max).collect().await;
-    let body = body.map_err(|error| error.to_string())?.to_bytes();
-    serde_json::from_slice(&body).map_err(|why| format!("invalid response: {why}"))
+    Ok(body.map_err(|error| error.to_string())?.to_bytes())
+}
+
+/// Parses a JSON document that a member has sent.
+pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(json).map_err(|why| format!("invalid response: {why}"))
 }
 
 /// Sends a request without a body to another member. The response's body is ignored if the request succeeds.

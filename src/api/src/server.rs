@@ -31,7 +31,6 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::{UnixListener, UnixStream},
     sync::mpsc,
     task::JoinSet,
@@ -43,7 +42,7 @@ use tracing::{debug, info, warn};
 use super::{
     app::{App, Limits},
     audit::{Auditor, audit},
-    backend::{DaemonHandle, MemberStream},
+    backend::{DaemonHandle, MemberStream, Stream},
     connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
     delivery::Delivery,
     disclosure,
@@ -136,6 +135,7 @@ pub async fn serve_with_delivery(
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) if connections.len() < app.limits.connections_max => {
                     let peer = Peer::Local(stream.peer_cred().ok());
+                    let stream = Box::new(stream);
                     connections.spawn(serve_connection(stream, peer, router.clone(), app.clone()));
                 }
                 Ok((stream, _)) => reject_connection(&stream),
@@ -171,7 +171,12 @@ pub(super) async fn serve_loader(
     while let Some(stream) = streams.recv().await {
         while connections.try_join_next().is_some() {}
         if connections.len() < app.limits.streams_max {
-            connections.spawn(serve_connection(stream, peer, router.clone(), app.clone()));
+            connections.spawn(serve_connection(
+                Box::new(stream),
+                peer,
+                router.clone(),
+                app.clone(),
+            ));
         }
     }
 }
@@ -246,12 +251,9 @@ async fn observe_request(State(app): State<App>, request: Request, next: Next) -
 }
 
 /// Serves a connection until it is closed, or until the access token of its last request becomes invalid.
-async fn serve_connection(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    peer: Peer,
-    router: Router,
-    app: App,
-) {
+///
+/// The stream is boxed, so that hyper's server is compiled once for all kinds of connections.
+async fn serve_connection(stream: Box<dyn Stream>, peer: Peer, router: Router, app: App) {
     let token = TokenInUse::new();
     tokio::select! {
         () = serve_requests(stream, peer, token.clone(), router, &app) => {}
@@ -261,7 +263,7 @@ async fn serve_connection(
 
 /// Serves the requests of a connection, and then runs the task in [`AfterResponse`], if any.
 async fn serve_requests(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    stream: Box<dyn Stream>,
     peer: Peer,
     token: TokenInUse,
     router: Router,
