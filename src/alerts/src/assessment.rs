@@ -225,9 +225,11 @@ impl Report {
     #[must_use]
     pub fn into_firsthand(mut self) -> (Vec<Alert>, Vec<Subject>) {
         self.problems.retain(|alert| self.firsthand.contains(&alert.id));
-        let is_news =
-            |it: &Subject| it.state == SubjectState::Changing && self.firsthand.contains(&it.name);
-        (self.problems, self.subjects.into_values().filter(is_news).collect())
+        let news = self
+            .subjects
+            .into_values()
+            .filter(|it| it.state == SubjectState::Changing && self.firsthand.contains(&it.name));
+        (self.problems, news.collect())
     }
 
     /// Adds what another node knows first-hand.

@@ -334,19 +334,22 @@ impl Destination {
 
 /// Mentions and links with a text of their own need `<`, so escaping it disables them.
 fn slack(paragraphs: &[String]) -> Value {
-    let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    json!({"text": fit(paragraphs, escape, TEXT_BYTES_MAX), "mrkdwn": false, "parse": "none", "unfurl_links": false, "unfurl_media": false})
+    json!({"text": fit(paragraphs, escape_for_slack, TEXT_BYTES_MAX), "mrkdwn": false, "parse": "none", "unfurl_links": false, "unfurl_media": false})
+}
+
+fn escape_for_slack(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 /// Discord always reads Markdown. No text of a user begins a line, so headings, quotes and lists need no escapes.
 fn discord(paragraphs: &[String]) -> Value {
-    let escape = |text: &str| {
-        let escaped =
-            text.chars().flat_map(|c| ["\\*_~`|[]<@:".contains(c).then_some('\\'), Some(c)]);
-        escaped.flatten().collect()
-    };
-    json!({"content": fit(paragraphs, escape, DISCORD_TEXT_BYTES_MAX), "allowed_mentions": {"parse": []},
+    json!({"content": fit(paragraphs, escape_for_discord, DISCORD_TEXT_BYTES_MAX), "allowed_mentions": {"parse": []},
         "flags": DISCORD_NO_PREVIEWS})
+}
+
+fn escape_for_discord(text: &str) -> String {
+    let escaped = text.chars().flat_map(|c| ["\\*_~`|[]<@:".contains(c).then_some('\\'), Some(c)]);
+    escaped.flatten().collect()
 }
 
 fn ntfy(request: Builder, notification: &Notification) -> http::Result<Request<Vec<u8>>> {

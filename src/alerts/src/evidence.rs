@@ -223,13 +223,12 @@ impl Evidence {
             {
                 self.failure_streaks.insert(key.clone(), streak);
             }
-            let zero = || VecDeque::from([(now, RequestCounts::default())]);
             let mut samples = match before.remove(&key) {
                 // Without a replica, the service's own state explains the failures.
                 _ if !is_serving => VecDeque::new(),
                 Some(old) if old.back().is_some_and(|(_, last)| last.total <= counts.total) => old,
                 // The proxy or the route is new.
-                _ if self.has_counted_requests => zero(),
+                _ if self.has_counted_requests => VecDeque::from([(now, RequestCounts::default())]),
                 _ => VecDeque::new(),
             };
             samples.push_back((now, counts));
@@ -300,9 +299,6 @@ fn should_answer(view: &NodeView, key: &ServiceKey) -> bool {
 
 /// The services and imports that should answer requests now.
 fn serving_services(view: &NodeView) -> BTreeSet<ServiceKey> {
-    let should_run = |key: &&ServiceKey| {
-        view.state.services().get(*key).is_some_and(|it| it.desired_state == DesiredState::Run)
-    };
     let replicas = view.state.containers().filter(|it| it.one_off.is_none());
     let serving = replicas.filter(|it| view.is_serving(it) && !it.is_paused());
     let services: BTreeSet<&ServiceKey> = serving.map(|it| &it.service).collect();
@@ -310,5 +306,9 @@ fn serving_services(view: &NodeView) -> BTreeSet<ServiceKey> {
         .import_routes()
         .into_iter()
         .filter_map(|(key, route)| (route.source?.health == ServiceHealth::Healthy).then_some(key));
-    services.into_iter().filter(should_run).cloned().chain(imports).collect()
+    services.into_iter().filter(|key| should_run(view, key)).cloned().chain(imports).collect()
+}
+
+fn should_run(view: &NodeView, key: &ServiceKey) -> bool {
+    view.state.services().get(key).is_some_and(|it| it.desired_state == DesiredState::Run)
 }

@@ -171,24 +171,32 @@ impl Outbox {
         items.extend(self.late(tracker, now));
         items.extend(self.resolved(tracker, &log, now));
         let due = items.iter().filter(|item| item.is_due).map(|item| &item.alert.id);
-        let since = |id: &String| self.due_since.get(id).copied().unwrap_or(now.monotonic);
-        self.due_since = due.map(|id| (id.clone(), since(id))).collect();
+        let due_since = due.map(|id| {
+            let since = self.due_since.get(id).copied().unwrap_or(now.monotonic);
+            (id.clone(), since)
+        });
+        self.due_since = due_since.collect();
         let is_too_soon = channel
             .last_delivery
             .is_some_and(|last| is_within(last + MESSAGE_INTERVAL, MESSAGE_INTERVAL));
         if is_too_soon || now.monotonic < self.not_before {
             return None;
         }
-        let has_waited = |item: &Item, delay: Millis| {
-            self.due_since.get(&item.alert.id).is_some_and(|since| now.monotonic - *since >= delay)
-        };
         let is_own = |item: &Item| item.entry.observer.is_some();
-        if !items.iter().any(|item| !is_own(item) && has_waited(item, turn.delay(TURN_TIME))) {
+        if !items
+            .iter()
+            .any(|item| !is_own(item) && self.has_waited(item, turn.delay(TURN_TIME), now))
+        {
             items.retain(is_own);
         }
         items.sort_by_key(|item| !item.is_due);
         items.truncate(ALERTS_MAX);
         items.first().is_some_and(|item| item.is_due).then(|| self.message(items))
+    }
+
+    /// Whether an item has been due for at least `delay`.
+    fn has_waited(&self, item: &Item, delay: Millis, now: Now) -> bool {
+        self.due_since.get(&item.alert.id).is_some_and(|since| now.monotonic - *since >= delay)
     }
 
     /// Records that the channel has accepted a message.
@@ -236,22 +244,24 @@ impl Outbox {
         now: Now,
     ) -> Vec<Item> {
         let own_subject = format!("channel:{}", self.channel);
-        let items = tracker.current().filter_map(|episode| {
+        let mut items = vec![];
+        for episode in tracker.current() {
             let mut alert = episode.alert(state, now);
             if alert.silenced_until_ms.is_some() || alert.subject == own_subject {
-                return None;
+                continue;
             }
             let is_critical = alert.severity == AlertSeverity::Critical;
             let previous = log.get(&alert.id);
-            let age = Millis(previous.map_or(u64::MAX, |entry| now.wall.0.saturating_sub(entry.at.0)));
+            let age =
+                Millis(previous.map_or(u64::MAX, |entry| now.wall.0.saturating_sub(entry.at.0)));
             // Holding back a resolution must not hide the next outage. Only containers that keep failing are damped.
-            let is_new_outage = |entry: &DeliveryRecord| {
+            let is_new_outage = previous.is_some_and(|entry| {
                 entry.news == AlertNews::Recurring
                     && entry.at.0 < alert.since_ms
                     && is_critical
                     && episode.condition.failing_version.is_none()
-            };
-            let open = previous.filter(|entry| entry.news != AlertNews::Resolved && !is_new_outage(entry));
+            });
+            let open = previous.filter(|entry| entry.news != AlertNews::Resolved && !is_new_outage);
             let (news, is_due, is_near) = match open {
                 Some(entry) => {
                     let is_due = age >= REPEAT_INTERVAL || (is_critical && !entry.was_critical);
@@ -259,13 +269,20 @@ impl Outbox {
                 }
                 None => {
                     let half = Millis(episode.condition.pending_time.0 / 2);
-                    let is_near = episode.present_since.is_some_and(|since| now.monotonic - since >= half);
-                    let news = if age < RECURRENCE_WINDOW { AlertNews::Recurring } else { AlertNews::Firing };
+                    let is_near =
+                        episode.present_since.is_some_and(|since| now.monotonic - since >= half);
+                    let news = if age < RECURRENCE_WINDOW {
+                        AlertNews::Recurring
+                    } else {
+                        AlertNews::Firing
+                    };
                     (news, episode.is_firing, is_near)
                 }
             };
             if news == AlertNews::Recurring && open.is_none() {
-                alert.cause.push_str(&format!("; it has come back, so its resolution is reported after {RECURRING_RESOLVE_TIME} without it"));
+                alert.cause.push_str(&format!(
+                    "; it has come back, so its resolution is reported after {RECURRING_RESOLVE_TIME} without it"
+                ));
             }
             let entry = DeliveryRecord {
                 at: after(previous, now.wall),
@@ -278,9 +295,12 @@ impl Outbox {
                 observer: episode.condition.observer,
             };
             let alert = Alert { firing: true, ..alert };
-            (is_due || is_near).then(|| Item { alert, entry, previous: previous.map(|entry| entry.at), is_due, is_late: false })
-        });
-        items.collect()
+            if is_due || is_near {
+                let previous = previous.map(|entry| entry.at);
+                items.push(Item { alert, entry, previous, is_due, is_late: false });
+            }
+        }
+        items
     }
 
     /// Keeps the alerts that are due until the log has a newer entry for them.
@@ -297,12 +317,11 @@ impl Outbox {
             Some(&entry.subject) == own_subject.as_ref()
                 && entry.kind == AlertKind::NodeDown.to_string()
         });
-        let was_seen_while_cut_off = |item: &Item| {
-            item.entry.observer.is_none() && own_death.is_some_and(|it| item.entry.since <= it.at)
-        };
         self.untold.retain(|id, item| {
+            let was_seen_while_cut_off = item.entry.observer.is_none()
+                && own_death.is_some_and(|it| item.entry.since <= it.at);
             log.get(id).map(|entry| entry.at) <= item.previous
-                && !was_seen_while_cut_off(item)
+                && !was_seen_while_cut_off
                 && silenced_until(state, &item.alert, now).is_none()
         });
         for item in firing.iter().filter(|item| item.is_due) {

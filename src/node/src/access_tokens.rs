@@ -32,8 +32,10 @@ fn check_grant(state: &ClusterState, change: &Change, now: WallTime) -> Result<(
     let Change::Grant(name, new_grant) = change else { return Ok(()) };
     let current = state.grants().get(name);
     if new_grant.is_none() {
-        let not_found = || Refusal::NotFound { what: "access token", name: name.to_string() };
-        return current.map(|_| ()).ok_or_else(not_found);
+        return match current {
+            Some(_) => Ok(()),
+            None => Err(Refusal::NotFound { what: "access token", name: name.to_string() }),
+        };
     }
     if current.is_some_and(|grant| now < grant.expires) || login_grant(state, name, now).is_some() {
         return Err(Refusal::Conflict(format!(

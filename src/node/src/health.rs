@@ -369,16 +369,19 @@ mod tests {
         assert_eq!(resumed.record_result(false, MonotonicTime(5001)), Verdict::BecameUnhealthy);
     }
 
-    #[test]
-    fn the_service_overrides_the_image_and_can_switch_its_check_off() {
-        let spec_with = |test| HealthSpec {
+    fn spec_with(test: Option<HealthTest>) -> HealthSpec {
+        HealthSpec {
             test,
             interval: None,
             timeout: None,
             retries: Some(7),
             start_period: None,
             start_interval: None,
-        };
+        }
+    }
+
+    #[test]
+    fn the_service_overrides_the_image_and_can_switch_its_check_off() {
         let image = HealthSpec {
             interval: Some(Millis(5)),
             ..spec_with(Some(HealthTest::Shell("image".into())))

@@ -264,8 +264,12 @@ impl Node {
             // The volumes, images, devices and taken ports of this machine.
             Event::NodeInventory(resources) => store.inventory_listed(resources),
             Event::DataReported(report) => {
-                let runs_until = |container| agent.runs_until(container, now);
-                data::report::data_reported(store, *report, runs_until, now);
+                data::report::data_reported(
+                    store,
+                    *report,
+                    |container| agent.runs_until(container, now),
+                    now,
+                );
             }
             Event::DiskFull(is_full) => store.host.has_full_disk = is_full,
             Event::PreStopFailed(id, reason) => failed_hooks::report(store, id, &reason, now),

@@ -28,10 +28,11 @@ pub(super) fn admit(
     if node == store.me {
         return Err(Refusal::Conflict("this node is already in its own cluster".to_owned()));
     }
-    let has_same_name = |(id, record): (&NodeId, &Arc<NodeRecord>)| {
-        *id != node && record.name == name && !store.state.has_left(*id)
-    };
-    if let Some((namesake, _)) = store.state.nodes().iter().find(|node| has_same_name(*node)) {
+    let namesake =
+        store.state.nodes().iter().find(|(id, record)| {
+            **id != node && record.name == name && !store.state.has_left(**id)
+        });
+    if let Some((namesake, _)) = namesake {
         return Err(name_conflict(store, *namesake, &name));
     }
     let (release, encoding_version) = EncodingVersion::parse_advertised(&version);
@@ -102,8 +103,10 @@ pub(super) fn readmit(
     writer: WriterId,
     now: Now,
 ) -> Result<Response, Refusal> {
-    let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let mut record = NodeRecord::clone(store.state.joined_node(node).ok_or_else(not_found)?);
+    let Some(current) = store.state.joined_node(node) else {
+        return Err(Refusal::NotFound { what: "node", name: node.to_string() });
+    };
+    let mut record = NodeRecord::clone(current);
     record.writer = writer;
     if record.is_member() {
         // As the record says that it is alive again, the cluster returns to a version of the state's encoding that it
@@ -123,8 +126,9 @@ pub(super) fn remove_node(
     rotation: Option<KeyRotation>,
     now: Now,
 ) -> Result<Response, Refusal> {
-    let not_found = || Refusal::NotFound { what: "node", name: node.to_string() };
-    let current = store.state.joined_node(node).cloned().ok_or_else(not_found)?;
+    let Some(current) = store.state.joined_node(node).cloned() else {
+        return Err(Refusal::NotFound { what: "node", name: node.to_string() });
+    };
     if node == store.me {
         let reason = "a node can't remove itself: use `fizz leave`";
         return Err(Refusal::Conflict(reason.to_owned()));
@@ -175,12 +179,12 @@ pub(super) fn rotate_cluster_key(
     let KeyRotation { epoch, key, wrapped } = rotation;
     store.cluster.check_next_epoch(epoch)?;
     let newest = store.cluster.key_epoch();
-    let is_obsolete = |epoch: &Epoch| epoch.number() + 1 < newest.number();
     let paths = store.state.secrets().iter().map(|(path, _)| path);
     let obsolete: Vec<SecretPath> = paths
-        .filter(
-            |path| matches!(path, SecretPath::ClusterKey(epoch, _) if is_obsolete(&Epoch(*epoch))),
-        )
+        .filter(|path| {
+            let SecretPath::ClusterKey(epoch, _) = path else { return false };
+            Epoch(*epoch).number() + 1 < newest.number()
+        })
         .cloned()
         .collect();
     for path in obsolete {

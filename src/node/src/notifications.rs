@@ -48,13 +48,11 @@ pub(crate) fn change_channel(
         }
         ChannelAction::Delivered(entries) => {
             let record = ChannelRecord { last_delivery: Some(now.wall), failure: None, ..current? };
-            let change = |(alert, entry)| {
-                Change::Delivery(
-                    DeliveryKey { channel: name.clone(), alert },
-                    Some(Arc::new(entry)),
-                )
-            };
-            store.write_batch(entries.into_iter().map(change).collect(), now);
+            let changes = entries.into_iter().map(|(alert, entry)| {
+                let key = DeliveryKey { channel: name.clone(), alert };
+                Change::Delivery(key, Some(Arc::new(entry)))
+            });
+            store.write_batch(changes.collect(), now);
             // A node without a cluster runs no other garbage collection.
             delete_expired_notifications(store, now);
             record
@@ -118,14 +116,14 @@ fn check_silence(state: &ClusterState, change: &Change, now: WallTime) -> Result
 pub(crate) fn delete_expired_notifications(store: &mut Store, now: Now) {
     let state = &store.state;
     let time = store.cluster.skew_corrected_time(now);
-    let is_obsolete = |key: &DeliveryKey, entry: &DeliveryRecord| {
-        let has_left = |node| state.nodes().get(&node).is_none() || state.has_left(node);
+    let log = state.deliveries().iter().filter(|(key, entry)| {
         let is_over = entry.news == AlertNews::Resolved
-            || entry.observer.is_some_and(has_left)
+            || entry
+                .observer
+                .is_some_and(|node| state.nodes().get(&node).is_none() || state.has_left(node))
             || state.channels().get(&key.channel).is_none();
         is_over && time >= entry.at + RESOLUTION_KEPT
-    };
-    let log = state.deliveries().iter().filter(|(key, entry)| is_obsolete(key, entry));
+    });
     let silences = state.silences().iter().filter(|(_, silence)| silence.expires <= time);
     let changes: Vec<_> = log
         .map(|(key, _)| Change::Delivery(key.clone(), None))

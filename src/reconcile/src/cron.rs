@@ -35,8 +35,8 @@ fn due_tick(
     now: WallTime,
 ) -> Option<ScheduledTime> {
     let minute = ScheduledTime::from_time(now);
-    let is_plausible = |tick: &ScheduledTime| tick.0 <= minute.0.saturating_add(AHEAD_MAX_MINUTES);
-    let last_recorded = recorded.chain([after]).filter(is_plausible).max();
+    let latest_plausible = minute.0.saturating_add(AHEAD_MAX_MINUTES);
+    let last_recorded = recorded.chain([after]).filter(|tick| tick.0 <= latest_plausible).max();
     let tick = cron
         .schedule
         .last_until(&cron.time_zone, minute)

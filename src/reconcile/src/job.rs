@@ -60,12 +60,12 @@ pub fn job_runs<'a>(
         return Some(cron::runs(service, cron_spec, spec.deploy.restart, containers, now));
     }
     let is_global = spec.deploy.mode.is_global();
-    let is_wanted = |slot: Slot| is_global || (1..=service.replicas).contains(&slot.0);
     // Both sides of a partition may have run a replica. Then the older container counts.
     let mut finished: BTreeMap<Replica, &ContainerRecord> = BTreeMap::new();
-    for container in containers
-        .filter(|container| is_wanted(container.slot) && is_finished(container, service, spec))
-    {
+    for container in containers.filter(|container| {
+        let is_wanted = is_global || (1..=service.replicas).contains(&container.slot.0);
+        is_wanted && is_finished(container, service, spec)
+    }) {
         let replica =
             if is_global { Replica::Node(container.node) } else { Replica::Slot(container.slot) };
         let oldest = finished.entry(replica).or_insert(container);
@@ -74,10 +74,12 @@ pub fn job_runs<'a>(
         }
     }
     let slots = (1..=if is_global { 0 } else { service.replicas }).map(Slot);
-    let has_finished = |slot: &Slot| {
-        finished.contains_key(&Replica::Slot(*slot)) || service.completed_job_slots.contains(slot)
-    };
-    let pending = slots.filter(|slot| !has_finished(slot)).collect();
+    let pending = slots
+        .filter(|slot| {
+            !finished.contains_key(&Replica::Slot(*slot))
+                && !service.completed_job_slots.contains(slot)
+        })
+        .collect();
     let mut finished: Vec<Assignment> = finished
         .values()
         .map(|container| Assignment { slot: container.slot, node: container.node })
@@ -101,20 +103,20 @@ pub(super) fn progress(
     let is_up_to_date = |container: &ContainerView<'_>| {
         is_cron || container.matches_template(&view.record.template)
     };
-    let is_unfinished = |container: &ContainerView<'_>| {
-        is_up_to_date(container)
-            && !is_finished(container.record, view.record, view.spec)
-            && !container.is_completed()
-            && !container_view::has_ended_for_good(container, view.record, restart)
-    };
     let containers_of =
         |replica: &Replica| containers_by_replica.get(replica).map_or(&[][..], Vec::as_slice);
     let replicas =
         view.assignments.iter().map(|assignment| view.replica(assignment.slot, assignment.node));
     let replicas: Vec<Replica> = replicas.collect();
-    let has_started = |replica: &&Replica| containers_of(replica).iter().any(is_unfinished);
-    let mut available_starts =
-        parallelism.saturating_sub(replicas.iter().filter(has_started).count());
+    let started = replicas.iter().filter(|replica| {
+        containers_of(replica).iter().any(|container| {
+            is_up_to_date(container)
+                && !is_finished(container.record, view.record, view.spec)
+                && !container.is_completed()
+                && !container_view::has_ended_for_good(container, view.record, restart)
+        })
+    });
+    let mut available_starts = parallelism.saturating_sub(started.count());
     let mut progress = Progress::default();
     for replica in replicas {
         let is_new = !containers_of(&replica).iter().any(is_up_to_date);
@@ -244,18 +246,14 @@ pub(super) fn is_ready(view: &ServiceView<'_>) -> bool {
         // A scheduled service is ready while it waits for its next tick, whatever the result of its runs.
         return view.unplaced.is_empty();
     }
-    let is_replica_ready = |node: NodeId, slot: Slot| {
-        containers().any(|container| {
-            container.record.node == node
-                && container.record.slot == slot
-                && is_up_to_date(container)
-        })
-    };
     view.unplaced.is_empty()
-        && view
-            .assignments
-            .iter()
-            .all(|assignment| is_replica_ready(assignment.node, assignment.slot))
+        && view.assignments.iter().all(|assignment| {
+            containers().any(|container| {
+                container.record.node == assignment.node
+                    && container.record.slot == assignment.slot
+                    && is_up_to_date(container)
+            })
+        })
         && containers().all(|container| {
             !container.alive || (view.has_assignment(container.record) && is_up_to_date(container))
         })

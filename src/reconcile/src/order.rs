@@ -56,12 +56,10 @@ pub(super) fn blocked(
     let mut waiting = None;
     for (name, dependency) in &spec.depends_on {
         let is_job = spec.pre_rollout_jobs().any(|service| service == name);
-        let runs_on_each_node = || {
-            spec.init_containers.contains(name)
-                && project.services.get(name).is_some_and(|init_container| init_container.is_global)
-        };
+        let runs_on_each_node = spec.init_containers.contains(name)
+            && project.services.get(name).is_some_and(|init_container| init_container.is_global);
         let required_node = match jobs {
-            JobRequirement::InitOnNode if is_job && runs_on_each_node() => Some(project.me),
+            JobRequirement::InitOnNode if is_job && runs_on_each_node => Some(project.me),
             JobRequirement::InitOnNode | JobRequirement::Ignored if is_job => continue,
             JobRequirement::Required | JobRequirement::InitOnNode | JobRequirement::Ignored => None,
         };
@@ -101,33 +99,35 @@ fn is_serving_in_same_group(view: &ServiceView<'_>, spec: &ServiceSpec) -> bool 
 /// Whether a person has stopped or removed a dependency. Commands start the dependencies before their dependents, so that
 /// person has asked for the service without it, as with `up --no-deps`. A stopped migration must still complete.
 fn is_waived(view: &ServiceView<'_>, condition: DependencyCondition) -> bool {
-    let is_killed = || {
-        let mut replicas =
-            view.containers.iter().filter(|it| it.record.one_off.is_none()).peekable();
-        replicas.peek().is_some()
-            && replicas.all(|it| {
-                it.record.stopped_on_request
-                    && it.matches_template(&view.record.template)
-                    && container_view::has_ended_for_good(it, view.record, view.spec.deploy.restart)
-            })
-    };
     match view.record.desired_state {
         DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => true,
         DesiredState::Stop => condition != DependencyCondition::Completed,
-        DesiredState::Run => condition != DependencyCondition::Completed && is_killed(),
+        DesiredState::Run => condition != DependencyCondition::Completed && is_killed(view),
     }
+}
+
+/// Whether a user has killed all replicas of a service.
+fn is_killed(view: &ServiceView<'_>) -> bool {
+    let mut replicas = view.containers.iter().filter(|it| it.record.one_off.is_none()).peekable();
+    replicas.peek().is_some()
+        && replicas.all(|it| {
+            it.record.stopped_on_request
+                && it.matches_template(&view.record.template)
+                && container_view::has_ended_for_good(it, view.record, view.spec.deploy.restart)
+        })
 }
 
 /// Whether a job of the project has completed.
 pub(super) fn has_completed(project: &Project<'_>, name: &ServiceName) -> bool {
-    let status = |view| dependency_status(name, view, DependencyCondition::Completed, None);
-    project.services.get(name).is_none_or(|view| status(view) == DependencyStatus::Met)
+    project.services.get(name).is_none_or(|view| {
+        dependency_status(name, view, DependencyCondition::Completed, None) == DependencyStatus::Met
+    })
 }
 
 /// What blocks a start if the container whose namespace the service joins (as with `network_mode: service:db`) does not
 /// run on this node.
 fn stopped_namespace_owner(project: &Project<'_>, spec: &ServiceSpec) -> Option<Blocked> {
-    let blocked_by = |name: &ServiceName| {
+    namespace_owners(spec).iter().find_map(|name| {
         let view = project.services.get(name)?;
         let is_running = view
             .containers
@@ -135,14 +135,13 @@ fn stopped_namespace_owner(project: &Project<'_>, spec: &ServiceSpec) -> Option<
             .any(|container| container.alive && container.record.node == project.me);
         (!is_running)
             .then(|| Blocked { waiting: format!("{name} to run").into(), is_permanent: false })
-    };
-    namespace_owners(spec).iter().find_map(blocked_by)
+    })
 }
 
 /// What blocks the creation of a service's containers: a container that does not exist yet and whose namespace or
 /// volumes they share, or that they link to.
 pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -> Option<Arc<str>> {
-    let if_missing = |name: &ServiceName| {
+    services_needed_for_creation(view).iter().find_map(|name| {
         let view = project.services.get(name)?;
         let is_created =
             view.containers.iter().filter(|container| container.record.node == project.me).any(
@@ -153,8 +152,7 @@ pub(super) fn missing_container(project: &Project<'_>, view: &ServiceView<'_>) -
                 },
             );
         (!is_created).then(|| format!("{name} to be created").into())
-    };
-    services_needed_for_creation(view).iter().find_map(if_missing)
+    })
 }
 
 /// The services whose containers must exist before those of a service can be created.
@@ -234,16 +232,6 @@ fn dependency_status(
     if view.spec.x_fizz.cron.is_some() {
         return scheduled_dependency_status(view, condition, awaited);
     }
-    // While a rollout waits for a user, containers of the previous version count too.
-    let counts_as_current = |container: &ContainerView<'_>| {
-        let is_waiting = matches!(view.record.rollout.stage, Stage::Canary | Stage::Paused);
-        is_waiting
-            && view
-                .record
-                .previous
-                .as_ref()
-                .is_some_and(|previous| container.needs_no_replacement(previous, restart))
-    };
     // Unplaced replicas are ignored if others are placed. But a job has completed only if all its replicas have.
     let is_considered =
         |node: NodeId| required_node.is_none_or(|required_node| required_node == node);
@@ -262,7 +250,7 @@ fn dependency_status(
             && is_considered(container.record.node)
             && view.has_assignment(container.record)
             && (container.needs_no_replacement(&view.record.template, restart)
-                || counts_as_current(container))
+                || counts_as_current(view, container))
             && container.has_handled_start_and_restart_requests(view.record)
     });
     for container in current_containers {
@@ -298,6 +286,18 @@ fn dependency_status(
     DependencyStatus::Waiting(awaited.into())
 }
 
+/// While a rollout waits for a user, containers of the previous version count too.
+fn counts_as_current(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool {
+    let is_waiting = matches!(view.record.rollout.stage, Stage::Canary | Stage::Paused);
+    let restart = view.spec.deploy.restart;
+    is_waiting
+        && view
+            .record
+            .previous
+            .as_ref()
+            .is_some_and(|previous| container.needs_no_replacement(previous, restart))
+}
+
 /// Whether a scheduled service meets a dependency condition. It counts as started at once, and as healthy and completed
 /// after one of its runs has completed.
 fn scheduled_dependency_status(
@@ -324,23 +324,12 @@ pub(super) type StoppingDependents<'a> = BTreeMap<ServiceName, Vec<&'a ServiceNa
 /// The stopping dependents of each service. They are computed once for each pass, as a project may have a thousand
 /// services.
 pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDependents<'a> {
-    let is_stopping =
-        |view: &ServiceView<'_>, container: &ContainerView<'_>| match view.record.desired_state {
-            // A node with an older Fizz release might never stop its container for the restart. So a container of
-            // another node counts only once that node has marked it as stopping (`is_withdrawn`).
-            DesiredState::Run => {
-                let is_notified =
-                    container.record.node == project.me || container.record.is_withdrawn();
-                is_notified && view.needs_restart(container)
-            }
-            DesiredState::Stop | DesiredState::RemoveContainers { .. } => {
-                container.record.one_off.is_none()
-            }
-            DesiredState::DeleteService { .. } => true,
-        };
     let mut dependents = StoppingDependents::new();
     for (name, view) in &project.services {
-        if !view.containers.iter().any(|container| container.alive && is_stopping(view, container))
+        if !view
+            .containers
+            .iter()
+            .any(|container| container.alive && is_stopping(project, view, container))
         {
             continue;
         }
@@ -355,6 +344,26 @@ pub(super) fn stopping_dependents<'a>(project: &'a Project<'_>) -> StoppingDepen
         }
     }
     dependents
+}
+
+fn is_stopping(
+    project: &Project<'_>,
+    view: &ServiceView<'_>,
+    container: &ContainerView<'_>,
+) -> bool {
+    match view.record.desired_state {
+        // A node with an older Fizz release might never stop its container for the restart. So a container of
+        // another node counts only once that node has marked it as stopping (`is_withdrawn`).
+        DesiredState::Run => {
+            let is_notified =
+                container.record.node == project.me || container.record.is_withdrawn();
+            is_notified && view.needs_restart(container)
+        }
+        DesiredState::Stop | DesiredState::RemoveContainers { .. } => {
+            container.record.one_off.is_none()
+        }
+        DesiredState::DeleteService { .. } => true,
+    }
 }
 
 /// Whether stopping dependents of `name` are still running. They stop first, except in a cycle of dependencies, where

@@ -105,32 +105,24 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
         containers: &'i [ContainerView<'a>],
         ctx: ReplicaContext<'_>,
     ) -> Self {
-        let may_be_current = |container: &&ContainerView<'_>| {
-            container.record.node == assignment.node
-                && !container.must_be_replaced(ctx.restart)
-                && has_target_template(container, service, ctx)
-        };
-        // A replacement from another template counts only after the monitor period: it may still fail.
-        let supersedes = |other: &ContainerView<'_>, container: &ContainerView<'_>| {
-            let is_stable = other.record.template_hash == container.record.template_hash
-                || other.time_in_state >= ctx.update.monitor;
-            other.record.node == assignment.node && other.is_serving() && is_stable
-        };
-        let is_surplus = |container: &ContainerView<'_>| {
-            assignment.node != ctx.me && containers.iter().any(|other| supersedes(other, container))
-        };
         let current = containers
             .iter()
-            .filter(may_be_current)
+            .filter(|container| {
+                container.record.node == assignment.node
+                    && !container.must_be_replaced(ctx.restart)
+                    && has_target_template(container, service, ctx)
+            })
             .min_by_key(|container| container.creation_order());
         let mut sets = Self { current, surplus: vec![], replaced: vec![], remote: vec![] };
-        let is_kept = |container: &ContainerView<'_>| {
-            current.is_some_and(|current| current.record.id == container.record.id)
-        };
-        for container in containers.iter().filter(|container| !is_kept(container)) {
+        for container in containers {
+            if current.is_some_and(|current| current.record.id == container.record.id) {
+                continue;
+            }
             let set = if container.record.node != ctx.me {
                 &mut sets.remote
-            } else if is_surplus(container) {
+            } else if assignment.node != ctx.me
+                && containers.iter().any(|other| supersedes(other, container, assignment, ctx))
+            {
                 &mut sets.surplus
             } else {
                 &mut sets.replaced
@@ -139,6 +131,19 @@ impl<'i, 'a> ReplicaContainers<'i, 'a> {
         }
         sets
     }
+}
+
+/// Whether `other` serves on the assigned node in place of `container`. A replacement from another template counts only
+/// after the monitor period: it may still fail.
+fn supersedes(
+    other: &ContainerView<'_>,
+    container: &ContainerView<'_>,
+    assignment: Assignment,
+    ctx: ReplicaContext<'_>,
+) -> bool {
+    let is_stable = other.record.template_hash == container.record.template_hash
+        || other.time_in_state >= ctx.update.monitor;
+    other.record.node == assignment.node && other.is_serving() && is_stable
 }
 
 /// Whether a container is made from its replica's target template. If the replica may not be updated, any template

@@ -64,15 +64,13 @@ fn pending_restarts<'v, 'a>(
     requests: &ReplicaRequests,
 ) -> Vec<&'v ContainerView<'a>> {
     let replica = |it: &ContainerView<'_>| view.replica(it.record.slot, it.record.node);
-    let is_only = |container: &ContainerView<'_>| {
-        replicas(view).filter(|other| replica(other) == replica(container)).count() == 1
-    };
     let pending = replicas(view).filter(|container| {
+        let same_replica = replicas(view).filter(|other| replica(other) == replica(container));
         view.record.desired_state == DesiredState::Run
             && container.is_up()
             && requests.restarts.contains_key(&container.record.run())
             && view.has_assignment(container.record)
-            && is_only(container)
+            && same_replica.count() == 1
     });
     let mut pending: Vec<_> = pending.collect();
     pending.sort_by_key(|it| turn_order(it.record.is_primary(), replica(it)));
@@ -94,9 +92,9 @@ fn rolling_wait(
     if update.parallelism == 0 || !pending[position].is_serving() {
         return None;
     }
-    let is_pending = |id: ContainerId| pending.iter().any(|it| it.record.id == id);
     let is_back = |it: &ContainerView<'_>| {
-        let has_settled = is_pending(it.record.id) || it.time_in_state >= update.monitor;
+        let is_pending = pending.iter().any(|other| other.record.id == it.record.id);
+        let has_settled = is_pending || it.time_in_state >= update.monitor;
         (it.is_serving() && has_settled) || it.is_done(view.spec.deploy.restart)
     };
     let away = replicas(view).filter(|it| !is_back(it)).map(|it| (it, "be healthy"));

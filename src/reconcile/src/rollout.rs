@@ -195,12 +195,11 @@ impl PortUsers {
                 ports.users.entry(container.record.node).or_default().insert(*replica);
             }
         }
-        let is_serving = |assignment: &Assignment| {
+        let waiting = view.assignments.iter().filter(|assignment| {
             let containers =
                 containers_by_replica.get(&view.replica(assignment.slot, assignment.node));
-            containers.is_some_and(|containers| containers.iter().any(ContainerView::is_serving))
-        };
-        let waiting = view.assignments.iter().filter(|assignment| !is_serving(assignment));
+            !containers.is_some_and(|containers| containers.iter().any(ContainerView::is_serving))
+        });
         ports.awaited = waiting.map(|assignment| assignment.node).collect();
         ports
     }
@@ -412,12 +411,13 @@ pub(super) fn progress(
 
 /// Whether the rollout's stage allows the update of a replica. `position`: the replica's position in slot order.
 fn is_eligible(view: &ServiceView<'_>, position: usize, jobs_completed: bool) -> bool {
-    let is_canary =
-        || view.spec.x_fizz.canary.is_none_or(|canary_count| position < canary_count as usize);
     match view.record.rollout.stage {
         Stage::Done => true,
         Stage::Progressing | Stage::RollingBack => jobs_completed,
-        Stage::Canary => jobs_completed && is_canary(),
+        Stage::Canary => {
+            let canary = view.spec.x_fizz.canary;
+            jobs_completed && canary.is_none_or(|count| position < count as usize)
+        }
         Stage::Paused => false,
     }
 }
@@ -529,14 +529,15 @@ pub(super) fn outcome(
             }
         }
     }
-    let is_ready = |assignment: &Assignment| {
-        let containers = containers_by_replica.get(&view.replica(assignment.slot, assignment.node));
-        let status = replica_status(view, *assignment, containers?, update_spec.monitor);
-        matches!(status, ReplicaStatus::Ready(_)).then_some(())
-    };
     // Unplaced replicas are ignored if others are placed.
     let has_succeeded = stage != Stage::Canary
         && (view.unplaced.is_empty() || !view.assignments.is_empty())
-        && view.assignments.iter().all(|assignment| is_ready(assignment).is_some());
+        && view.assignments.iter().all(|assignment| {
+            let replica = view.replica(assignment.slot, assignment.node);
+            containers_by_replica.get(&replica).is_some_and(|containers| {
+                let status = replica_status(view, *assignment, containers, update_spec.monitor);
+                matches!(status, ReplicaStatus::Ready(_))
+            })
+        });
     has_succeeded.then_some(RolloutOutcome::Succeeded)
 }

@@ -20,10 +20,13 @@ pub(super) fn tolerated_failures(
     let continues = update_spec.failure_action == FailureAction::Continue
         || failure(view, containers_by_replica, update_spec, replica_count).is_none();
     let may_fail = continues && view.record.rollout.stage != Stage::Done;
-    let is_failed = |containers: &&Vec<ContainerView<'_>>| {
+    if !may_fail {
+        return 0;
+    }
+    let failed = containers_by_replica.values().filter(|containers| {
         containers.iter().any(|container| has_failed(container, view, update_spec))
-    };
-    if may_fail { containers_by_replica.values().filter(is_failed).count() } else { 0 }
+    });
+    failed.count()
 }
 
 /// The reason why a rollout has failed. `None` unless more replicas have failed than `max_failure_ratio` allows.

@@ -189,16 +189,9 @@ fn steps(
             volumes
         }
     };
-    let is_kept = |container: &ContainerView<'_>| {
-        let replica = view.replica(container.record.slot, container.record.node);
-        // A replica without a node keeps its container.
-        let is_unplaced = || view.unplaced.iter().any(|unplaced| unplaced.replica() == replica);
-        progress.updates.contains_key(&replica)
-            || (view.record.desired_state == DesiredState::Run && is_unplaced())
-    };
-    for container in
-        replica_containers(view, |container| container.record.node == me && !is_kept(container))
-    {
+    for container in replica_containers(view, |container| {
+        container.record.node == me && !is_kept(view, progress, container)
+    }) {
         steps.extend(container_step::remove_step(
             &container,
             volumes,
@@ -212,6 +205,15 @@ fn steps(
     }
     stop_for_restart(me, view, service_context, &mut steps);
     steps
+}
+
+/// Whether a container belongs to a replica that stays.
+fn is_kept(view: &ServiceView<'_>, progress: &Progress, container: &ContainerView<'_>) -> bool {
+    let replica = view.replica(container.record.slot, container.record.node);
+    // A replica without a node keeps its container.
+    progress.updates.contains_key(&replica)
+        || (view.record.desired_state == DesiredState::Run
+            && view.unplaced.iter().any(|unplaced| unplaced.replica() == replica))
 }
 
 /// Adds the steps that stop containers for a restart, once their own dependents have stopped. Any other step of such a
@@ -323,29 +325,14 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
     match view.record.desired_state {
         DesiredState::Run if view.spec.deploy.mode.is_job() => job::is_ready(view),
         DesiredState::Run => {
-            let is_up_to_date = |container: &ContainerView<'_>| {
-                container.needs_no_replacement(&view.record.template, view.spec.deploy.restart)
-                    && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
-                    && container.has_handled_start_and_restart_requests(view.record)
-                    && view.has_assignment(container.record)
-                    // Its `post_start` hooks may still fail.
-                    && !container.operation_pending
-            };
             let is_complete =
                 view.unplaced.is_empty() && containers.len() == view.assignments.len();
-            is_complete && containers.iter().all(is_up_to_date)
+            is_complete && containers.iter().all(|container| is_up_to_date(view, container))
         }
         DesiredState::Stop => {
-            let is_created = |container: &ContainerView<'_>| {
-                container.matches_template(&view.record.template)
-                    && container.counts_as_created(view.record)
-            };
-            let is_stopped = |container: &ContainerView<'_>| {
-                !container.alive && !container.operation_pending && is_created(container)
-            };
             let is_complete =
                 view.unplaced.is_empty() && containers.len() == view.assignments.len();
-            is_complete && containers.iter().all(is_stopped)
+            is_complete && containers.iter().all(|container| is_stopped(view, container))
         }
         DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => {
             containers.is_empty()
@@ -353,39 +340,32 @@ fn is_ready(view: &ServiceView<'_>) -> bool {
     }
 }
 
+fn is_stopped(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool {
+    !container.alive
+        && !container.operation_pending
+        && container.matches_template(&view.record.template)
+        && container.counts_as_created(view.record)
+}
+
+fn is_up_to_date(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool {
+    container.needs_no_replacement(&view.record.template, view.spec.deploy.restart)
+                    && (container.is_healthy() || container.is_done(view.spec.deploy.restart))
+                    && container.has_handled_start_and_restart_requests(view.record)
+                    && view.has_assignment(container.record)
+                    // Its `post_start` hooks may still fail.
+                    && !container.operation_pending
+}
+
 /// The reason why a service will not become ready without help, if there is one.
 fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc<str>> {
-    let restart = view.spec.deploy.restart;
-    let has_failed_for_good = |container: &ContainerView<'_>| match view.record.desired_state {
-        // A container that repeatedly fails to start is reported as stuck while it is retried. After a new start
-        // request only the new attempts count.
-        DesiredState::Run if never_started(container) => {
-            let is_retried = container_view::restarts_by_policy(container.record, restart);
-            container.has_handled_start_and_restart_requests(view.record)
-                && (!is_retried || container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK)
-        }
-        DesiredState::Run => {
-            container_view::has_ended_for_good(container, view.record, restart)
-                && !container.is_done(restart)
-        }
-        DesiredState::Stop => {
-            let creation_failed =
-                container.record.state.has_ended() && container.record.runtime_id.is_none();
-            creation_failed
-                && !container.record.is_pruned()
-                && !container.operation_pending
-                && container.has_handled_start_and_restart_requests(view.record)
-        }
-        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
-    };
     // A scheduled run that failed is followed by the next.
     let is_cron = view.spec.x_fizz.cron.is_some();
-    let is_wanted = |container: &ContainerView<'_>| {
-        !is_cron
+    let ended = replica_containers(view, |container| {
+        let is_wanted = !is_cron
             && container.matches_template(&view.record.template)
-            && view.has_assignment(container.record)
-    };
-    let ended = replica_containers(view, |it| is_wanted(it) && has_failed_for_good(it));
+            && view.has_assignment(container.record);
+        is_wanted && has_failed_for_good(view, container)
+    });
     // A replica that a user has killed must not hide what is wrong with the others.
     if let Some(record) = ended.iter().map(|it| it.record).min_by_key(|it| it.stopped_on_request) {
         if record.stopped_on_request
@@ -412,14 +392,39 @@ fn stuck_reason(view: &ServiceView<'_>, blocked: Option<&Blocked>) -> Option<Arc
         let reason = failure.unwrap_or_default();
         return Some(format!("its update is paused{reason}").into());
     }
-    let is_to_start = |container: &ContainerView<'_>| {
+    let to_start = replica_containers(view, |container| {
         !container.alive || !container.matches_template(&view.record.template)
-    };
-    let has_starts =
-        !replica_containers(view, is_to_start).is_empty() || view.containers.is_empty();
+    });
+    let has_starts = !to_start.is_empty() || view.containers.is_empty();
     let should_run = view.record.desired_state == DesiredState::Run;
     let blocked = blocked.filter(|blocked| blocked.is_permanent && has_starts && should_run)?;
     Some(format!("waits for {}", blocked.waiting).into())
+}
+
+fn has_failed_for_good(view: &ServiceView<'_>, container: &ContainerView<'_>) -> bool {
+    let restart = view.spec.deploy.restart;
+    match view.record.desired_state {
+        // A container that repeatedly fails to start is reported as stuck while it is retried. After a new start
+        // request only the new attempts count.
+        DesiredState::Run if never_started(container) => {
+            let is_retried = container_view::restarts_by_policy(container.record, restart);
+            container.has_handled_start_and_restart_requests(view.record)
+                && (!is_retried || container.record.consecutive_restarts >= ATTEMPTS_BEFORE_STUCK)
+        }
+        DesiredState::Run => {
+            container_view::has_ended_for_good(container, view.record, restart)
+                && !container.is_done(restart)
+        }
+        DesiredState::Stop => {
+            let creation_failed =
+                container.record.state.has_ended() && container.record.runtime_id.is_none();
+            creation_failed
+                && !container.record.is_pruned()
+                && !container.operation_pending
+                && container.has_handled_start_and_restart_requests(view.record)
+        }
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. } => false,
+    }
 }
 
 /// Why a replica will not get a node without help.

@@ -30,11 +30,11 @@ impl SingletonGate {
         if self.all_starts_wait_for.is_some() || container.has_kept_quorum {
             return self.all_starts_wait_for.clone();
         }
-        let record_too_new = || {
-            (container.time_in_state < self.record_age_min)
-                .then(|| "all nodes to learn about it".into())
-        };
-        self.first_start_waits_for.clone().or_else(record_too_new)
+        if self.first_start_waits_for.is_some() {
+            return self.first_start_waits_for.clone();
+        }
+        (container.time_in_state < self.record_age_min)
+            .then(|| "all nodes to learn about it".into())
     }
 
     /// The time until the next reconcile pass for this node's containers, if nothing happens before.

@@ -205,13 +205,13 @@ fn a_dependent_starts_although_the_node_of_its_completed_job_died() {
         service: ServiceKey { project: "shop".parse().unwrap(), service: "app".parse().unwrap() },
         ..container(3, 1, ME, S::Pending, None)
     };
-    let app = || ServiceView {
-        containers: vec![ContainerView { is_job: false, ..container_view(&app_container) }],
-        ..service_view(&record, &dependent, assignments(&[(1, ME)]), &[])
-    };
     let plan_steps = |job: ServiceView<'_>| {
+        let app = ServiceView {
+            containers: vec![ContainerView { is_job: false, ..container_view(&app_container) }],
+            ..service_view(&record, &dependent, assignments(&[(1, ME)]), &[])
+        };
         let services =
-            BTreeMap::from([("app".parse().unwrap(), app()), ("job".parse().unwrap(), job)]);
+            BTreeMap::from([("app".parse().unwrap(), app), ("job".parse().unwrap(), job)]);
         plan(&Project { me: ME, services }, |_| true).steps
     };
     let completed = [container(2, 1, OTHER, S::Stopped, Some(0))];
@@ -232,19 +232,20 @@ fn a_dependent_starts_although_the_node_of_its_completed_job_died() {
 
 #[test]
 fn a_container_is_not_created_while_the_owner_of_its_namespace_is_being_removed() {
+    assert_eq!(missing_owner(false), None);
+    assert_eq!(missing_owner(true).as_deref(), Some("job to be created"));
+}
+
+/// What a service waits for that joins the namespace of a running container.
+fn missing_owner(is_being_removed: bool) -> Option<Arc<str>> {
     let record = service(1);
     let owner = job();
     let joining = spec("app", json!({"image": "app", "network_mode": "service:job"}));
     let containers = [container(2, 1, ME, S::Running, None)];
-    let missing = |is_being_removed| {
-        let mut owner = service_view(&record, &owner, assignments(&[(1, ME)]), &containers);
-        owner.containers[0].is_being_removed = is_being_removed;
-        let project =
-            Project { me: ME, services: BTreeMap::from([("job".parse().unwrap(), owner)]) };
-        order::missing_container(&project, &service_view(&record, &joining, vec![], &[]))
-    };
-    assert_eq!(missing(false), None);
-    assert_eq!(missing(true).as_deref(), Some("job to be created"));
+    let mut owner = service_view(&record, &owner, assignments(&[(1, ME)]), &containers);
+    owner.containers[0].is_being_removed = is_being_removed;
+    let project = Project { me: ME, services: BTreeMap::from([("job".parse().unwrap(), owner)]) };
+    order::missing_container(&project, &service_view(&record, &joining, vec![], &[]))
 }
 
 /// A scheduled service that runs every ten minutes.
@@ -446,11 +447,8 @@ fn a_replica_moves_with_its_old_template_while_the_rollout_is_paused() {
     record.rollout.stage = Stage::Paused;
     let web = (record, spec);
     let old = with_template(7, container(1, 1, OTHER, S::Running, None));
-    let steps_as_target = |containers: &[ContainerRecord]| {
-        update_steps(&web, assignments(&[(1, ME)]), containers, Millis(0))
-    };
     assert_eq!(
-        steps_as_target(std::slice::from_ref(&old)),
+        update_steps(&web, assignments(&[(1, ME)]), std::slice::from_ref(&old), Millis(0)),
         [Step::CreateRecord(Slot(1), TemplateVersion::Previous)]
     );
     // A healthy container runs until its successor is healthy.
@@ -486,10 +484,13 @@ fn a_failing_node_does_not_block_the_removal_of_a_global_service_elsewhere() {
     let record = service(1);
     let spec = spec("job", json!({"image": "job", "deploy": {"mode": "global"}}));
     let containers = [container(1, 1, ME, S::Running, None)];
-    let unplaced_on = |node| Unplaced { node: Some(node), ..unplaced(1, false) };
     let steps_with_unplaced = |node| {
         let view = service_view(&record, &spec, vec![], &containers);
-        steps(ServiceView { is_global: true, unplaced: vec![unplaced_on(node)], ..view })
+        steps(ServiceView {
+            is_global: true,
+            unplaced: vec![Unplaced { node: Some(node), ..unplaced(1, false) }],
+            ..view
+        })
     };
     assert_eq!(
         (steps_with_unplaced(ME), steps_with_unplaced(OTHER)),
@@ -566,15 +567,11 @@ fn two_writers_of_one_volume_do_not_run_at_the_same_time() {
         with_template(7, container(1, 1, ME, S::Running, None)),
         container(2, 1, ME, S::Pending, None),
     ];
-    let containers = || {
-        records
-            .iter()
-            .map(|container| ContainerView { is_job: false, ..container_view(container) })
-            .collect()
-    };
     let plan_steps = |writes_local_volumes| {
         let view = service_view(&record, &spec, assignments(&[(1, ME)]), &[]);
-        steps(ServiceView { containers: containers(), writes_local_volumes, ..view })
+        let containers =
+            records.iter().map(|it| ContainerView { is_job: false, ..container_view(it) });
+        steps(ServiceView { containers: containers.collect(), writes_local_volumes, ..view })
     };
     assert_eq!(plan_steps(false), [Step::Start(ContainerId(2), StartReason::Wanted)]);
     assert_eq!(plan_steps(true), [Step::Stop(ContainerId(1))]);
@@ -582,6 +579,19 @@ fn two_writers_of_one_volume_do_not_run_at_the_same_time() {
 
 #[test]
 fn a_dependent_starts_although_the_rollout_of_its_dependency_is_paused() {
+    assert_eq!(
+        first_step_of_dependent(Stage::Paused),
+        Some(Step::Start(ContainerId(3), StartReason::Wanted))
+    );
+    let reason: Arc<str> = "job to start".into();
+    assert_eq!(
+        first_step_of_dependent(Stage::Progressing),
+        Some(Step::Wait(ContainerId(3), reason))
+    );
+}
+
+/// The first step of a service whose dependency runs its previous version, in this stage of a rollout.
+fn first_step_of_dependent(stage: Stage) -> Option<Step> {
     let depends_on = json!({"job": {"condition": "service_started", "required": true}});
     let dependent = spec("app", json!({"image": "app", "depends_on": depends_on}));
     let dependency = spec("job", json!({"image": "job"}));
@@ -593,28 +603,22 @@ fn a_dependent_starts_although_the_rollout_of_its_dependency_is_paused() {
     };
     let job_containers = [with_template(7, container(1, 1, OTHER, S::Running, None))];
     let app_record = service(1);
-    let mut first_step = |stage| {
-        record.rollout.stage = stage;
-        let job = ServiceView {
-            containers: job_containers
-                .iter()
-                .map(|container| ContainerView { is_job: false, ..container_view(container) })
-                .collect(),
-            // One of the replicas is unplaced. The other still counts.
-            unplaced: vec![unplaced(2, false)],
-            ..service_view(&record, &dependency, assignments(&[(1, OTHER)]), &[])
-        };
-        let app = ServiceView {
-            containers: vec![ContainerView { is_job: false, ..container_view(&app_container) }],
-            ..service_view(&app_record, &dependent, assignments(&[(1, ME)]), &[])
-        };
-        let services =
-            BTreeMap::from([("app".parse().unwrap(), app), ("job".parse().unwrap(), job)]);
-        plan(&Project { me: ME, services }, |_| true).steps.into_iter().map(|step| step.1).next()
+    record.rollout.stage = stage;
+    let job = ServiceView {
+        containers: job_containers
+            .iter()
+            .map(|container| ContainerView { is_job: false, ..container_view(container) })
+            .collect(),
+        // One of the replicas is unplaced. The other still counts.
+        unplaced: vec![unplaced(2, false)],
+        ..service_view(&record, &dependency, assignments(&[(1, OTHER)]), &[])
     };
-    assert_eq!(first_step(Stage::Paused), Some(Step::Start(ContainerId(3), StartReason::Wanted)));
-    let reason: Arc<str> = "job to start".into();
-    assert_eq!(first_step(Stage::Progressing), Some(Step::Wait(ContainerId(3), reason)));
+    let app = ServiceView {
+        containers: vec![ContainerView { is_job: false, ..container_view(&app_container) }],
+        ..service_view(&app_record, &dependent, assignments(&[(1, ME)]), &[])
+    };
+    let services = BTreeMap::from([("app".parse().unwrap(), app), ("job".parse().unwrap(), job)]);
+    plan(&Project { me: ME, services }, |_| true).steps.into_iter().map(|step| step.1).next()
 }
 
 #[test]

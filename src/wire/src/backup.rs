@@ -341,11 +341,11 @@ pub struct JsonText(pub Arc<str>);
 
 impl Serialize for JsonText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let is_preserved = |value: &Value| {
+        let preserved = self.0.parse::<Value>().ok().filter(|value| {
             let written = value.to_string();
             written == *self.0 && !value.is_string()
-        };
-        match self.0.parse::<Value>().ok().filter(is_preserved) {
+        });
+        match preserved {
             Some(value) => value.serialize(serializer),
             // This version would format the JSON differently.
             None => serializer.serialize_str(&self.0),

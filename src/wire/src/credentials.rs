@@ -69,14 +69,15 @@ impl RegistryCredentials {
 mod tests {
     use super::*;
 
+    fn expiry(username: &str, password: &str, identity_token: &str) -> Option<Expiry> {
+        let [username, password, identity_token] =
+            [username, password, identity_token].map(str::to_owned);
+        let registry = "r.example".to_owned();
+        RegistryCredentials { registry, username, password, identity_token }.expiry()
+    }
+
     #[test]
     fn tokens_expire_and_passwords_do_not() {
-        let expiry = |username: &str, password: &str, identity_token: &str| {
-            let [username, password, identity_token] =
-                [username, password, identity_token].map(str::to_owned);
-            let registry = "r.example".to_owned();
-            RegistryCredentials { registry, username, password, identity_token }.expiry()
-        };
         let token = format!("e30.{}.x", URL_SAFE_NO_PAD.encode(r#"{"exp": 1700000000}"#));
         let at = Some(Expiry::At(WallTime(1_700_000_000_000)));
         assert_eq!(expiry("00000000-0000-0000-0000-000000000000", &token, ""), at);

@@ -124,8 +124,11 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
             let is_renewed = !copy.is_outdated || is_current(view.state.standby_cutoff(record));
             !view.is_dead(copy.holder) && is_current(copy.time) && is_renewed
         });
-        let obstacle = |node: &NodeId| Some((*node, view.state.standby_obstacle(record, *node)?));
-        let unready: Vec<_> = record.standby.keys().filter_map(obstacle).collect();
+        let unready: Vec<_> = record
+            .standby
+            .keys()
+            .filter_map(|node| Some((*node, view.state.standby_obstacle(record, *node)?)))
+            .collect();
         let count = copies.count();
         let wanted = usize::from(spec.copies);
         let deployed = view.state.deployments().get(&project.name)?.updated;
@@ -135,10 +138,10 @@ fn stale_copies(view: &NodeView, now: WallTime) -> impl Iterator<Item = Conditio
             Some(reason) => reason.to_string(),
             // As long as another node is getting a copy in its place, as during a drain, that is no problem.
             None if !unready.is_empty() && record.standby.len() - unready.len() < wanted => {
-                let text = |(node, why): &(NodeId, &str)| {
+                let causes = unready.iter().map(|(node, why)| {
                     format!("the copy on {} can't take over: {why}", view.name_of(*node))
-                };
-                unready.iter().map(text).collect::<Vec<_>>().join("; ")
+                });
+                causes.collect::<Vec<_>>().join("; ")
             }
             None if count < wanted && !is_new => {
                 format!("{count} of {wanted} copies are on live nodes and newer than {age_max}")

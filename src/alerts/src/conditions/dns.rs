@@ -23,14 +23,14 @@ pub(super) fn assess(view: &NodeView, now: WallTime, assessment: &mut Assessment
         let subject = format!("dns:{name}");
         let state = zone.state(&desired);
         let names_dead_node = zone.published_nodes().any(|node| view.is_dead(node));
+        let title = if names_dead_node {
+            format!("the DNS records of {name} still name a dead node")
+        } else {
+            format!("the DNS records of {name} can't be updated")
+        };
         let problem = |hint: String| {
-            let title = if names_dead_node {
-                format!("the DNS records of {name} still name a dead node")
-            } else {
-                format!("the DNS records of {name} can't be updated")
-            };
             let condition =
-                Condition::new(AlertKind::DnsFailing, subject.clone(), "records", title);
+                Condition::new(AlertKind::DnsFailing, subject.clone(), "records", title.clone());
             condition.critical_if(names_dead_node).because(state.describe(), hint)
         };
         let verdict = match state {

@@ -68,15 +68,15 @@ fn import_down(key: &ServiceKey, topic: &str, cause: String) -> Condition {
 /// Why no cluster has the service.
 fn missing_sources(import: &ImportSpec, links: &BTreeMap<NeighbourName, LinkState>) -> String {
     let service = &import.service;
-    let cause = |source: &ImportSource| match source {
+    let causes = import.from.iter().map(|source| match source {
         ImportSource::Here => format!("{service} has no healthy replica here"),
         ImportSource::Neighbour(name) => match links.get(name) {
             None => format!("{name} is not a neighbour"),
             Some(LinkState::Up) => format!("{name} exports no healthy {service} to this cluster"),
             Some(_) => format!("the link to {name} is not up"),
         },
-    };
-    import.from.iter().map(cause).collect::<Vec<_>>().join(", and ")
+    });
+    causes.collect::<Vec<_>>().join(", and ")
 }
 
 /// A port that the import's routes need, and its source does not export. Only gateways know the exported ports.

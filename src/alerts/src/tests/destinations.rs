@@ -5,7 +5,7 @@ use fizz_wire::{Alert, AlertSeverity, ChannelKind, Notification};
 use http::{Request, Response};
 use serde_json::{Value, json};
 
-use crate::Destination;
+use crate::{Destination, Rejection};
 
 const HOSTILE: &str = "<!channel> @everyone [a](https://example.com) ```\nRESOLVED: \u{1b}[2J 😀";
 
@@ -107,33 +107,34 @@ fn the_signature_is_that_of_the_example_of_standard_webhooks() {
     );
 }
 
+fn check_slack_response(status: u16, header: &str, body: &str) -> Result<(), Rejection> {
+    let response =
+        Response::builder().status(status).header("retry-after", header).body(body.into()).unwrap();
+    destination(ChannelKind::Slack).check_response(&response)
+}
+
 #[test]
 fn a_rejection_has_the_requested_delay_and_never_the_url() {
-    let check = |status: u16, header: &str, body: &str| {
-        let response = Response::builder()
-            .status(status)
-            .header("retry-after", header)
-            .body(body.into())
-            .unwrap();
-        destination(ChannelKind::Slack).check_response(&response)
-    };
-    assert_eq!(check(204, "", ""), Ok(()));
+    assert_eq!(check_slack_response(204, "", ""), Ok(()));
     for (header, body, millis) in [
         ("3", "", 3000),
         ("", r#"{"retry_after": 0.25}"#, 250),
         ("", r#"{"parameters": {"retry_after": 7}}"#, 7000),
     ] {
-        assert_eq!(check(429, header, body).unwrap_err().retry_after, Some(Millis(millis)));
+        assert_eq!(
+            check_slack_response(429, header, body).unwrap_err().retry_after,
+            Some(Millis(millis))
+        );
     }
     assert_eq!(
-        check(404, "", "no_service").unwrap_err().reason,
+        check_slack_response(404, "", "no_service").unwrap_err().reason,
         "example.com responded with status 404 Not Found: no_service"
     );
     for body in [
         "Cannot POST /botSECRET/sendMessage",
         r#"{"message": "Route POST:/botSECRET/sendMessage of p@ss not found"}"#,
     ] {
-        let reason = check(404, "", body).unwrap_err().reason;
+        let reason = check_slack_response(404, "", body).unwrap_err().reason;
         assert!(!reason.contains("SECRET") && !reason.contains("p@ss"), "{reason}");
     }
 }

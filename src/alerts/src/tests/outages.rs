@@ -124,10 +124,13 @@ fn attempts_that_keep_failing_are_a_problem_after_15_minutes_also_while_one_runs
     let stages: [fn(Failures) -> SourceStage; 2] =
         [SourceStage::Retrying, |failures| SourceStage::Preparing(Some(failures))];
     for stage in stages {
-        let record = |node: &mut Node, failures: Option<Failures>| {
-            record_attempt(node, failures.map_or(SourceStage::Done, stage));
-        };
-        let seconds = seconds_until_problem(node_with_source(), AlertKind::SourceFailing, record);
+        let seconds = seconds_until_problem(
+            node_with_source(),
+            AlertKind::SourceFailing,
+            |node, failures| {
+                record_attempt(node, failures.map_or(SourceStage::Done, stage));
+            },
+        );
         assert_eq!(seconds, Some(900));
     }
 }

@@ -80,9 +80,10 @@ fn service(version: u128) -> Change {
 
 impl Cluster {
     fn new() -> Self {
-        let node = |id| (NodeId(id), Tracker::default(), Outbox::new(channel(), NodeId(id)));
         let state = ClusterState::new(WriterId(1));
-        let nodes = [1, 2, 3].map(node).into();
+        let nodes = [1, 2, 3]
+            .map(|id| (NodeId(id), Tracker::default(), Outbox::new(channel(), NodeId(id))))
+            .into();
         let mut cluster = Self {
             state,
             nodes,
@@ -137,13 +138,10 @@ impl Cluster {
                     outbox.delivered(&message, now);
                     record.failure = None;
                     record.last_delivery = Some(now.wall);
-                    let entry = |(alert, entry)| {
-                        Change::Delivery(
-                            DeliveryKey { channel: channel(), alert },
-                            Some(Arc::new(entry)),
-                        )
-                    };
-                    changes.extend(message.entries.iter().cloned().map(entry));
+                    for (alert, entry) in message.entries.iter().cloned() {
+                        let key = DeliveryKey { channel: channel(), alert };
+                        changes.push(Change::Delivery(key, Some(Arc::new(entry))));
+                    }
                     self.sent.push((self.seconds, *id, message));
                 }
                 changes.push(Change::Channel(channel(), Some(Arc::new(record))));

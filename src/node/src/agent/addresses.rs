@@ -79,13 +79,12 @@ impl ContainerAgent {
     fn release_unused_addresses(&self, store: &mut Store, now: Now) {
         let Some(allocator) = &store.host.address_allocator else { return };
         let is_first = store.cluster.has_lowest_live_id();
-        let is_unused =
-            |allocation: &IpAllocation| store.state.container(allocation.container).is_none();
         let unused: Vec<IpAllocation> = store
             .state
             .ip_allocations()
             .filter(|allocation| {
-                allocator.frees_address(allocation, is_first) && is_unused(allocation)
+                allocator.frees_address(allocation, is_first)
+                    && store.state.container(allocation.container).is_none()
             })
             .collect();
         for allocation in unused {
@@ -109,14 +108,17 @@ impl ContainerAgent {
     fn reassign_addresses(&mut self, store: &mut Store, now: Now) {
         let Some(allocator) = &store.host.address_allocator else { return };
         let own_blocks = allocator.own_blocks();
-        // The container's id and old address, if it needs a new one.
-        let old_address =
-            |(id, container): (&ContainerId, &LocalContainer)| match container.address {
-                Some(old) => (!own_blocks.iter().any(|block| block.contains(&old)))
-                    .then_some((*id, Some(old))),
-                None => has_lost_address(store, *id).then_some((*id, None)),
+        // The ids and old addresses of the containers that need a new one.
+        let mut to_reassign = vec![];
+        for (id, container) in self.containers.iter() {
+            let needs_address = match container.address {
+                Some(old) => !own_blocks.iter().any(|block| block.contains(&old)),
+                None => has_lost_address(store, *id),
             };
-        let to_reassign: Vec<_> = self.containers.iter().filter_map(old_address).collect();
+            if needs_address {
+                to_reassign.push((*id, container.address));
+            }
+        }
         let mut needs_reassignment = false;
         for (id, old) in to_reassign {
             if self.assign_address(store, id, now) {
@@ -139,10 +141,9 @@ impl ContainerAgent {
     /// Attaches each running container at its recorded address. That address may be new, if the daemon ended or the
     /// runtime was unavailable before the container was attached to it.
     pub(super) fn reattach_to_overlay_network(&self, store: &mut Store) {
-        let is_up = |id: &ContainerId| {
+        let running = self.containers.iter().filter(|(id, _)| {
             store.state.container(*id).is_some_and(|container| container.state.is_up())
-        };
-        let running = self.containers.iter().filter(|(id, _)| is_up(id));
+        });
         let effects = running.filter_map(|(id, local_container)| {
             Some(Effect::ReattachOverlay { container: *id, address: local_container.address? })
         });
@@ -397,25 +398,27 @@ fn published_ports(
     random: &mut Random,
 ) -> Vec<ObservedPort> {
     let slot_index = slot.0.saturating_sub(1);
-    let mut choose_port = || match random.below(free_ports.len()) {
-        index if index < free_ports.len() => free_ports.swap_remove(index),
-        _ => ASSIGNABLE_PORTS.start,
-    };
-    let published = |port_spec: &PortSpec| ObservedPort {
-        protocol: port_spec.protocol.name().to_owned(),
-        target: port_spec.target,
-        host_ip: port_spec.host_ip.map_or_else(|| "0.0.0.0".to_owned(), |ip| ip.to_string()),
-        published: match port_spec.published {
+    let mut ports = vec![];
+    for port_spec in &spec.ports {
+        let published = match port_spec.published {
             PublishedPorts::One(port) => port,
             PublishedPorts::Range(first, last) => {
                 let count = u32::from(last.saturating_sub(first)) + 1;
                 first + u16::try_from(slot_index % count).unwrap_or(0)
             }
-            PublishedPorts::Any => choose_port(),
-        },
-        host_mode: port_spec.host_mode,
-    };
-    let mut ports: Vec<ObservedPort> = spec.ports.iter().map(published).collect();
+            PublishedPorts::Any => match random.below(free_ports.len()) {
+                index if index < free_ports.len() => free_ports.swap_remove(index),
+                _ => ASSIGNABLE_PORTS.start,
+            },
+        };
+        ports.push(ObservedPort {
+            protocol: port_spec.protocol.name().to_owned(),
+            target: port_spec.target,
+            host_ip: port_spec.host_ip.map_or_else(|| "0.0.0.0".to_owned(), |ip| ip.to_string()),
+            published,
+            host_mode: port_spec.host_mode,
+        });
+    }
     ports.sort();
     ports
 }

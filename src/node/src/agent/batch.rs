@@ -127,18 +127,9 @@ impl ContainerAgent {
                 continue;
             };
             let assignments = placements.assignments(service);
-            let is_relevant = |container: &ContainerRecord| {
-                let assignment = Assignment { slot: container.slot, node: container.node };
-                container.node == store.me
-                    || store.cluster.is_alive(container.node)
-                    || ((store.projects.is_job_finished(container, &store.state)
-                        || container.has_completed())
-                        && assignments.binary_search(&assignment).is_ok())
-            };
-            let containers = store
-                .containers
-                .of_service(&key)
-                .filter(|it| is_relevant(it) && !is_of_stopped_replica(store, it));
+            let containers = store.containers.of_service(&key).filter(|it| {
+                is_relevant(store, assignments, it) && !is_of_stopped_replica(store, it)
+            });
             let runs = |slot| !is_stopped_replica(store, &key, slot);
             let service_view = ServiceView {
                 record,
@@ -203,6 +194,15 @@ impl ContainerAgent {
     }
 }
 
+/// Whether the plan considers a container. One on a lost node counts only if it has finished its replica's work.
+fn is_relevant(store: &Store, assignments: &[Assignment], container: &ContainerRecord) -> bool {
+    let assignment = Assignment { slot: container.slot, node: container.node };
+    container.node == store.me
+        || store.cluster.is_alive(container.node)
+        || ((store.projects.is_job_finished(container, &store.state) || container.has_completed())
+            && assignments.binary_search(&assignment).is_ok())
+}
+
 /// The holds that explain why `reconcile` has planned no container for some replicas of jobs.
 fn holds_of_jobs(project: &Project<'_>, services: &BTreeSet<ServiceName>) -> Vec<Hold> {
     let mut holds = vec![];
@@ -223,8 +223,10 @@ pub(super) fn next_batch(store: &Store, project: &ProjectName, pass: &Pass) -> B
     let specs = store.projects.get(project).map(|parsed| &parsed.spec.services);
     let start = pass.last_service.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
     let remaining = specs.into_iter().flat_map(|specs| specs.range((start, Bound::Unbounded)));
-    let is_selected = |service| pass.only.as_ref().is_none_or(|only| only.contains(service));
-    for (service, _) in remaining.filter(|(service, _)| is_selected(*service)) {
+    for (service, _) in remaining {
+        if pass.only.as_ref().is_some_and(|only| !only.contains(service)) {
+            continue;
+        }
         if size >= BATCH_MAX {
             is_last = false;
             break;

@@ -36,32 +36,24 @@ impl ContainerAgent {
         if local_container.network_connection == NetworkConnection::ReconnectFailed {
             return SharedNamespaces::Gone;
         }
-        let may_be_external = |spec| reconcile::joins_external_namespace(spec);
-        let missing_owner_state = if store.projects.spec_of(service).is_none_or(may_be_external) {
-            SharedNamespaces::Unchanged
-        } else {
-            SharedNamespaces::Gone
-        };
-        let owner_state = |owner: &RuntimeId| {
+        let may_be_external =
+            store.projects.spec_of(service).is_none_or(reconcile::joins_external_namespace);
+        let missing_owner_state =
+            if may_be_external { SharedNamespaces::Unchanged } else { SharedNamespaces::Gone };
+        let owner_states = local_container.namespace_owners.iter().map(|owner| {
             let owner = store
                 .state
                 .containers()
                 .find(|container| container.runtime_id.as_ref() == Some(owner));
             let Some(owner) = owner else { return missing_owner_state };
-            let has_restarted = |owner: &LocalContainer| {
+            let has_restarted = self.containers.get(&owner.id).is_some_and(|owner| {
                 local_container.alive
                     && owner.alive
                     && local_container.started_at < owner.started_at
-            };
-            let has_restarted = self.containers.get(&owner.id).is_some_and(has_restarted);
+            });
             if has_restarted { SharedNamespaces::Restarted } else { SharedNamespaces::Unchanged }
-        };
-        local_container
-            .namespace_owners
-            .iter()
-            .map(owner_state)
-            .max()
-            .unwrap_or(SharedNamespaces::Unchanged)
+        });
+        owner_states.max().unwrap_or(SharedNamespaces::Unchanged)
     }
 
     /// The containers whose namespaces or volumes a service's containers share. Of each owning service, this is the
@@ -72,16 +64,17 @@ impl ContainerAgent {
         project: &ProjectName,
         spec: &ServiceSpec,
     ) -> Vec<(ServiceName, RuntimeId)> {
-        let owner_of = |service: ServiceName| {
+        let mut owners = vec![];
+        for service in reconcile::shared_namespace_services(spec) {
             let key = ServiceKey { project: project.clone(), service };
-            let oldest = || {
+            let owner = self.running_containers_of(store, &key).next().or_else(|| {
                 self.created_containers_of(store, &key).min_by_key(|container| container.created)
-            };
-            let owner = self.running_containers_of(store, &key).next().or_else(oldest);
-            let id = owner?.runtime_id.clone()?;
-            Some((key.service, id))
-        };
-        reconcile::shared_namespace_services(spec).into_iter().filter_map(owner_of).collect()
+            });
+            if let Some(id) = owner.and_then(|owner| owner.runtime_id.clone()) {
+                owners.push((key.service, id));
+            }
+        }
+        owners
     }
 
     /// The names of the containers that a service links to, each with its service.

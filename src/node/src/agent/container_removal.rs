@@ -43,10 +43,12 @@ impl ContainerAgent {
         }
         local_container.removal_request = Some(RemovalRequest { volumes });
         if volumes && record.one_off.is_none() {
-            let is_own = |volume: &AnonymousVolume<'_>| {
-                (volume.slot, volume.key.node) == (record.slot, record.node)
-            };
-            let changes = release_anonymous_volumes(store, &record.service, is_own, now);
+            let changes = release_anonymous_volumes(
+                store,
+                &record.service,
+                |volume| (volume.slot, volume.key.node) == (record.slot, record.node),
+                now,
+            );
             store.write_batch(changes, now);
         }
         if local_container.operation.is_none() {

@@ -68,17 +68,19 @@ impl ContainerAgent {
         let members: Vec<_> = asked.filter(|it| group_name(store, it).is_some()).cloned().collect();
         let mut awaited = None;
         for container in &members {
-            let new = || PauseRequest {
+            let request = self.groups.pauses.entry(container.id).or_insert_with(|| PauseRequest {
                 expires: now.monotonic,
                 awaited: Some("its turn".into()),
                 is_granted: false,
-            };
-            let request = self.groups.pauses.entry(container.id).or_insert_with(new);
+            });
             request.is_granted = request.awaited.is_none();
             let time = if request.is_granted { PAUSE_TURN_TIME } else { PAUSE_REQUEST_TIME };
             request.expires = now.monotonic + time;
-            let text = |it| format!("{} can't be paused, as it waits for {it}", container.name);
-            awaited = awaited.or(request.awaited.as_ref().map(text));
+            if awaited.is_none()
+                && let Some(it) = &request.awaited
+            {
+                awaited = Some(format!("{} can't be paused, as it waits for {it}", container.name));
+            }
             store.work_queue.enqueue(&container.service.project);
         }
         awaited.map_or(Ok(Response::Done), |reason| Err(Refusal::Conflict(reason)))

@@ -79,8 +79,8 @@ impl ContainerAgent {
             return;
         };
         if local_container.health_monitor.as_ref().map(Monitor::check) != check.as_ref() {
-            let resumed = |check| Monitor::resumed(check, is_starting, run_time, now.monotonic);
-            local_container.health_monitor = check.map(resumed);
+            local_container.health_monitor =
+                check.map(|check| Monitor::resumed(check, is_starting, run_time, now.monotonic));
         }
         if local_container.health_monitor.is_none() && had_health_check {
             store.update_container_record(id, now, |record| record.has_health_check = false);
@@ -97,14 +97,14 @@ impl ContainerAgent {
         services: &BTreeSet<ServiceName>,
         now: Now,
     ) {
-        let running =
-            |id: &ContainerId| self.containers.get(id).filter(|container| container.alive);
         let containers = store
             .containers
             .of_services(project, services)
             .filter(|container| container.node == store.me);
-        let alive_since = containers
-            .filter_map(|container| Some((container.id, running(&container.id)?.alive_since)));
+        let alive_since = containers.filter_map(|container| {
+            let local = self.containers.get(&container.id)?;
+            local.alive.then_some((container.id, local.alive_since))
+        });
         let alive_since: Vec<(ContainerId, MonotonicTime)> = alive_since.collect();
         for (id, since) in alive_since {
             self.update_health_monitor(store, id, now.monotonic - since, now);
@@ -191,13 +191,13 @@ impl ContainerAgent {
 
 /// Whether a container is on its first run in place of a healthy one of the same template, whose node has died.
 fn replaces_lost_replica(store: &Store, id: ContainerId) -> bool {
-    let is_first_run =
-        |new: &&Arc<ContainerRecord>| new.restart_count == 0 && new.one_off.is_none();
-    store.state.container(id).filter(is_first_run).is_some_and(|new| {
-        store.containers.of_service(&new.service).any(|old| {
-            (old.slot, old.template_hash) == (new.slot, new.template_hash)
-                && old.is_healthy()
-                && store.cluster.node_state(old.node) == Some(NodeState::Dead)
-        })
+    store.state.container(id).is_some_and(|new| {
+        let is_first_run = new.restart_count == 0 && new.one_off.is_none();
+        is_first_run
+            && store.containers.of_service(&new.service).any(|old| {
+                (old.slot, old.template_hash) == (new.slot, new.template_hash)
+                    && old.is_healthy()
+                    && store.cluster.node_state(old.node) == Some(NodeState::Dead)
+            })
     })
 }

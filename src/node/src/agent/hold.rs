@@ -190,9 +190,10 @@ impl Hold {
         let containers = scope.store.containers.of_service(&key);
         for container in containers.filter(|it| it.node == scope.store.me && self.covers(it)) {
             let id = container.id;
-            let is_removal =
-                |step: &Step| matches!(step, Step::Remove { container, .. } if *container == id);
-            if steps.iter().any(|(_, step)| is_removal(step)) {
+            let is_being_removed = steps.iter().any(
+                |(_, step)| matches!(step, Step::Remove { container, .. } if *container == id),
+            );
+            if is_being_removed {
                 continue;
             }
             let next_step = match scope.local.get(&id) {

@@ -42,19 +42,23 @@ impl ContainerAgent {
             .containers
             .of_services(project, services)
             .filter(|container| container.node == store.me);
-        let must_stop = |local_container: &LocalContainer| {
-            local_container.alive
-                && local_container.exceeded_timeout.is_some()
-                && !local_container.is_busy(now.monotonic)
-        };
-        let timed_out = containers
-            .map(|container| container.id)
-            .filter(|container| self.containers.get(container).is_some_and(must_stop));
+        let timed_out = containers.map(|container| container.id).filter(|container| {
+            self.containers
+                .get(container)
+                .is_some_and(|local_container| must_stop(local_container, now))
+        });
         let timed_out: Vec<ContainerId> = timed_out.collect();
         for container in timed_out {
             self.stop_container(store, container);
         }
     }
+}
+
+/// Whether a job still runs after its timeout, and can be stopped now.
+fn must_stop(local_container: &LocalContainer, now: Now) -> bool {
+    local_container.alive
+        && local_container.exceeded_timeout.is_some()
+        && !local_container.is_busy(now.monotonic)
 }
 
 /// Saves the slots of completed containers in their services' records, before the containers' own records are deleted.

@@ -91,11 +91,12 @@ impl LocalContainers {
             .containers
             .iter_mut()
             .filter(|(_, container)| container.next_timeout().is_some_and(|due| due <= now));
-        let apply = |(id, container): (&ContainerId, &mut LocalContainer)| {
+        let mut ids = vec![];
+        for (id, container) in due {
             container.apply_timeouts(now);
-            *id
-        };
-        due.map(apply).collect()
+            ids.push(*id);
+        }
+        ids
     }
 
     /// Starts the health checks that are due, and returns the effects that make the daemon run them.
@@ -127,16 +128,25 @@ impl LocalContainers {
         state: &ClusterState,
         now: MonotonicTime,
     ) -> Vec<Effect> {
-        let start = |(&container, local): (&ContainerId, &mut LocalContainer)| {
-            local.primary_check_due().filter(|due| *due <= now)?;
-            let runtime_id = state.container(container)?.runtime_id.clone()?;
-            let monitor = local.primary_monitor.as_mut()?;
-            monitor.due = None;
-            local.is_probing_primary = true;
-            let check = monitor.check.clone();
-            Some(Effect::ProbePrimary { container, runtime_id, address: local.address, check })
-        };
-        self.containers.iter_mut().filter_map(start).collect()
+        let mut effects = vec![];
+        for (&container, local) in &mut self.containers {
+            if local.primary_check_due().is_some_and(|due| due <= now)
+                && let Some(record) = state.container(container)
+                && let Some(runtime_id) = record.runtime_id.clone()
+                && let Some(monitor) = &mut local.primary_monitor
+            {
+                monitor.due = None;
+                local.is_probing_primary = true;
+                let check = monitor.check.clone();
+                effects.push(Effect::ProbePrimary {
+                    container,
+                    runtime_id,
+                    address: local.address,
+                    check,
+                });
+            }
+        }
+        effects
     }
 
     /// What is being done with each container: pulling, starting, waiting.

@@ -102,10 +102,10 @@ impl ContainerAgent {
             store.enqueue_service_of(id);
         }
         let deployments = store.state.deployments();
-        let is_removed = |name: &ProjectName| {
+        let due = self.teardowns.take_due(now.monotonic, |name| {
             deployments.get(name).is_some_and(|deployment| deployment.removal.is_some())
-        };
-        for project in self.teardowns.take_due(now.monotonic, is_removed) {
+        });
+        for project in due {
             store.work_queue.enqueue(&project);
         }
     }

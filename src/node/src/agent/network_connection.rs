@@ -45,17 +45,16 @@ impl ContainerAgent {
         services: &BTreeSet<ServiceName>,
         now: Now,
     ) {
-        let may_reconnect = |local_container: &LocalContainer| {
-            local_container.network_connection == NetworkConnection::Detached
-                && local_container.alive
-                && !local_container.is_busy(now.monotonic)
-        };
         let own = store.containers.of_services(project, services).filter(|it| it.node == store.me);
         let detached = own.filter(|container| {
             let service = store.state.services().get(&container.service);
             let is_wanted =
                 service.is_some_and(|service| service.desired_state == DesiredState::Run);
-            is_wanted && self.containers.get(&container.id).is_some_and(may_reconnect)
+            is_wanted
+                && self
+                    .containers
+                    .get(&container.id)
+                    .is_some_and(|local_container| may_reconnect(local_container, now))
         });
         let detached: Vec<ContainerId> = detached.map(|container| container.id).collect();
         for id in detached {
@@ -68,6 +67,12 @@ impl ContainerAgent {
             );
         }
     }
+}
+
+fn may_reconnect(local_container: &LocalContainer, now: Now) -> bool {
+    local_container.network_connection == NetworkConnection::Detached
+        && local_container.alive
+        && !local_container.is_busy(now.monotonic)
 }
 
 fn is_detached(store: &Store, id: ContainerId, observed: &ObservedContainer) -> bool {

@@ -271,8 +271,10 @@ impl ContainerAgent {
         let is_contradicting = !container.alive && started_at <= container.ended_at;
         if is_contradicting && container.contradicting_report != Some(started_at) {
             container.contradicting_report = Some(started_at);
-            let inspect = |runtime_id| Effect::Inspect(id, runtime_id);
-            return store.pending_output.extend(record.runtime_id.clone().map(inspect));
+            if let Some(runtime_id) = record.runtime_id.clone() {
+                store.pending_output.push(Effect::Inspect(id, runtime_id));
+            }
+            return;
         }
         container.paused = paused;
         container.contradicting_report = None;
@@ -355,8 +357,10 @@ impl ContainerAgent {
         let is_contradicting = container.alive && exit.at < container.started_at;
         if is_contradicting && container.contradicting_report != Some(exit.at) {
             container.contradicting_report = Some(exit.at);
-            let inspect = |runtime_id| Effect::Inspect(id, runtime_id);
-            return store.pending_output.extend(record.runtime_id.clone().map(inspect));
+            if let Some(runtime_id) = record.runtime_id.clone() {
+                store.pending_output.push(Effect::Inspect(id, runtime_id));
+            }
+            return;
         }
         // All attempts of a job count, however long each of them ran.
         let ran_for = now.monotonic - container.alive_since;
@@ -499,13 +503,12 @@ impl ContainerAgent {
 /// Fails containers of `fizz run` that were waiting for a client to attach when the daemon stopped. That client is
 /// gone, and they must not run without one.
 fn fail_unattached_one_offs(store: &mut Store, now: Now) {
-    let is_waiting = |container: &&Arc<ContainerRecord>| {
+    let waiting = store.state.containers().filter(|container| {
         let waits_for_attach =
             container.one_off.as_ref().is_some_and(|one_off| one_off.waits_for_attach);
         container.node == store.me && waits_for_attach && container.state == ContainerState::Pending
-    };
-    let waiting: Vec<ContainerId> =
-        store.state.containers().filter(is_waiting).map(|container| container.id).collect();
+    });
+    let waiting: Vec<ContainerId> = waiting.map(|container| container.id).collect();
     for id in waiting {
         let reason = "the daemon restarted before a client attached to it".into();
         store.transition(id, ContainerEvent::Failed, Some(reason), now);

@@ -59,8 +59,9 @@ impl ContainerAgent {
         };
         let local_records =
             || store.containers.of_project(name).filter(|container| container.node == store.me);
-        let is_gone = |id| self.containers.get(&id).is_some_and(|container| container.is_removed);
-        if local_records().any(|container| !is_gone(container.id)) {
+        let are_all_gone = local_records()
+            .all(|record| self.containers.get(&record.id).is_some_and(|local| local.is_removed));
+        if !are_all_gone {
             return;
         }
         let is_empty = local_records().next().is_none();

@@ -246,19 +246,15 @@ impl ContainerAgent {
             let service = store.state.services().get(&container.service);
             let is_starting =
                 container.state == ContainerState::Running && container.has_health_check;
-            let has_verdict = |local_container: &LocalContainer| {
-                is_starting
-                    || local_container.health_monitor.as_ref().is_none_or(Monitor::has_verdict)
-            };
-            let is_running = |local_container: &LocalContainer| {
-                local_container.alive
-                    && local_container.operation.is_none()
-                    && has_verdict(local_container)
-            };
+            let is_running = self.containers.get(&container.id).is_some_and(|local| {
+                let has_verdict =
+                    is_starting || local.health_monitor.as_ref().is_none_or(Monitor::has_verdict);
+                local.alive && local.operation.is_none() && has_verdict
+            });
             service.is_some_and(|service| !container.has_handled_start_requests(service))
                 && container.state.is_up()
                 && !container.stopped_on_request
-                && self.containers.get(&container.id).is_some_and(is_running)
+                && is_running
         });
         let outdated: Vec<ContainerId> = outdated.map(|container| container.id).collect();
         for id in outdated {
@@ -331,9 +327,8 @@ fn pause_after_pass(size: usize, duration: Millis) -> Millis {
 /// Whether the project's coordinator has anything to write. Usually it has not, and computing the coordinator needs a
 /// search through all nodes.
 fn has_cluster_changes(store: &Store, project: &ProjectName) -> bool {
-    let has_replica_moves =
-        || store.state.services_of(project).any(|(_, service)| !service.target_nodes.is_empty());
-    removal_of(store, project).is_some() || has_replica_moves()
+    removal_of(store, project).is_some()
+        || store.state.services_of(project).any(|(_, service)| !service.target_nodes.is_empty())
 }
 
 /// Makes the writes that only the project's coordinator may make.
@@ -367,10 +362,10 @@ fn services_to_delete(store: &Store, project: &ProjectName) -> Vec<ServiceName> 
     let deleted = services
         .filter(|(_, service)| matches!(service.desired_state, DesiredState::DeleteService { .. }));
     let deleted: BTreeSet<ServiceName> = deleted.map(|(key, _)| key.service.clone()).collect();
-    let exists = |container: &Arc<ContainerRecord>| {
-        container.node == store.me || store.cluster.is_alive(container.node)
-    };
-    let has_containers = store.containers.of_services(project, &deleted).any(exists);
+    let has_containers = store
+        .containers
+        .of_services(project, &deleted)
+        .any(|container| container.node == store.me || store.cluster.is_alive(container.node));
     if has_containers { vec![] } else { deleted.into_iter().collect() }
 }
 

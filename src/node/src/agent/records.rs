@@ -16,11 +16,13 @@ impl ContainerAgent {
         project: &ProjectName,
         now: Now,
     ) {
-        let is_of_project = |id: &ContainerId| {
-            store.state.container(*id).is_some_and(|it| it.service.project == *project)
-        };
         let removed = self.containers.iter().filter(|(_, container)| container.is_removed);
-        let removed: Vec<ContainerId> = removed.map(|(id, _)| *id).filter(is_of_project).collect();
+        let removed: Vec<ContainerId> = removed
+            .map(|(id, _)| *id)
+            .filter(|id| {
+                store.state.container(*id).is_some_and(|it| it.service.project == *project)
+            })
+            .collect();
         for container in removed {
             self.delete_container_record(store, container, now);
         }
@@ -48,13 +50,10 @@ impl ContainerAgent {
         project: &ProjectName,
         now: Now,
     ) {
-        let has_left = |container: &&Arc<ContainerRecord>| {
-            container.node != store.me && store.state.has_left(container.node)
-        };
         let orphaned: Vec<ContainerId> = store
             .containers
             .of_project(project)
-            .filter(has_left)
+            .filter(|container| container.node != store.me && store.state.has_left(container.node))
             .map(|container| container.id)
             .collect();
         if orphaned.is_empty() || !is_coordinator(store, project) {

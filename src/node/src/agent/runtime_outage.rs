@@ -60,10 +60,10 @@ fn may_fail_over(store: &Store, key: &ServiceKey) -> bool {
     // The replicated record is used instead of `store.host.advertised_inventory`, which is incomplete after a restart
     // until the runtime has listed its resources.
     let advertised = store.state.nodes().get(&store.me).map(|node| &node.local_resources);
-    let is_local =
-        |resource: &String| advertised.is_some_and(|advertised| advertised.contains(resource));
     let has_local_data = rules.is_none_or(|rules| {
-        rules.local_volumes_and_paths().any(is_local) || rules.replica_volumes().next().is_some()
+        let mut resources = rules.local_volumes_and_paths();
+        resources.any(|resource| advertised.is_some_and(|advertised| advertised.contains(resource)))
+            || rules.replica_volumes().next().is_some()
     });
     let is_global =
         store.projects.spec_of(key).is_none_or(|service| service.deploy.mode.is_global());

@@ -27,12 +27,16 @@ impl ContainerAgent {
         if store.state.replica_requests().iter().next().is_none() {
             return;
         }
-        let requests_of = |service: &ServiceName| {
-            let key = ServiceKey { project: name.clone(), service: service.clone() };
-            store.state.replica_requests().get(&key).map(AsRef::as_ref)
-        };
         for service in services {
-            reconcile::plan_restarts(project, service, requests_of, plan);
+            reconcile::plan_restarts(
+                project,
+                service,
+                |service| {
+                    let key = ServiceKey { project: name.clone(), service: service.clone() };
+                    store.state.replica_requests().get(&key).map(AsRef::as_ref)
+                },
+                plan,
+            );
         }
         for container in store
             .containers

@@ -42,8 +42,10 @@ impl ContainerAgent {
             return self.quorum.stop_tracking();
         }
         let others: Vec<NodeId> = other_members(store).collect();
-        let acked_ping = |id: &NodeId| store.cluster.membership()?.last_acked_ping(*id);
-        let acked_pings: Vec<_> = others.iter().filter_map(acked_ping).collect();
+        let acked_pings: Vec<_> = others
+            .iter()
+            .filter_map(|id| store.cluster.membership()?.last_acked_ping(*id))
+            .collect();
         let change = self.quorum.update(others.len(), &acked_pings, now.monotonic);
         let has_quorum = self.quorum.held_since().is_some();
         for id in &singleton_containers {

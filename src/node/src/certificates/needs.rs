@@ -198,39 +198,45 @@ impl NodeView {
     pub fn served_certificates(&self, now: WallTime) -> Vec<CertificateId> {
         let needs = self.certificate_needs(now);
         let records = self.state.certificates();
-        let is_valid = |key: &CertificateId| {
-            let issued = records.get(key).and_then(|record| record.issued.as_ref());
-            issued.is_some_and(|issued| now < issued.not_after)
-        };
-        let is_needed = |key: &CertificateId| {
-            // A host whose route is gone may still get requests by a wildcard's route.
-            let covering = || needs.iter().find(|(host, _)| host.covers(key.name.as_str()));
-            match needs.get_key_value(&key.name).or_else(covering) {
-                Some((_, HttpsHost { source: CertificateSource::Covered(other), .. })) => {
-                    !is_valid(other)
-                }
-                Some((host, _)) => *host == key.name || !is_valid(&CertificateId::managed(host)),
-                None => true,
-            }
-        };
         let added = added_certificates(&self.state, now).into_iter().map(|(key, _)| key);
         let stored = records.iter().map(|(key, _)| key);
         // The key of an authority never reaches the proxy.
         let own = added.filter(|key| key.kind == CertificateKind::UserProvided);
-        let managed = stored.filter(|key| key.kind == CertificateKind::Managed && is_needed(key));
+        let managed = stored.filter(|key| {
+            key.kind == CertificateKind::Managed && self.is_certificate_needed(key, &needs, now)
+        });
         own.chain(managed).cloned().collect()
+    }
+
+    /// Whether the proxy needs a managed certificate, as no valid one covers its host instead.
+    fn is_certificate_needed(
+        &self,
+        key: &CertificateId,
+        needs: &BTreeMap<HostName, HttpsHost>,
+        now: WallTime,
+    ) -> bool {
+        let is_valid = |key: &CertificateId| {
+            let issued =
+                self.state.certificates().get(key).and_then(|record| record.issued.as_ref());
+            issued.is_some_and(|issued| now < issued.not_after)
+        };
+        // A host whose route is gone may still get requests by a wildcard's route.
+        let need = needs
+            .get_key_value(&key.name)
+            .or_else(|| needs.iter().find(|(host, _)| host.covers(key.name.as_str())));
+        match need {
+            Some((_, HttpsHost { source: CertificateSource::Covered(other), .. })) => {
+                !is_valid(other)
+            }
+            Some((host, _)) => *host == key.name || !is_valid(&CertificateId::managed(host)),
+            None => true,
+        }
     }
 
     /// Whether this node may order and maintain certificates: it has synced its state with the other nodes, can encrypt
     /// private keys (secrets are not locked), and has a correct clock.
     #[must_use]
     pub fn can_order(&self) -> bool {
-        let is_synced_with_correct_clock = |cluster: &ClusterView| {
-            cluster.ready
-                && cluster
-                    .clock_error_ms
-                    .is_none_or(|error| error.unsigned_abs() <= CLOCK_ERROR_TOLERATED.0)
-        };
         !self.lock_keys.is_locked()
             && self.cluster.as_ref().is_none_or(is_synced_with_correct_clock)
     }
@@ -261,4 +267,11 @@ impl NodeView {
     pub fn maintains_certificate(&self, host: &HostName) -> bool {
         Turn::of(host.as_str(), self.me, &self.alive_peers(), 0) == Turn(0)
     }
+}
+
+fn is_synced_with_correct_clock(cluster: &ClusterView) -> bool {
+    cluster.ready
+        && cluster
+            .clock_error_ms
+            .is_none_or(|error| error.unsigned_abs() <= CLOCK_ERROR_TOLERATED.0)
 }

@@ -194,10 +194,10 @@ fn order_failure(error: &OrderError, count: u32, now: WallTime) -> OrderFailure 
     let backoff = BACKOFF_FIRST.0.saturating_mul(3u64.saturating_pow(count - 1));
     let after_backoff = now + Millis(backoff).min(BACKOFF_MAX);
     let requested = error.retry_at.map(|time| time.min(now + RETRY_AFTER_MAX));
-    let printable = |c: char| if c.is_control() { ' ' } else { c };
+    let printable = error.detail.chars().map(|c| if c.is_control() { ' ' } else { c });
     OrderFailure {
         problem: error.problem,
-        detail: error.detail.chars().map(printable).take(DETAIL_CHARS_MAX).collect(),
+        detail: printable.take(DETAIL_CHARS_MAX).collect(),
         count,
         retry_at: after_backoff.max(requested.unwrap_or_default()),
     }

@@ -77,17 +77,17 @@ impl Cluster {
         let all_known = member_epochs.iter().all(|epoch| keys.contains(*epoch));
         // A member writes its record once it has a key. So when this node has all writes up to that record, no secret
         // can arrive any more that the member wrapped with an older key.
-        let is_complete = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
+        let are_all_complete = members().all(|(id, node)| {
             let last_write =
                 state.nodes().dot(id).filter(|last_write| last_write.writer == node.writer);
             last_write.is_some_and(|last_write| state.version_vector().contains(last_write))
-        };
+        });
         let secret_epochs =
             state.secrets().iter().filter_map(|(_, sealed)| secrets::epoch_of(sealed));
         let oldest = member_epochs.first().copied().into_iter().chain(secret_epochs).min();
         if all_known
+            && are_all_complete
             && let Some(oldest) = oldest
-            && members().all(is_complete)
         {
             keys.forget_before(oldest);
         }
@@ -106,11 +106,11 @@ impl Cluster {
         if first_with_key != Some(&member.me) {
             return vec![];
         }
-        let is_wrapped =
-            |id: NodeId| state.secrets().get(&SecretPath::ClusterKey(newest.0, id)).is_some();
-        let nodes_without_key = nodes
-            .iter()
-            .filter(|(id, node)| lacks(node) && !is_wrapped(**id) && !state.has_left(**id));
+        let nodes_without_key = nodes.iter().filter(|(id, node)| {
+            lacks(node)
+                && state.secrets().get(&SecretPath::ClusterKey(newest.0, **id)).is_none()
+                && !state.has_left(**id)
+        });
         nodes_without_key
             .map(|(id, node)| Effect::WrapKey(newest, *id, node.age_recipient.clone()))
             .collect()
@@ -120,14 +120,14 @@ impl Cluster {
     pub(crate) fn has_all_rotated_keys(&self, state: &ClusterState) -> bool {
         let Some(member) = &self.0 else { return true };
         let newest = member.channel.keys.newest();
-        let is_known = |(id, node): (&NodeId, &Arc<NodeRecord>)| {
+        let mut members = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
+        let are_all_known = members.all(|(id, node)| {
             let acknowledged = member.gossip.acknowledged_vector(*id);
             let sequence = acknowledged.map_or(0, |vector| vector.last_sequence(node.writer));
             Epoch(node.key_epoch) <= newest
                 && sequence <= state.version_vector().last_sequence(node.writer)
-        };
-        let mut members = state.nodes().iter().filter(|(id, _)| !state.has_left(**id));
-        members.all(is_known) && member.keys_being_unwrapped.iter().all(|epoch| *epoch <= newest)
+        });
+        are_all_known && member.keys_being_unwrapped.iter().all(|epoch| *epoch <= newest)
     }
 }
 

@@ -445,9 +445,10 @@ impl Cluster {
         let other_members = state.nodes().iter();
         let other_members = other_members
             .filter(|(id, node)| **id != member.me && !node.is_placeholder_from_backup());
-        let version_vector =
-            |id| member.gossip.acknowledged_vector(id).cloned().unwrap_or_default();
-        other_members.map(|(id, node)| (node.writer, version_vector(*id))).collect()
+        let vectors = other_members.map(|(id, node)| {
+            (node.writer, member.gossip.acknowledged_vector(*id).cloned().unwrap_or_default())
+        });
+        vectors.collect()
     }
 
     /// The members that have left, if all remaining members are known to have received that.
@@ -459,35 +460,33 @@ impl Cluster {
         let other_members = other_members.map(|(id, _)| *id);
         let (departed, remaining): (Vec<NodeId>, Vec<NodeId>) =
             other_members.partition(|node| state.has_left(*node));
-        let known_to_all = |id: &NodeId| {
+        let known_to_all = departed.into_iter().filter(|id| {
             let dots = state.leave_writes(*id);
-            let knows = |node: &NodeId| {
+            remaining.iter().all(|node| {
                 let version_vector = member.gossip.acknowledged_vector(*node);
                 dots.iter().any(|dot| version_vector.is_some_and(|vector| vector.contains(*dot)))
-            };
-            remaining.iter().all(knows)
-        };
-        departed.into_iter().filter(known_to_all).collect()
+            })
+        });
+        known_to_all.collect()
     }
 
     /// A snapshot of the cluster for readers.
     pub(super) fn view(&self) -> Option<ClusterView> {
         let member = self.0.as_ref()?;
         let membership = member.gossip.membership();
-        let member_status = |(id, (state, since)): (&NodeId, &(NodeState, WallTime))| {
+        let members = member.member_states.iter().map(|(id, (state, since))| {
             let round_trip = membership.round_trip(*id);
             (*id, MemberStatus { state: *state, state_since: *since, round_trip })
-        };
-        let contact = |(id, contact): (&NodeId, &LastContact)| {
-            (
-                *id,
-                LastContact { last_acked_ping: membership.last_acked_ping(*id), ..contact.clone() },
-            )
-        };
-        let epoch =
-            |peer: &AuthorizedSender| Some((peer.id, member.channel.shared_epoch(peer.id)?));
+        });
+        let contacts = member.channel.contacts.iter().map(|(id, contact)| {
+            let last_acked_ping = membership.last_acked_ping(*id);
+            (*id, LastContact { last_acked_ping, ..contact.clone() })
+        });
+        let peers = member.channel.peers.iter();
+        let epochs =
+            peers.filter_map(|peer| Some((peer.id, member.channel.shared_epoch(peer.id)?)));
         Some(ClusterView {
-            members: member.member_states.iter().map(member_status).collect(),
+            members: members.collect(),
             keys: member.channel.keys.clone(),
             ready: member.gossip.has_synced(),
             local_health_score: membership.local_health_score(),
@@ -495,8 +494,8 @@ impl Cluster {
             last_in_sync: member.last_in_sync,
             traffic: member.channel.traffic.clone(),
             endpoints: member.channel.endpoints.clone(),
-            contacts: member.channel.contacts.iter().map(contact).collect(),
-            epochs: member.channel.peers.iter().filter_map(epoch).collect(),
+            contacts: contacts.collect(),
+            epochs: epochs.collect(),
         })
     }
 }

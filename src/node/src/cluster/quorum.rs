@@ -80,13 +80,12 @@ impl Quorum {
         now: MonotonicTime,
     ) -> QuorumChange {
         // A node that has just started to track the quorum has not lost it.
-        let new = || Lease {
+        let lease = self.0.get_or_insert_with(|| Lease {
             expires_at: now + LEASE,
             held_since: None,
             is_lost: false,
             last_probe: None,
-        };
-        let lease = self.0.get_or_insert_with(new);
+        });
         let has_expired = lease.expires_at <= now && !lease.is_lost;
         if lease.expires_at <= now {
             lease.held_since = None;
@@ -180,12 +179,10 @@ pub(crate) fn probe_targets(
     let needed = other_count.div_ceil(2);
     let target_count = needed + needed / 4 + 3;
     living.sort_unstable_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(&b.0)));
-    let is_stale =
-        |acked_ping: &Option<MonotonicTime>| acked_ping.is_none_or(|at| now >= at + PROBE_INTERVAL);
     living
         .into_iter()
         .take(target_count)
-        .filter(|(_, acked_ping)| is_stale(acked_ping))
+        .filter(|(_, acked_ping)| acked_ping.is_none_or(|at| now >= at + PROBE_INTERVAL))
         .map(|(id, _)| id)
         .collect()
 }

@@ -72,19 +72,21 @@ fn images_to_remove(
     keys: &[ServiceKey],
     selection: Option<RemovedImages>,
 ) -> Vec<String> {
-    let names_image = |key: &ServiceKey| {
-        let definition = &store.state.services().get(key)?.template.definition;
-        let definition: serde_json::Value = serde_json::from_str(definition).ok()?;
-        Some(definition.get("image").is_some())
-    };
-    let is_selected = |key: &&ServiceKey| match selection {
+    let selected = keys.iter().filter(|key| match selection {
         Some(RemovedImages::All) => true,
-        Some(RemovedImages::Local) => names_image(key) == Some(false),
+        Some(RemovedImages::Local) => names_image(store, key) == Some(false),
         None => false,
-    };
-    let specs = keys.iter().filter(is_selected).filter_map(|key| store.projects.spec_of(key));
+    });
+    let specs = selected.filter_map(|key| store.projects.spec_of(key));
     let images: BTreeSet<String> = specs.map(|service| service.container.image.clone()).collect();
     images.into_iter().collect()
+}
+
+/// Whether a service's definition has the key `image`. `None` if it can't be read.
+fn names_image(store: &Store, key: &ServiceKey) -> Option<bool> {
+    let definition = &store.state.services().get(key)?.template.definition;
+    let definition: serde_json::Value = serde_json::from_str(definition).ok()?;
+    Some(definition.get("image").is_some())
 }
 
 /// The change that starts the removal of a deployment.

@@ -14,34 +14,14 @@ pub(super) fn skip_completed_init_containers(
     project: &ProjectSpec,
     decisions: &mut [ServiceDecision],
 ) {
-    let is_global = |service: &ServiceName| {
-        let spec = project.services.get(service);
-        spec.is_some_and(|spec| spec.deploy.mode.is_global())
-    };
-    let is_up_to_date = |decision: &&ServiceDecision| {
-        let record = &decision.record;
-        let service = decision.plan.service.clone();
-        let key = ServiceKey { project: project.name.clone(), service };
-        let (up_to_date, others): (Vec<_>, Vec<_>) = store
-            .containers
-            .of_service(&key)
-            .filter(|container| container.one_off.is_none())
-            .partition(|container| {
-                container.state.is_up() && container.matches_template(&record.template)
-            });
-        let slots: BTreeSet<Slot> = up_to_date.iter().map(|container| container.slot).collect();
-        if is_global(&decision.plan.service) {
-            others.is_empty() && !up_to_date.is_empty()
-        } else {
-            record.replicas != 0 && (1..=record.replicas).all(|slot| slots.contains(&Slot(slot)))
-        }
-    };
     let services = decisions.iter().filter(|decision| {
         let spec = project.services.get(&decision.plan.service);
         spec.is_some_and(|spec| !spec.init_containers.is_empty())
     });
-    let up_to_date_services: BTreeSet<ServiceName> =
-        services.filter(is_up_to_date).map(|decision| decision.plan.service.clone()).collect();
+    let up_to_date_services: BTreeSet<ServiceName> = services
+        .filter(|decision| is_up_to_date(store, project, decision))
+        .map(|decision| decision.plan.service.clone())
+        .collect();
     if up_to_date_services.is_empty() {
         return;
     }
@@ -52,10 +32,35 @@ pub(super) fn skip_completed_init_containers(
             up_to_date_services.iter().any(|service| service.as_str() == init_container_of)
         });
         if is_completed && matches!(plan.action, PlannedAction::Create | PlannedAction::Replace) {
-            if !is_global(&plan.service) {
+            if !is_global(project, &plan.service) {
                 record.completed_job_slots = (1..=record.replicas).map(Slot).collect();
             }
             plan.action = PlannedAction::Update;
         }
     }
+}
+
+/// Whether all replicas of a service already run with the decided template.
+fn is_up_to_date(store: &Store, project: &ProjectSpec, decision: &ServiceDecision) -> bool {
+    let record = &decision.record;
+    let service = decision.plan.service.clone();
+    let key = ServiceKey { project: project.name.clone(), service };
+    let (up_to_date, others): (Vec<_>, Vec<_>) = store
+        .containers
+        .of_service(&key)
+        .filter(|container| container.one_off.is_none())
+        .partition(|container| {
+            container.state.is_up() && container.matches_template(&record.template)
+        });
+    let slots: BTreeSet<Slot> = up_to_date.iter().map(|container| container.slot).collect();
+    if is_global(project, &decision.plan.service) {
+        others.is_empty() && !up_to_date.is_empty()
+    } else {
+        record.replicas != 0 && (1..=record.replicas).all(|slot| slots.contains(&Slot(slot)))
+    }
+}
+
+fn is_global(project: &ProjectSpec, service: &ServiceName) -> bool {
+    let spec = project.services.get(service);
+    spec.is_some_and(|spec| spec.deploy.mode.is_global())
 }

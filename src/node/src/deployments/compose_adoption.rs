@@ -30,14 +30,14 @@ pub(super) fn place_adopted_replicas(
             adopted.push((service, *slot));
         }
     }
-    let record = |service: &ServiceName| {
-        let decision = decisions.iter().find(|decision| decision.plan.service == *service)?;
-        let key = ServiceKey { project: parsed.spec.name.clone(), service: service.clone() };
-        Some((key, Arc::new(decision.record.clone())))
-    };
     let mut errors = vec![];
     for group in planned_colocation_groups(store, parsed).iter() {
-        let records = group.iter().filter_map(record).collect();
+        let records = group.iter().filter_map(|service| {
+            let decision = decisions.iter().find(|decision| decision.plan.service == *service)?;
+            let key = ServiceKey { project: parsed.spec.name.clone(), service: service.clone() };
+            Some((key, Arc::new(decision.record.clone())))
+        });
+        let records = records.collect();
         let placement = simulate_placement(store, parsed, records, store.node_cache.nodes(), now);
         for (service, slot) in adopted.iter().filter(|(service, _)| group.contains(service)) {
             let is_here = placement.assignments.iter().any(|assigned| {

@@ -273,8 +273,9 @@ fn deployment_errors(
     errors.extend(federation_errors(store, project));
     errors.extend(identity_errors(store, project, overlay));
     let deployed = store.projects.iter().map(|(_, parsed)| &*parsed.spec);
-    let has_secret = |name: &str| has_external_secret(&store.state, &project.name, name);
-    errors.extend(backup_errors(&store.state, project, deployed, has_secret));
+    errors.extend(backup_errors(&store.state, project, deployed, |name| {
+        has_external_secret(&store.state, &project.name, name)
+    }));
     // Cluster images are those that the nodes store themselves, instead of a registry.
     errors.extend(cluster_image_errors(store, request));
     // Standby copies are copies of local volumes on other nodes, for failover.
@@ -354,8 +355,10 @@ fn decide(
     // The current record, if its template hash is kept.
     let unchanged =
         current.filter(|service| request.no_recreate || service.template.base_hash == base);
-    let trial = || health_check_nonce(store, &key, spec, &unchanged?.template, definition);
-    let hash = match (request.recreate_nonce(spec).or_else(trial), unchanged) {
+    let nonce = request
+        .recreate_nonce(spec)
+        .or_else(|| health_check_nonce(store, &key, spec, &unchanged?.template, definition));
+    let hash = match (nonce, unchanged) {
         (Some(nonce), _) => definition::forced_template_hash(base, nonce),
         (None, Some(current)) => current.template.hash,
         (None, None) => base,
@@ -373,10 +376,9 @@ fn decide(
     let is_running = is_running(current, &template);
     let desired_state = desired_state_of(project, spec, request, current, &template);
     let start_requests = current.map_or(0, |service| service.start_requests);
-    let is_deleted = |service: &&Arc<ServiceRecord>| {
-        matches!(service.desired_state, DesiredState::DeleteService { .. })
-    };
-    let previous_record = current.filter(|service| !is_deleted(service)).map(AsRef::as_ref);
+    let previous_record = current
+        .filter(|service| !matches!(service.desired_state, DesiredState::DeleteService { .. }))
+        .map(AsRef::as_ref);
     let has_canary = spec.x_fizz.canary.is_some();
     let (previous, rollout) =
         next_rollout(store, &key, spec, previous_record, &template, has_canary);

@@ -44,9 +44,9 @@ pub(super) fn rolled_back(
         return None;
     }
     let revisions: Vec<_> = state.revisions_of(&key.project).collect();
-    let has_template =
-        |revision: &RevisionRecord| revision.services.get(&key.service).is_some_and(is_same);
-    let last = revisions.iter().rposition(|(_, revision)| has_template(revision))?;
+    let last = revisions
+        .iter()
+        .rposition(|(_, revision)| revision.services.get(&key.service).is_some_and(is_same))?;
     let has_failed = failed_template(state, key).is_some_and(|failed| is_same(&failed));
     let failure = if has_failed { current.rollout.last_failure.as_ref() } else { None };
     let is_undone = revisions.get(last + 1).is_some_and(|(_, next)| next.returns_to.is_some());

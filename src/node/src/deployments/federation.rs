@@ -10,13 +10,15 @@ use serde_json::Value;
 
 use crate::{FieldError, PlannedAction, store::Store};
 
+/// Counts the exports or the imports of a project.
+type ServiceCount = fn(&ProjectSpec) -> usize;
+
 /// The reasons why the cluster can't have a project's exports and imports.
 pub(super) fn federation_errors(store: &Store, project: &ProjectSpec) -> Vec<FieldError> {
-    let exports: fn(&ProjectSpec) -> usize =
-        |project| project.services.values().filter(|it| it.x_fizz.export.is_some()).count();
-    let imports: fn(&ProjectSpec) -> usize = |project| project.x_fizz.imports.len();
-    let kinds =
-        [("exports", &["services"][..], exports), ("imports", &["x-fizz", "import"], imports)];
+    let kinds: [(&str, &[&str], ServiceCount); 2] = [
+        ("exports", &["services"], export_count),
+        ("imports", &["x-fizz", "import"], import_count),
+    ];
     let used = kinds.into_iter().filter(|(_, _, count)| count(project) != 0);
     let errors = used.filter_map(|(kind, path, count)| {
         let others = store.projects.iter().filter(|(name, _)| **name != project.name);
@@ -31,6 +33,14 @@ pub(super) fn federation_errors(store: &Store, project: &ProjectSpec) -> Vec<Fie
         Some(FieldError::new(path, message))
     });
     errors.collect()
+}
+
+fn import_count(project: &ProjectSpec) -> usize {
+    project.x_fizz.imports.len()
+}
+
+fn export_count(project: &ProjectSpec) -> usize {
+    project.services.values().filter(|it| it.x_fizz.export.is_some()).count()
 }
 
 /// How a project's imports differ from the deployed ones. `None`: a change leaves them as they are.

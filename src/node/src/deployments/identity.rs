@@ -64,14 +64,13 @@ fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) ->
     if !spec.x_fizz.placeholders {
         return vec![];
     }
-    let is_granted = |key: &str| spec.container.secrets.iter().any(|mount| mount.source == key);
     let variables = spec.container.environment.iter();
     let errors = variables.filter_map(|(name, value)| {
         let text = value.as_deref()?;
         let references = SecretReference::all_in(text);
         let problem = if SecretReference::has_malformed(text) {
             MALFORMED_REFERENCE.to_owned()
-        } else if let Some(SecretReference { key, .. }) = references.iter().find(|it| !is_granted(it.key)) {
+        } else if let Some(SecretReference { key, .. }) = references.iter().find(|it| !is_granted(spec, it.key)) {
             let suggestion = did_you_mean(key, project.secrets.keys().map(String::as_str));
             format!("the service has no secret `{key}`{suggestion}; declare it under the top-level `secrets`")
         } else {
@@ -82,6 +81,11 @@ fn reference_errors(store: &Store, project: &ProjectSpec, spec: &ServiceSpec) ->
         Some(FieldError::new(&["services", spec.name.as_str(), "environment", name], message))
     });
     errors.collect()
+}
+
+/// Whether a service lists a secret.
+fn is_granted(spec: &ServiceSpec, key: &str) -> bool {
+    spec.container.secrets.iter().any(|mount| mount.source == key)
 }
 
 fn primary_error(store: &Store, spec: &ServiceSpec, overlay: bool) -> Option<String> {

@@ -61,9 +61,9 @@ pub(super) fn obsolete_init_containers(
 ) -> Vec<ServiceKey> {
     let deployed = store.state.services_of(&project.name).map(|(key, _)| key);
     let obsolete = deployed.filter(|key| {
-        let is_applied = |name: &str| applied.iter().any(|service| service.as_str() == name);
         !project.services.contains_key(&key.service)
-            && init_container_of(store, key).is_some_and(is_applied)
+            && init_container_of(store, key)
+                .is_some_and(|name| applied.iter().any(|service| service.as_str() == name))
     });
     obsolete.cloned().collect()
 }
@@ -78,12 +78,14 @@ pub(crate) fn roll_back_init_containers(store: &mut Store, key: &ServiceKey, now
     let Some(spec) = store.projects.spec_of_template(key, record.template.hash) else { return };
     let init_containers = spec.init_containers.clone();
     let is_global = spec.deploy.mode.is_global();
-    let has_template = |revision: &&Arc<RevisionRecord>| {
-        let template = revision.services.get(&key.service);
-        template.is_some_and(|template| template.is_same(&record.template))
-    };
     let revisions = store.state.revisions_of(&key.project).map(|(_, revision)| revision);
-    let revision = revisions.filter(has_template).last().cloned();
+    let revision = revisions
+        .filter(|revision| {
+            let template = revision.services.get(&key.service);
+            template.is_some_and(|template| template.is_same(&record.template))
+        })
+        .last()
+        .cloned();
     for init_container in init_containers_of(store, &key.project, slice::from_ref(&key.service)) {
         if !init_containers.contains(&init_container.service) {
             store.update_service_status(&init_container, now, |record| {
@@ -148,11 +150,12 @@ pub(super) fn is_unneeded_init_container(
     let Some(service) = service else { return false };
     let replicas_in_file = definition::replica_count(service.deploy.mode);
     let replicas = request.scale.get(&service.name).copied().unwrap_or(replicas_in_file);
-    let is_removed = |record: &Arc<ServiceRecord>| {
-        matches!(
-            record.desired_state,
-            DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. }
-        )
-    };
     replicas == 0 && current.is_none_or(is_removed) && !request.services.contains(&spec.name)
+}
+
+fn is_removed(record: &Arc<ServiceRecord>) -> bool {
+    matches!(
+        record.desired_state,
+        DesiredState::RemoveContainers { .. } | DesiredState::DeleteService { .. }
+    )
 }

@@ -50,7 +50,8 @@ fn settings(definition: &str, pointers: &[&str]) -> Vec<Option<Value>> {
     if let Some(deploy) = definition.get_mut("deploy").and_then(Value::as_object_mut) {
         deploy.shift_remove("replicas");
     }
-    let value =
-        |pointer: &&str| definition.pointer(pointer).filter(|it| **it != json!({})).cloned();
-    pointers.iter().map(value).collect()
+    pointers
+        .iter()
+        .map(|pointer| definition.pointer(pointer).filter(|it| **it != json!({})).cloned())
+        .collect()
 }

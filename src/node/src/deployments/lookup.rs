@@ -39,8 +39,9 @@ pub(crate) fn service_keys(
             return Err(Refusal::NotFound { what: "service", name: service.to_string() });
         }
     }
-    let is_selected = |key: &ServiceKey| services.is_empty() || services.contains(&key.service);
-    Ok(keys.into_iter().filter(is_selected).collect())
+    let selected =
+        keys.into_iter().filter(|key| services.is_empty() || services.contains(&key.service));
+    Ok(selected.collect())
 }
 
 /// The `pre_deploy` jobs and init containers, each with the services that wait for it.

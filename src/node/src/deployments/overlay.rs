@@ -3,7 +3,9 @@
 use fizz_cluster::state::{ContainerRecord, Template};
 use fizz_model::{ServiceKey, TemplateHash, spec::ServiceSpec};
 
-use crate::{projects::definition::overlay_template_hash, store::Store};
+use crate::{
+    host::overlay::AddressAllocator, projects::definition::overlay_template_hash, store::Store,
+};
 
 /// Whether networks can span the nodes, because all nodes are in the mesh.
 pub(super) fn can_use_overlay(store: &Store) -> bool {
@@ -42,16 +44,20 @@ pub(super) fn hash_for_rollback(
         return template.hash;
     };
     let moved = overlay_template_hash(template.hash, spec);
-    let has_address = |container: &ContainerRecord| {
-        let mut addresses = container.addresses.values().filter_map(|it| it.parse().ok());
-        addresses.any(|address| allocator.plan().contains(address))
-    };
     let has_bridged_container = |hash: TemplateHash| {
         let mut created = store.containers.of_service(key).filter(|it| it.runtime_id.is_some());
-        created.any(|it| it.one_off.is_none() && it.template_hash == hash && !has_address(it))
+        created.any(|it| {
+            it.one_off.is_none() && it.template_hash == hash && !has_address(allocator, it)
+        })
     };
     let is_current = store.state.services().get(key).is_some_and(|it| it.template.hash == moved);
     let is_better =
         (is_current || has_bridged_container(template.hash)) && !has_bridged_container(moved);
     if is_better { moved } else { template.hash }
+}
+
+/// Whether a container has an address of the overlay network.
+fn has_address(allocator: &AddressAllocator, container: &ContainerRecord) -> bool {
+    let mut addresses = container.addresses.values().filter_map(|it| it.parse().ok());
+    addresses.any(|address| allocator.plan().contains(address))
 }

@@ -47,9 +47,8 @@ pub(super) fn check_placement(
     for group in planned_colocation_groups(store, next).iter() {
         let records = group.iter().filter_map(|service| {
             let key = ServiceKey { project: project.clone(), service: service.clone() };
-            let current = || store.state.services().get(&key).cloned();
             let record = decided.get(service).map(|decision| Arc::new(decision.record.clone()));
-            let record = record.or_else(current)?;
+            let record = record.or_else(|| store.state.services().get(&key).cloned())?;
             Some((key, record))
         });
         let placement = simulate_placement(store, next, records.collect(), &node_table, now);
@@ -121,24 +120,26 @@ fn permanently_unplaced<'a>(
     placement: &'a Placement,
     project: &ProjectName,
 ) -> Vec<&'a UnplacedSlot> {
-    let has_own_rejection = |slot: &&UnplacedSlot| {
-        let is_due_to_colocation =
-            |rejection: &Rejection| matches!(rejection, Rejection::Colocated(..));
-        slot.rejections.is_empty()
-            || slot.rejections.iter().any(|(_, rejection)| !is_due_to_colocation(rejection))
-    };
-    let any_has_own_rejection = placement.unplaced.iter().any(|slot| has_own_rejection(&slot));
-    let is_permanent = |slot: &&UnplacedSlot| {
-        !slot
-            .rejections
-            .iter()
-            .any(|(_, rejection)| rejection.is_temporary() || is_of_project(rejection, project))
-    };
+    let any_has_own_rejection = placement.unplaced.iter().any(has_own_rejection);
     let unplaced =
         placement.unplaced.iter().filter(|slot| has_own_rejection(slot) || !any_has_own_rejection);
-    let mut permanent: Vec<&UnplacedSlot> = unplaced.filter(is_permanent).collect();
+    let mut permanent: Vec<&UnplacedSlot> =
+        unplaced.filter(|slot| is_permanent(project, slot)).collect();
     permanent.dedup_by(|a, b| a.service == b.service);
     permanent
+}
+
+fn is_permanent(project: &ProjectName, slot: &UnplacedSlot) -> bool {
+    !slot
+        .rejections
+        .iter()
+        .any(|(_, rejection)| rejection.is_temporary() || is_of_project(rejection, project))
+}
+
+/// Whether a replica is unplaced for a reason other than the services that it must share a node with.
+fn has_own_rejection(slot: &UnplacedSlot) -> bool {
+    let mut rejections = slot.rejections.iter().map(|(_, rejection)| rejection);
+    slot.rejections.is_empty() || rejections.any(|it| !matches!(it, Rejection::Colocated(..)))
 }
 
 /// Whether the conflict is with another service of the project, which the same deployment may change.

@@ -15,11 +15,11 @@ pub(super) fn planned_colocation_groups<'a>(
     let project = &parsed.spec.name;
     let current = store.projects.get(project);
     parsed.colocation_groups(|path, services| {
-        let uses_path = |service: &&ServiceName| {
+        let current_users = services.iter().filter(|service| {
             let rules = current.and_then(|parsed| parsed.rules.get(*service));
             rules.is_some_and(|rules| rules.paths().iter().any(|data_path| data_path == path))
-        };
-        let current_users: Vec<ServiceName> = services.iter().filter(uses_path).cloned().collect();
+        });
+        let current_users: Vec<ServiceName> = current_users.cloned().collect();
         is_node_local(store, path) && store.containers.are_on_one_node(project, &current_users)
     })
 }

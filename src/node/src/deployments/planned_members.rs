@@ -98,17 +98,22 @@ pub(super) fn departure_warnings(
     decisions: &[ServiceDecision],
 ) -> Vec<FieldError> {
     let replaced = decisions.iter().filter(|it| it.plan.action == PlannedAction::Replace);
-    let warning = |service: &ServiceName| {
-        let key = ServiceKey { project: next.name.clone(), service: service.clone() };
-        let group = store.projects.spec_of(&key)?.x_fizz.group.as_ref()?;
-        let message = format!(
-            "this version has no `x-fizz.group`, so the members of {group} may be replaced at the same time, and lose \
-             their quorum"
-        );
-        let is_leaving = next.services.get(service)?.x_fizz.group.is_none();
-        is_leaving.then(|| FieldError::new(&["services", service.as_str()], message))
-    };
-    replaced.filter_map(|it| warning(&it.plan.service)).collect()
+    replaced.filter_map(|it| departure_warning(store, next, &it.plan.service)).collect()
+}
+
+fn departure_warning(
+    store: &Store,
+    next: &ProjectSpec,
+    service: &ServiceName,
+) -> Option<FieldError> {
+    let key = ServiceKey { project: next.name.clone(), service: service.clone() };
+    let group = store.projects.spec_of(&key)?.x_fizz.group.as_ref()?;
+    let message = format!(
+        "this version has no `x-fizz.group`, so the members of {group} may be replaced at the same time, and lose \
+         their quorum"
+    );
+    let is_leaving = next.services.get(service)?.x_fizz.group.is_none();
+    is_leaving.then(|| FieldError::new(&["services", service.as_str()], message))
 }
 
 /// The nodes of each group's members after a deployment, without those that wait for their data. Services that have

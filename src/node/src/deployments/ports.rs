@@ -43,12 +43,12 @@ pub(crate) fn refuse_to_start(
     project: &ProjectName,
     keys: &[ServiceKey],
 ) -> Result<(), Refusal> {
-    let existing = |key: &ServiceKey| {
+    let existing = keys.iter().filter_map(|key| {
         let record = store.state.services().get(key)?;
         let is_kept = !matches!(record.desired_state, DesiredState::DeleteService { .. });
         is_kept.then(|| (key.clone(), record.replicas))
-    };
-    let (keys, replicas): (Vec<ServiceKey>, Vec<u32>) = keys.iter().filter_map(existing).unzip();
+    });
+    let (keys, replicas): (Vec<ServiceKey>, Vec<u32>) = existing.unzip();
     let names = keys.iter().map(|key| key.service.clone());
     refuse_conflicts(store, project, &keys, &names.zip(replicas).collect())
 }
@@ -69,15 +69,18 @@ pub(super) fn refuse_conflicts(
     let mut replicas: BTreeMap<ServiceName, u32> =
         stopped.map(|(key, _)| (key.service.clone(), 0)).collect();
     replicas.extend(scale.iter().map(|(service, count)| (service.clone(), *count)));
-    let has_no_replicas = |key: &&ServiceKey| {
-        let record = store.state.services().get(key);
-        record
-            .is_some_and(|record| record.replicas == 0 || record.desired_state != DesiredState::Run)
-    };
-    let starting: BTreeSet<ServiceName> =
-        keys.iter().filter(has_no_replicas).map(|key| key.service.clone()).collect();
+    let starting: BTreeSet<ServiceName> = keys
+        .iter()
+        .filter(|key| has_no_replicas(store, key))
+        .map(|key| key.service.clone())
+        .collect();
     let overlay = store.state.uses_overlay(project);
     preflight::refuse_errors(&conflicts(store, &parsed.spec, &starting, &replicas, overlay))
+}
+
+fn has_no_replicas(store: &Store, key: &ServiceKey) -> bool {
+    let record = store.state.services().get(key);
+    record.is_some_and(|record| record.replicas == 0 || record.desired_state != DesiredState::Run)
 }
 
 /// The services of a project that will have no replicas, and so need no port and no name. The request's replica count
@@ -88,16 +91,14 @@ fn scaled_to_zero(
     selected: &BTreeSet<ServiceName>,
     scale: &BTreeMap<ServiceName, u32>,
 ) -> BTreeSet<ServiceName> {
-    let replicas = |service: &ServiceSpec| {
-        let current = || {
+    let services = project.services.values().filter(|service| {
+        let mut replicas = scale.get(&service.name).copied();
+        if replicas.is_none() && !selected.contains(&service.name) {
             let key = ServiceKey { project: project.name.clone(), service: service.name.clone() };
-            store.state.services().get(&key).map(|record| record.replicas)
-        };
-        let requested = scale.get(&service.name).copied();
-        let kept = || if selected.contains(&service.name) { None } else { current() };
-        requested.or_else(kept).unwrap_or_else(|| definition::replica_count(service.deploy.mode))
-    };
-    let services = project.services.values().filter(|service| replicas(service) == 0);
+            replicas = store.state.services().get(&key).map(|record| record.replicas);
+        }
+        replicas.unwrap_or_else(|| definition::replica_count(service.deploy.mode)) == 0
+    });
     services.map(|service| service.name.clone()).collect()
 }
 
@@ -143,12 +144,6 @@ fn name_conflicts(
     if store.cluster.is_joined() {
         return vec![];
     }
-    let is_other = |service: &ServiceKey| {
-        let desired_state =
-            store.state.services().get(service).map(|service| service.desired_state);
-        service.project != project.name
-            && matches!(desired_state, Some(DesiredState::Run | DesiredState::Stop))
-    };
     let services =
         selected.difference(scaled_to_zero).filter_map(|service| project.services.get(service));
     let named: Vec<(&ServiceSpec, &ContainerName)> = services
@@ -158,7 +153,10 @@ fn name_conflicts(
         return vec![];
     }
     // The containers are searched only once, as there may be a thousand services and containers.
-    let others = store.state.containers().filter(|container| is_other(&container.service));
+    let others = store
+        .state
+        .containers()
+        .filter(|container| is_of_other_project(store, project, &container.service));
     let others: BTreeMap<&ContainerName, &ServiceKey> =
         others.map(|container| (&container.name, &container.service)).collect();
     let errors = named.into_iter().filter_map(|(service, name)| {
@@ -170,6 +168,13 @@ fn name_conflicts(
         Some(FieldError::new(&path, message))
     });
     errors.collect()
+}
+
+/// Whether a service belongs to another project, and keeps its containers.
+fn is_of_other_project(store: &Store, project: &ProjectSpec, service: &ServiceKey) -> bool {
+    let desired_state = store.state.services().get(service).map(|service| service.desired_state);
+    service.project != project.name
+        && matches!(desired_state, Some(DesiredState::Run | DesiredState::Stop))
 }
 
 /// The ports that a project to deploy and all other projects publish on all nodes.

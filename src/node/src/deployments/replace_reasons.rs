@@ -22,10 +22,9 @@ pub(super) fn explain_replacements(
     overlay: bool,
     decisions: &mut [ServiceDecision],
 ) {
-    let has_new_version = |decision: &&ServiceDecision| {
+    let changed = decisions.iter().filter(|decision| {
         matches!(decision.plan.action, PlannedAction::Create | PlannedAction::Replace)
-    };
-    let changed = decisions.iter().filter(has_new_version);
+    });
     let changed: BTreeSet<ServiceName> =
         changed.map(|decision| decision.plan.service.clone()).collect();
     let dependents_by_job = dependents_by_job(project);

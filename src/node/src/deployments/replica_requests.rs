@@ -105,10 +105,10 @@ pub(super) fn restart_replica(
     now: Now,
 ) -> Result<Response, Refusal> {
     let keys = checked_keys(store, project, services, slot)?;
-    let is_stopped = |key: &&ServiceKey| {
+    let stopped = keys.iter().find(|key| {
         store.state.services().get(key).is_some_and(|it| it.desired_state != DesiredState::Run)
-    };
-    if let Some(ServiceKey { service, .. }) = keys.iter().find(is_stopped) {
+    });
+    if let Some(ServiceKey { service, .. }) = stopped {
         return Err(Refusal::Conflict(format!(
             "all replicas of `{service}` are stopped; start them with `fizz -p {project} start {service}`"
         )));

@@ -84,12 +84,9 @@ pub fn snapshots_of_version(
     state: &ClusterState,
     (target, record): (&RevisionKey, &RevisionRecord),
 ) -> Result<Vec<KeptSnapshot>, Refusal> {
-    let has_same_services = |other: &RevisionRecord| {
-        let mut pairs = other.services.values().zip(record.services.values());
-        other.services.keys().eq(record.services.keys()) && pairs.all(|(a, b)| a.is_same(b))
-    };
     let later = state.revisions_of(&target.project).filter(|(key, _)| key.version > target.version);
-    let unchanged = later.take_while(|(_, later)| has_same_services(later)).map(|(key, _)| key);
+    let unchanged =
+        later.take_while(|(_, later)| has_same_services(record, later)).map(|(key, _)| key);
     let versions: Vec<&RevisionKey> = [target].into_iter().chain(unchanged).collect();
     let of_version = || {
         of_project(state, &target.project).filter(|(key, snapshot)| {
@@ -99,16 +96,26 @@ pub fn snapshots_of_version(
     let subject = format!("version {} of `{}`", target.version, target.project);
     let time = of_version().map(|(key, _)| key.time).min();
     let time = time.ok_or_else(|| Refusal::Conflict(no_snapshot(&subject)))?;
-    let kept = |(key, snapshot): (&SnapshotKey, &SnapshotRecord)| match snapshot.stage {
-        SnapshotStage::Kept { node, taken } => {
-            Ok(KeptSnapshot { volume: key.data.name.clone(), node, time, taken })
+    let mut kept = vec![];
+    for (key, snapshot) in of_version().filter(|(key, _)| key.time == time) {
+        match snapshot.stage {
+            SnapshotStage::Kept { node, taken } => {
+                kept.push(KeptSnapshot { volume: key.data.name.clone(), node, time, taken });
+            }
+            SnapshotStage::Pending { .. } => {
+                return Err(Refusal::Conflict(format!(
+                    "the update after {subject} still waits for its snapshot, so it has not changed any data: roll \
+                     back without `--with-data`"
+                )));
+            }
         }
-        SnapshotStage::Pending { .. } => Err(Refusal::Conflict(format!(
-            "the update after {subject} still waits for its snapshot, so it has not changed any data: roll back \
-             without `--with-data`"
-        ))),
-    };
-    of_version().filter(|(key, _)| key.time == time).map(kept).collect()
+    }
+    Ok(kept)
+}
+
+fn has_same_services(record: &RevisionRecord, other: &RevisionRecord) -> bool {
+    let mut pairs = other.services.values().zip(record.services.values());
+    other.services.keys().eq(record.services.keys()) && pairs.all(|(a, b)| a.is_same(b))
 }
 
 fn no_snapshot(subject: &str) -> String {
@@ -155,18 +162,19 @@ pub(super) fn services_to_stop(
     removed: &[ServiceKey],
 ) -> BTreeSet<ServiceKey> {
     let changed = changed_services(store, project, decisions);
-    let is_migration = |key: &ServiceKey| {
-        let spec = store.projects.spec_of(key);
-        spec.is_some_and(|it| it.deploy.mode.is_job() && it.x_fizz.cron.is_none())
-            || store.projects.is_awaited_to_complete(key)
-    };
     let unsettled = store.state.services_of(project).map(|(key, _)| key).filter(|key| {
-        is_migration(key)
+        is_migration(store, key)
             || store.containers.of_service(key).any(|it| is_of_other_version(store, it))
     });
     let changed =
         changed.into_iter().map(|service| ServiceKey { project: project.clone(), service });
     changed.chain(unsettled.chain(removed).cloned()).collect()
+}
+
+fn is_migration(store: &Store, key: &ServiceKey) -> bool {
+    let spec = store.projects.spec_of(key);
+    spec.is_some_and(|it| it.deploy.mode.is_job() && it.x_fizz.cron.is_none())
+        || store.projects.is_awaited_to_complete(key)
 }
 
 /// The reverts to some snapshots, and their lines in the plan. They also stop the services in `stopped`, and are part
@@ -270,11 +278,13 @@ fn subject_of(state: &ClusterState, volume: &str) -> String {
 /// All services of the groups of these services. They stay stopped until each has its earlier data, or the first to start
 /// would get the later data back from the others.
 fn fellow_members(store: &Store, services: &[ServiceKey]) -> Vec<ServiceKey> {
-    let group_of = |key: &ServiceKey| {
-        let group = store.projects.spec_of(key)?.x_fizz.group.as_ref()?;
-        let names = store.projects.get(&key.project)?.groups.get(group)?;
-        let keys = names.iter().map(|name| ServiceKey { service: name.clone(), ..key.clone() });
-        Some(keys.collect::<Vec<_>>())
-    };
-    services.iter().filter_map(group_of).flatten().collect()
+    services.iter().filter_map(|key| group_services(store, key)).flatten().collect()
+}
+
+/// The services of the group that a service belongs to.
+fn group_services(store: &Store, key: &ServiceKey) -> Option<Vec<ServiceKey>> {
+    let group = store.projects.spec_of(key)?.x_fizz.group.as_ref()?;
+    let names = store.projects.get(&key.project)?.groups.get(group)?;
+    let keys = names.iter().map(|name| ServiceKey { service: name.clone(), ..key.clone() });
+    Some(keys.collect())
 }

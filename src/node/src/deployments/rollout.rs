@@ -60,13 +60,13 @@ pub(crate) fn control_rollout(
 ) -> Result<Response, Refusal> {
     refuse_during_removal(store, project)?;
     let keys = service_keys(&store.state, project, services)?;
-    let is_applicable = |key: &&ServiceKey| {
+    let applicable = keys.iter().filter(|key| {
         store.state.services().get(key).is_some_and(|service| {
             verb.applies_to(service.rollout.stage)
                 && (verb != RolloutVerb::Abort || service.previous.is_some())
         })
-    };
-    let keys: Vec<ServiceKey> = keys.iter().filter(is_applicable).cloned().collect();
+    });
+    let keys: Vec<ServiceKey> = applicable.cloned().collect();
     if keys.is_empty() {
         let reason =
             format!("no service of `{project}` {}; see `fizz ps`", verb.required_condition());
@@ -343,17 +343,10 @@ pub fn rollback_target(
 ) -> Result<(RevisionKey, Arc<RevisionRecord>), Refusal> {
     let name = &request.project;
     let keys = service_keys(state, name, request.service.as_slice())?;
-    let is_requested = |key: &RevisionKey| {
-        // `content` is a hash of the revision, of which the request may give a prefix.
-        request.version.is_none_or(|number| number == key.version)
-            && request
-                .content
-                .as_ref()
-                .is_none_or(|content| key.content.to_string().starts_with(content))
-    };
     let revisions: Vec<_> =
         state.revisions_of(name).map(|(key, revision)| (key.clone(), revision.clone())).collect();
-    let matching: Vec<_> = revisions.iter().filter(|(key, _)| is_requested(key)).cloned().collect();
+    let matching: Vec<_> =
+        revisions.iter().filter(|(key, _)| is_requested(request, key)).cloned().collect();
     let Some(version) = request.version else {
         let services = state.services();
         // The default target is never a version whose rollout has just failed.
@@ -361,34 +354,13 @@ pub fn rollback_target(
             .iter()
             .filter_map(|key| Some((&key.service, failed_template(state, key)?)))
             .collect();
-        let has_failed = |revision: &RevisionRecord| {
-            failed.iter().any(|(service, failed)| {
-                revision
-                    .services
-                    .get(*service)
-                    .is_some_and(|template| !is_other_version(template, failed))
-            })
-        };
-        let differs = |revision: &RevisionRecord| {
-            let has_other_template = keys.iter().any(|key| {
-                match (services.get(key), revision.services.get(&key.service)) {
-                    (Some(current), Some(target)) => would_change(&current.template, target),
-                    (Some(_), None) => request.service.is_none(),
-                    (None, target) => target.is_some(),
-                }
-            });
-            let is_removed =
-                |service: &ServiceName| !keys.iter().any(|key| key.service == *service);
-            let has_other_parts = || {
-                revision.services.keys().any(is_removed)
-                    || has_other_imports(state, name, &revision.model)
-            };
-            has_other_template || (request.service.is_none() && has_other_parts())
-        };
-        let last = revisions
-            .into_iter()
-            .rev()
-            .find(|(_, revision)| differs(revision) && !has_failed(revision));
+        let last = revisions.into_iter().rev().find(|(_, revision)| {
+            differs(state, request, &keys, revision)
+                && failed.iter().all(|(service, failed)| {
+                    let template = revision.services.get(*service);
+                    template.is_none_or(|template| is_other_version(template, failed))
+                })
+        });
         return last.ok_or_else(|| {
             let reason = format!("`{name}` has no earlier version: see `fizz history {name}`");
             Refusal::Conflict(reason)
@@ -413,4 +385,38 @@ pub fn rollback_target(
             Err(Refusal::Conflict(reason))
         }
     }
+}
+
+/// Whether a rollback to a revision would change what the request selects. `keys` are the selected services.
+fn differs(
+    state: &ClusterState,
+    request: &RollbackRequest,
+    keys: &[ServiceKey],
+    revision: &RevisionRecord,
+) -> bool {
+    let has_other_template = keys.iter().any(|key| {
+        match (state.services().get(key), revision.services.get(&key.service)) {
+            (Some(current), Some(target)) => would_change(&current.template, target),
+            (Some(_), None) => request.service.is_none(),
+            (None, target) => target.is_some(),
+        }
+    });
+    if has_other_template {
+        return true;
+    }
+    if request.service.is_some() {
+        return false;
+    }
+    let has_removed_service =
+        revision.services.keys().any(|service| !keys.iter().any(|key| key.service == *service));
+    has_removed_service || has_other_imports(state, &request.project, &revision.model)
+}
+
+fn is_requested(request: &RollbackRequest, key: &RevisionKey) -> bool {
+    // `content` is a hash of the revision, of which the request may give a prefix.
+    request.version.is_none_or(|number| number == key.version)
+        && request
+            .content
+            .as_ref()
+            .is_none_or(|content| key.content.to_string().starts_with(content))
 }

@@ -43,12 +43,14 @@ impl NextVersion<'_> {
             }
         }
         renames.retain(|rename| self.stays(&rename.new) && self.stays(&rename.old));
-        let with_precedence = |rename: Rename| {
-            let should_run = |service| should_run(self.store, &self.key(service));
-            let is_taken_over = should_run(&rename.new) && !should_run(&rename.old);
-            if is_taken_over && self.is_started(&rename.old) { rename.reversed() } else { rename }
-        };
-        renames.into_iter().map(with_precedence).collect()
+        renames.into_iter().map(|rename| self.with_precedence(rename)).collect()
+    }
+
+    /// Reverses a rename if only its new service should run, and the old one is started now.
+    fn with_precedence(&self, rename: Rename) -> Rename {
+        let should_run = |service| should_run(self.store, &self.key(service));
+        let is_taken_over = should_run(&rename.new) && !should_run(&rename.old);
+        if is_taken_over && self.is_started(&rename.old) { rename.reversed() } else { rename }
     }
 
     /// The lines of the plan for the services that will wait.
@@ -91,11 +93,10 @@ impl NextVersion<'_> {
                 } else {
                     vec![]
                 };
-                let is_new = |data: &Access| {
-                    !before.iter().any(|old| old.is_written && old.name == data.name)
-                };
                 let own = self.accesses(service).unwrap_or_default();
-                if written_by_both(&own, &or_all_of(others.clone(), &own)).any(is_new) {
+                let writes_new_data = written_by_both(&own, &or_all_of(others.clone(), &own))
+                    .any(|data| !before.iter().any(|old| old.is_written && old.name == data.name));
+                if writes_new_data {
                     renames.push(Rename { new: service.clone(), old: orphan.service.clone() });
                 }
             }

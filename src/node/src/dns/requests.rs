@@ -122,13 +122,15 @@ fn after_update(
     conflicts: BTreeMap<HostName, DnsConflict>,
     now: WallTime,
 ) -> DnsStatusRecord {
-    let removal = |it: &DnsStatusRecord| {
-        if it.addresses.is_subset(&records.addresses) { it.last_removal } else { now }
+    let last_removal = match before {
+        Some(before) if before.addresses.is_subset(&records.addresses) => before.last_removal,
+        Some(_) => now,
+        None => WallTime::default(),
     };
     DnsStatusRecord {
         revision: records.revision,
         hosts: records.hosts_hash(),
-        last_removal: before.map(removal).unwrap_or_default(),
+        last_removal,
         addresses: records.addresses,
         conflicts: conflicts.into_iter().take(CONFLICTS_MAX).collect(),
         ..empty_status(store)

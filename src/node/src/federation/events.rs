@@ -28,14 +28,6 @@ impl FederationSnapshot {
     /// The events that lead from an earlier state to this one.
     #[must_use]
     pub fn events_since(&self, earlier: &Self) -> Vec<ApiEvent> {
-        let event = |kind, subject, state| ApiEvent {
-            kind,
-            subject,
-            state,
-            reason: None,
-            exit_code: None,
-            activity: None,
-        };
         let changed = self.links.iter().filter(|(name, state)| match earlier.links.get(*name) {
             // A new link has not connected yet.
             None | Some(LinkState::Invited) if **state == LinkState::Down => false,
@@ -61,4 +53,8 @@ impl FederationSnapshot {
         });
         links.chain(imports).collect()
     }
+}
+
+fn event(kind: &'static str, subject: EventSubject, state: Option<String>) -> ApiEvent {
+    ApiEvent { kind, subject, state, reason: None, exit_code: None, activity: None }
 }

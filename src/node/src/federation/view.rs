@@ -58,8 +58,20 @@ impl NodeView {
     /// The states of the links to all neighbours.
     #[must_use]
     pub fn link_states(&self, now: WallTime) -> BTreeMap<NeighbourName, LinkState> {
-        let state = |name, record: &NeighbourRecord| match (self.state.pairing(name), &record.side)
-        {
+        self.state
+            .neighbours()
+            .iter()
+            .map(|(name, it)| (name.clone(), self.link_state(name, it, now)))
+            .collect()
+    }
+
+    fn link_state(
+        &self,
+        name: &NeighbourName,
+        record: &NeighbourRecord,
+        now: WallTime,
+    ) -> LinkState {
+        match (self.state.pairing(name), &record.side) {
             (Pairing::Ambiguous, _) => LinkState::UsedTwice,
             (Pairing::Unpaired, LinkSide::Host(it)) if now < it.expires => LinkState::Invited,
             (Pairing::Unpaired, LinkSide::Host(_)) => LinkState::Expired,
@@ -67,8 +79,7 @@ impl NodeView {
                 LinkState::Up
             }
             (Pairing::Paired(..), _) | (Pairing::Unpaired, LinkSide::Guest(_)) => LinkState::Down,
-        };
-        self.state.neighbours().iter().map(|(name, it)| (name.clone(), state(name, it))).collect()
+        }
     }
 
     /// Where the connections of each import go.

@@ -118,10 +118,10 @@ impl NodeView {
     #[must_use]
     pub fn claimed_addresses(&self) -> (BTreeSet<IpAddr>, BTreeSet<IpAddr>) {
         let all = self.state.floating_addresses().iter().map(|(address, _)| *address);
-        let is_claimed = |&address: &IpAddr| {
+        let claimed = all.filter(|&address| {
             self.state.claims().get(&ClaimKey { address, node: self.me }).is_some()
-        };
-        all.filter(is_claimed).partition(|address| !is_deferring(&self.state, self.me, *address))
+        });
+        claimed.partition(|address| !is_deferring(&self.state, self.me, *address))
     }
 
     /// All floating addresses.
@@ -138,12 +138,12 @@ impl<'a> Floating<'a> {
         let holder = self.holder();
         let request = self.record.requested_move.filter(|(_, term)| self.last_term() <= *term);
         let requested = request.map(|(node, _)| node);
-        let is_able = |it: &&Claimant<'_>| {
+        let able = self.claimants.iter().filter(|it| {
             (it.is_reachable || Some(it.node) == holder)
                 && !matches!(it.claim.problem, Some(ClaimProblem::Unable(_)))
-        };
+        });
         let key = self.address.to_string();
-        let mut candidates: Vec<_> = self.claimants.iter().filter(is_able).collect();
+        let mut candidates: Vec<_> = able.collect();
         // The last two values are the order of `Turn`.
         candidates.sort_by_cached_key(|it| {
             let is_requested = Some(it.node) == requested && !it.is_last_resort;
@@ -162,8 +162,10 @@ impl<'a> Floating<'a> {
     /// No probe tells whether the holder of a routed address is gone, so it counts until it is dead.
     pub(super) fn living_holders(&self) -> impl Iterator<Item = &Claimant<'a>> {
         let is_routed = self.record.is_routed;
-        let lives = move |it: &Claimant<'_>| if is_routed { !it.is_dead } else { it.is_reachable };
-        self.claimants.iter().filter(move |it| it.claim.stage.holds() && lives(it))
+        self.claimants.iter().filter(move |it| {
+            let is_alive = if is_routed { !it.is_dead } else { it.is_reachable };
+            it.claim.stage.holds() && is_alive
+        })
     }
 
     /// The highest term that a node has had.

@@ -301,14 +301,12 @@ impl Keeper {
     /// Whether this node is cut off, and a node that it takes for dead asks for the address. That one is probably with
     /// the majority, where the data is. If it is not, the address must not move back and forth.
     fn is_awaited(&self, floating: &Floating<'_>, heard: &[Heard]) -> bool {
-        let is_of_dead_node = |sender| {
-            floating.claimants.iter().any(|it| it.is_dead && it.claim.hardware.contains(sender))
-        };
         floating.is_cut_off()
             && !self.has_taken_cut_off
-            && heard
-                .iter()
-                .any(|(frame, sender)| *frame == AddressFrame::Probe && is_of_dead_node(sender))
+            && heard.iter().any(|(frame, sender)| {
+                let mut dead = floating.claimants.iter().filter(|it| it.is_dead);
+                *frame == AddressFrame::Probe && dead.any(|it| it.claim.hardware.contains(sender))
+            })
     }
 
     /// Defers new connections, lets the open ones finish, and then releases the address.

@@ -54,8 +54,10 @@ fn check_addition(state: &ClusterState, change: &Change, _: WallTime) -> Result<
 
 fn check_existence(state: &ClusterState, change: &Change, _: WallTime) -> Result<(), Refusal> {
     let Change::Floating(address, _) = change else { return Ok(()) };
-    let missing = || Refusal::NotFound { what: "floating address", name: address.to_string() };
-    state.floating_addresses().get(address).map(drop).ok_or_else(missing)
+    match state.floating_addresses().get(address) {
+        Some(_) => Ok(()),
+        None => Err(Refusal::NotFound { what: "floating address", name: address.to_string() }),
+    }
 }
 
 /// Checks everything about a new floating address that follows from the state.
@@ -81,8 +83,9 @@ pub fn check_new_address(
             return conflict(format!("{address} is an address of node {}", node.name));
         }
     }
-    let is_member = |name: &NodeName| state.members().any(|(_, node)| node.name == *name);
-    if let Some(name) = record.nodes.iter().find(|name| !is_member(name)) {
+    let unknown =
+        record.nodes.iter().find(|name| !state.members().any(|(_, node)| node.name == **name));
+    if let Some(name) = unknown {
         return Err(Refusal::NotFound { what: "node", name: name.to_string() });
     }
     match &record.on_move {

@@ -34,16 +34,16 @@ impl Cluster {
         let mut ids: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let all = ids.clone();
         ids.sort_by_key(|id| Turn::of(&ADDRESS.to_string(), *id, &all, 0));
-        let claim = |node| ClaimRecord {
+        let claims = (0..3).map(|node| ClaimRecord {
             stage: if node == holder { ClaimStage::Holding } else { ClaimStage::Standby },
             term: u64::from(node == holder),
             hardware: vec![hardware(node)],
             ..ClaimRecord::default()
-        };
+        });
         Self {
             record: FloatingRecord::default(),
             ids,
-            claims: (0..3).map(claim).collect(),
+            claims: claims.collect(),
             unreachable: vec![],
             dead: vec![],
             drained: vec![],
@@ -58,27 +58,30 @@ impl Cluster {
     }
 
     fn floating(&self) -> Floating<'_> {
-        let claimant = |node: usize| Claimant {
+        let claimants = (0..3).map(|node| Claimant {
             node: self.ids[node],
             claim: &self.claims[node],
             is_reachable: !self.unreachable.contains(&node),
             is_dead: self.dead.contains(&node),
             is_last_resort: self.drained.contains(&node),
-        };
+        });
         Floating {
             address: ADDRESS,
             record: &self.record,
             me: self.ids[1],
             is_ready: true,
-            claimants: (0..3).map(claimant).collect(),
+            claimants: claimants.collect(),
             members: 3,
             reachable_members: 3 - self.unreachable.len(),
         }
     }
 
     fn order(&self) -> Vec<usize> {
-        let number = |id| self.ids.iter().position(|other| *other == id).unwrap();
-        self.floating().candidates().into_iter().map(number).collect()
+        self.floating()
+            .candidates()
+            .into_iter()
+            .map(|id| self.ids.iter().position(|other| *other == id).unwrap())
+            .collect()
     }
 
     fn keeper(&self) -> Keeper {

@@ -103,8 +103,11 @@ impl GarbageCollector {
     /// Records the absence of members that keep the cluster at an older encoding version. After [`ABSENCE_MAX`] they
     /// are recorded as dead, and no longer count for the version. A member that returns records that it is alive.
     fn record_absences(&mut self, store: &mut Store, now: Now) {
-        let is_absent = |id: &NodeId| *id != store.me && !store.cluster.is_alive(*id);
-        let absent: Vec<NodeId> = store.state.outdated_members().filter(is_absent).collect();
+        let absent: Vec<NodeId> = store
+            .state
+            .outdated_members()
+            .filter(|id| *id != store.me && !store.cluster.is_alive(*id))
+            .collect();
         let ring_position = store.cluster.ring_position().unwrap_or_default();
         if !self.timers.absent_members.has_expired(!absent.is_empty(), ring_position, now.monotonic)
         {
@@ -132,9 +135,11 @@ fn collect_tombstones(store: &mut Store) {
     }
     let acknowledged = store.cluster.acknowledged_by_others(&store.state);
     // Every member must have seen every deletion of a node first: one that has not may still hold that node's writes.
-    let is_known_to_all =
-        |write_id: Dot| acknowledged.values().all(|vector| vector.contains(write_id));
-    if store.state.node_tombstones().all(is_known_to_all) {
+    let are_known_to_all = store
+        .state
+        .node_tombstones()
+        .all(|write_id| acknowledged.values().all(|vector| vector.contains(write_id)));
+    if are_known_to_all {
         let update = store.state_mut().collect_tombstones(&acknowledged);
         if !update.is_empty() {
             store.pending_output.persist(update);
@@ -150,12 +155,11 @@ fn delete_left_nodes(store: &mut Store, now: Now) {
         return;
     }
     let skew_corrected_time = store.cluster.skew_corrected_time(now);
-    let is_expired = |node: &NodeRecord| {
+    let expired = store.state.nodes().iter().filter(|(_, node)| {
         node.is_placeholder_from_backup()
             && node.state_since.0.saturating_add(BACKUP_RECORD_MAX.0) <= skew_corrected_time.0
-    };
-    let expired =
-        store.state.nodes().iter().filter(|(_, node)| is_expired(node)).map(|(id, _)| *id);
+    });
+    let expired = expired.map(|(id, _)| *id);
     let mut departed = store.cluster.departures_known_to_all(&store.state);
     let is_rotation_done = !departed.is_empty() && store.cluster.has_all_rotated_keys(&store.state);
     departed.retain(|id| {

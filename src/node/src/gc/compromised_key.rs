@@ -32,25 +32,27 @@ pub(super) fn is_key_exposed_to(state: &ClusterState, epoch: Epoch, node: NodeId
         let conflicts = state.nodes().conflicts(&node).filter_map(|write| write.value.as_ref());
         state.nodes().get(&node).into_iter().chain(conflicts).map(AsRef::as_ref)
     };
-    let is_departure = |record: &&NodeRecord| {
-        record.state == NodeState::Left && !record.is_placeholder_from_backup()
-    };
-    let departure_epochs = records().filter(is_departure).map(|record| Epoch(record.key_epoch));
+    let departures = records()
+        .filter(|record| record.state == NodeState::Left && !record.is_placeholder_from_backup());
+    let departure_epochs = departures.map(|record| Epoch(record.key_epoch));
     let Some(departure_epoch) = departure_epochs.max() else { return false };
     let key_copy_written_at = state.secrets().stamp(&SecretPath::ClusterKey(epoch.0, node));
     if epoch == departure_epoch {
         // A node that left without a rotation keeps its earlier copy, as its user chose.
         return state.nodes().stamp(&node) < key_copy_written_at;
     }
-    let has_created_key = |record: &NodeRecord| {
-        state.secrets().iter().any(|(path, _)| {
-            matches!(path, SecretPath::ClusterKey(other, _) if *other == epoch.0)
-                && state.secrets().dot(path).is_some_and(|dot| dot.writer == record.writer)
-        })
-    };
     epoch.number() <= departure_epoch.number()
         || key_copy_written_at.is_some()
-        || records().any(|record| record.key_epoch == epoch.0 || has_created_key(record))
+        || records()
+            .any(|record| record.key_epoch == epoch.0 || has_created_key(state, epoch, record))
+}
+
+/// Whether a node has written a copy of an epoch's key.
+fn has_created_key(state: &ClusterState, epoch: Epoch, record: &NodeRecord) -> bool {
+    state.secrets().iter().any(|(path, _)| {
+        matches!(path, SecretPath::ClusterKey(other, _) if *other == epoch.0)
+            && state.secrets().dot(path).is_some_and(|dot| dot.writer == record.writer)
+    })
 }
 
 #[cfg(test)]

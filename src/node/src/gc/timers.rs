@@ -86,11 +86,11 @@ impl<K: Clone + Ord> GracePeriods<K> {
         ownerless: impl Iterator<Item = K>,
         now: MonotonicTime,
     ) -> Vec<K> {
-        let with_time = |key: K| {
+        let with_times = ownerless.map(|key| {
             let since = self.0.get(&key).copied().unwrap_or(now);
             (key, since)
-        };
-        self.0 = ownerless.map(with_time).collect();
+        });
+        self.0 = with_times.collect();
         let expired = self.0.iter().filter(|(_, since)| now >= **since + GRACE_PERIOD);
         expired.map(|(key, _)| key.clone()).collect()
     }

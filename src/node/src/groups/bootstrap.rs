@@ -48,8 +48,6 @@ pub(super) fn data_mounts<'a>(store: &'a Store, key: &GroupKey) -> Vec<DataMount
     let Some(services) = parsed.groups.get(&key.group) else { return vec![] };
     let project = &*parsed.spec;
     let users = DataUsers::new(store);
-    let is_member =
-        |user: &ServiceKey| user.project == key.project && services.contains(&user.service);
     let mut mounts = vec![];
     for spec in services.iter().filter_map(|name| project.services.get(name)) {
         for mount in &spec.container.mounts {
@@ -57,8 +55,10 @@ pub(super) fn data_mounts<'a>(store: &'a Store, key: &GroupKey) -> Vec<DataMount
             let sharing = project.volume_named(&name).and_then(|volume| volume.x_fizz.sharing);
             let is_written = data_of(spec, project)
                 .any(|data| data.name == name && data.is_written && data.is_recorded());
-            let has_other_writer =
-                users.of(&name).iter().any(|(user, data)| data.is_written && !is_member(user));
+            let has_other_writer = users.of(&name).iter().any(|(user, data)| {
+                let is_member = user.project == key.project && services.contains(&user.service);
+                data.is_written && !is_member
+            });
             if is_written && !has_other_writer && sharing != Some(VolumeSharing::PerNode) {
                 mounts.push(DataMount {
                     service: &spec.name,

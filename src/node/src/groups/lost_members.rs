@@ -39,26 +39,28 @@ fn may_start_empty(store: &Store, key: &DataKey, record: &DataRecord, now: Now) 
         Some((&spec.name, spec.x_fizz.group.as_ref()?, parsed.rules.get(&spec.name)?))
     });
     let Some((service, name, rules)) = found else { return false };
+    let has_copies = store.state.volume(&key.name).is_some_and(|it| !it.standby.is_empty());
+    if has_copies {
+        return false;
+    }
     // Nothing replicates what another service has written.
-    let is_other_writer = |(user, data): &(ServiceKey, MountedData)| {
+    let has_other_writer = DataUsers::new(store).of(&key.name).iter().any(|(user, data)| {
         let init_of = store.projects.spec_of(user).and_then(|spec| spec.init_container_of());
         let owner = init_of.unwrap_or(user.service.as_str());
         data.is_written && (user.project != *project || owner != service.as_str())
-    };
-    let has_copies = store.state.volume(&key.name).is_some_and(|it| !it.standby.is_empty());
-    if has_copies || DataUsers::new(store).of(&key.name).iter().any(is_other_writer) {
+    });
+    if has_other_writer {
         return false;
     }
     let group = group_of(store, project, name, now);
-    let is_user = |id: &MemberId| {
-        id.service == *service && rules.replica_of(&key.name).is_none_or(|slot| slot == id.slot)
-    };
     let homeless: Vec<_> = group.members.iter().filter(|it| it.nodes.is_empty()).collect();
-    let is_free = |node: &NodeId| group.members.iter().all(|it| !it.nodes.contains(node));
-    homeless.len() <= store.node_cache.nodes().open_to(rules).filter(is_free).count()
+    let open_nodes = store.node_cache.nodes().open_to(rules);
+    let free_nodes =
+        open_nodes.filter(|node| group.members.iter().all(|it| !it.nodes.contains(node)));
+    homeless.len() <= free_nodes.count()
         && homeless.iter().any(|member| {
-            member.is_wanted
-                && is_user(&member.id)
-                && group.has_healthy_majority_without(&member.id)
+            let is_user = member.id.service == *service
+                && rules.replica_of(&key.name).is_none_or(|slot| slot == member.id.slot);
+            member.is_wanted && is_user && group.has_healthy_majority_without(&member.id)
         })
 }

@@ -216,12 +216,9 @@ pub(crate) fn taking_of(store: &Store, container: &ContainerRecord, cause: Disru
     };
     let version = store.state.deployments().get(&key.project).map(|it| it.version);
     let forced = store.state.replica_requests().get(key).and_then(|it| it.forced.as_ref());
-    // An update may first pause the member for a snapshot.
-    let covers = |forced: &Disruption| {
-        *forced == cause || (*forced, cause) == (Disruption::Update, Disruption::Pause)
-    };
     let forced = forced.filter(|it| {
-        Some(it.version) == version && it.runs.get(&container.run()).is_some_and(covers)
+        Some(it.version) == version
+            && it.runs.get(&container.run()).is_some_and(|forced| covers(cause, forced))
     });
     Taking {
         member: member_of(container),
@@ -230,4 +227,9 @@ pub(crate) fn taking_of(store: &Store, container: &ContainerRecord, cause: Disru
         is_broken,
         excused: forced.map(|forced| forced.excused.clone()).unwrap_or_default(),
     }
+}
+
+/// Whether a forced change includes `cause`. An update may first pause the member for a snapshot.
+fn covers(cause: Disruption, forced: &Disruption) -> bool {
+    *forced == cause || (*forced, cause) == (Disruption::Update, Disruption::Pause)
 }

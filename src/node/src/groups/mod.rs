@@ -42,17 +42,12 @@ pub(crate) fn group_errors(
 /// other records.
 pub(crate) fn remove_obsolete_records(store: &mut Store, now: Now) {
     let is_first = !store.cluster.is_joined() || store.cluster.has_lowest_live_id();
-    let is_obsolete = |key: &&TurnKey| {
-        if key.node == store.me {
-            match store.projects.get(&key.project) {
-                Some(parsed) => !parsed.groups.contains_key(&key.group),
-                None => store.state.deployments().get(&key.project).is_none(),
-            }
-        } else {
-            is_first && store.state.has_left(key.node)
-        }
-    };
-    let turns = store.state.turns().iter().map(|(key, _)| key).filter(is_obsolete);
+    let turns = store
+        .state
+        .turns()
+        .iter()
+        .map(|(key, _)| key)
+        .filter(|key| is_obsolete_turn(store, is_first, key));
     let requests = store.state.replica_requests().iter().map(|(key, _)| key);
     let requests = requests.filter(|key| is_first && store.state.services().get(key).is_none());
     let removals = turns.map(|key| Change::Turn(key.clone(), None));
@@ -61,6 +56,18 @@ pub(crate) fn remove_obsolete_records(store: &mut Store, now: Now) {
     let bootstraps = bootstraps.filter(|key| is_first && is_bootstrap_obsolete(store, key));
     let removals = removals.chain(bootstraps.map(|key| Change::Bootstrap(key.clone(), None)));
     store.write_batch(removals.collect(), now);
+}
+
+/// Whether this node deletes a turn's record. `is_first`: whether it also cleans up after nodes that have left.
+fn is_obsolete_turn(store: &Store, is_first: bool, key: &TurnKey) -> bool {
+    if key.node == store.me {
+        match store.projects.get(&key.project) {
+            Some(parsed) => !parsed.groups.contains_key(&key.group),
+            None => store.state.deployments().get(&key.project).is_none(),
+        }
+    } else {
+        is_first && store.state.has_left(key.node)
+    }
 }
 
 /// A group that has never been healthy is still new after `fizz down`, as long as its project has data.

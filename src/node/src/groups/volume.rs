@@ -183,10 +183,7 @@ impl<'a> GroupVolume<'a> {
             return format!("it is derived from {}: {}", origin.name(), origin.ways_out_of_loss());
         }
         let name = self.name();
-        let is_scaled_away = |key: &&DataKey| {
-            self.spec.replica_of(&key.name).is_some_and(|slot| slot.0 > self.replicas())
-        };
-        if !self.is_lost() && self.intact_data().iter().all(is_scaled_away) {
+        if !self.is_lost() && self.intact_data().iter().all(|key| self.is_scaled_away(key)) {
             return format!(
                 "only members that were scaled away still have data, which lacks the writes since then; `fizz volume \
                  restore {name}` gives all members a backup instead"
@@ -205,6 +202,10 @@ impl<'a> GroupVolume<'a> {
             "`fizz volume restore {name}` gives all members a backup, `fizz volume adopt` uses the volume that a node \
              has, and `fizz volume reset {name}` starts a new, empty database"
         )
+    }
+
+    fn is_scaled_away(&self, key: &DataKey) -> bool {
+        self.spec.replica_of(&key.name).is_some_and(|slot| slot.0 > self.replicas())
     }
 }
 
@@ -263,14 +264,12 @@ fn derivation_error(
     key: &str,
     origin: &str,
 ) -> Option<String> {
-    // The volumes of services that are not deployed have no data to keep consistent.
-    let is_mounted = |volume: &VolumeSpec| {
-        let mut mounted = project.services.values().flat_map(|service| data_of(service, project));
-        mounted.any(|data| data.name == volume.name)
-    };
     for name in [key, origin] {
         let is_of_group = GroupVolume::of_project(state, project).any(|volume| volume.key == name);
-        if !is_of_group && project.volumes.get(name).is_some_and(is_mounted) {
+        // The volumes of services that are not deployed have no data to keep consistent.
+        if !is_of_group
+            && project.volumes.get(name).is_some_and(|volume| is_mounted(project, volume))
+        {
             return Some(format!(
                 "connects the volumes of two groups, but `{name}` is not such a volume; give it `x-fizz.sharing: \
                  per_replica` and its service `x-fizz.group`, or remove `derived_from`"
@@ -281,4 +280,9 @@ fn derivation_error(
     Some(format!(
         "`{origin}` is itself derived from `{first}`; name the volume that has the original data"
     ))
+}
+
+fn is_mounted(project: &ProjectSpec, volume: &VolumeSpec) -> bool {
+    let mut mounted = project.services.values().flat_map(|service| data_of(service, project));
+    mounted.any(|data| data.name == volume.name)
 }

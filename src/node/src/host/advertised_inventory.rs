@@ -186,9 +186,10 @@ impl AdvertisedInventory {
         else {
             return BTreeSet::new();
         };
-        let is_exclusive = |claim: &&ResourceClaim| claim.name.is_some() || !claim.ports.is_empty();
-        let resource_claims: Vec<&ResourceClaim> =
-            rules.map(|rules| &**rules.resource_claim()).filter(is_exclusive).collect();
+        let resource_claims: Vec<&ResourceClaim> = rules
+            .map(|rules| &**rules.resource_claim())
+            .filter(|claim| claim.name.is_some() || !claim.ports.is_empty())
+            .collect();
         let taken_ports_and_names = resources.taken_ports_and_names.iter();
         taken_ports_and_names
             .filter(|taken| resource_claims.iter().any(|claim| taken.conflicts_with(claim)))

@@ -175,11 +175,10 @@ impl AddressAllocator {
         random: &mut Random,
         now: MonotonicTime,
     ) -> Option<Ipv4Addr> {
-        let is_usable = |network: &Ipv4Net| {
-            self.pending_claims.get(network).is_none_or(|usable_at| *usable_at <= now)
-        };
         let mut usable = self.own_blocks();
-        usable.retain(is_usable);
+        usable.retain(|network| {
+            self.pending_claims.get(network).is_none_or(|usable_at| *usable_at <= now)
+        });
         let allocated = usable.iter().flat_map(|block| {
             let allocated = state.ip_allocations_from(block.network());
             allocated.map_while(move |allocation| {

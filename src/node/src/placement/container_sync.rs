@@ -30,9 +30,14 @@ pub(crate) fn next_node_report_deadline(
     now: Now,
 ) -> Option<MonotonicTime> {
     let mut seen = BTreeSet::new();
-    let nodes = store.containers.of_project(project).map(|container| container.node);
-    let mut nodes = nodes.filter(|node| seen.insert(*node));
-    let is_incomplete =
-        nodes.any(|node| store.cluster.is_alive(node) && !has_synced(store, node, now.monotonic));
-    is_incomplete.then(|| now.monotonic + CHECK_INTERVAL)
+    for container in store.containers.of_project(project) {
+        let node = container.node;
+        if seen.insert(node)
+            && store.cluster.is_alive(node)
+            && !has_synced(store, node, now.monotonic)
+        {
+            return Some(now.monotonic + CHECK_INTERVAL);
+        }
+    }
+    None
 }

@@ -49,16 +49,10 @@ pub(super) fn take_waiting(
         let key = &input.key;
         let Some(needs) = DataNeeds::of(store, key) else { continue };
         let needs = needs.with_bindings(input.bindings());
-        let is_global =
-            store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global());
-        let mut may_start = |slot: Slot, node: Option<NodeId>| {
-            let Some(wait) = needs.wait(Some(slot), node) else { return true };
-            if must_keep_node(store, key, slot, node) {
+        let mut may_start = |slot, node| {
+            let Some(unplaced) = waiting_replica(store, key, &needs, slot, node) else {
                 return true;
-            }
-            let node = if is_global { node } else { None };
-            let reason = wait.reason;
-            let unplaced = Unplaced { slot, node, reason, is_temporary: wait.is_temporary };
+            };
             waiting.push((key.service.clone(), unplaced));
             false
         };
@@ -70,6 +64,23 @@ pub(super) fn take_waiting(
         });
     }
     waiting
+}
+
+/// The entry of a replica that must wait for its data. `None` if it may start.
+fn waiting_replica(
+    store: &Store,
+    key: &ServiceKey,
+    needs: &DataNeeds<'_>,
+    slot: Slot,
+    node: Option<NodeId>,
+) -> Option<Unplaced> {
+    let wait = needs.wait(Some(slot), node)?;
+    if must_keep_node(store, key, slot, node) {
+        return None;
+    }
+    let is_global = store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global());
+    let node = if is_global { node } else { None };
+    Some(Unplaced { slot, node, reason: wait.reason, is_temporary: wait.is_temporary })
 }
 
 /// Whether a replica keeps its node although its data is lost, as its container may have to stop: the service is

@@ -194,14 +194,15 @@ pub(super) fn placement_inputs(
     });
     let needs: Vec<DataNeeds<'_>> = needs.collect();
     // A container does not keep its replica on a node without the data.
-    let may_stay = |existing: &&ExistingContainer| {
-        volumes.iter().all(|volume| volume.owner == existing.node)
-            && !needs
-                .iter()
-                .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
-    };
-    let staying =
-        inputs.iter().map(|input| input.containers.iter().filter(may_stay).cloned().collect());
+    let staying = inputs.iter().map(|input| {
+        let containers = input.containers.iter().filter(|existing| {
+            volumes.iter().all(|volume| volume.owner == existing.node)
+                && !needs
+                    .iter()
+                    .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
+        });
+        containers.cloned().collect()
+    });
     let staying: Vec<Vec<ExistingContainer>> = staying.collect();
     for (input, containers) in inputs.iter_mut().zip(staying) {
         input.containers = containers;
@@ -285,23 +286,32 @@ pub(super) fn existing_containers(
     let containers = store.containers.of_service(key);
     let containers =
         containers.filter(|container| container.one_off.is_none() && !container.liveness_failed);
-    let existing_container = |container: &Arc<ContainerRecord>| {
-        let has_synced = has_synced(store, container.node, now.monotonic);
-        let mut existing = existing_container(container, service, has_synced);
-        if store.node_cache.nodes().has_full_disk(container.node) {
-            // The scheduler moves the replicas that need a new container there.
-            if has_failed_to_start(container) {
-                existing.keep_priority = u8::from(container.runtime_id.is_some());
-            }
-            existing.is_current |= keeps_running_outdated(store, container, service, now);
-        }
-        existing
-    };
     if store.projects.is_singleton(key) {
-        singleton_containers(&containers.collect::<Vec<_>>(), existing_container)
+        singleton_containers(&containers.collect::<Vec<_>>(), |container| {
+            scheduler_container(store, service, container, now)
+        })
     } else {
-        containers.map(existing_container).collect()
+        containers.map(|container| scheduler_container(store, service, container, now)).collect()
     }
+}
+
+/// A container as the scheduler sees it, given the state of its node.
+fn scheduler_container(
+    store: &Store,
+    service: &ServiceRecord,
+    container: &Arc<ContainerRecord>,
+    now: Now,
+) -> ExistingContainer {
+    let has_synced = has_synced(store, container.node, now.monotonic);
+    let mut existing = existing_container(container, service, has_synced);
+    if store.node_cache.nodes().has_full_disk(container.node) {
+        // The scheduler moves the replicas that need a new container there.
+        if has_failed_to_start(container) {
+            existing.keep_priority = u8::from(container.runtime_id.is_some());
+        }
+        existing.is_current |= keeps_running_outdated(store, container, service, now);
+    }
+    existing
 }
 
 /// Whether the runtime could not create or start a container. One that has run has an exit status.
@@ -343,20 +353,11 @@ fn held_back_replicas<'a>(
 ) -> Option<FrozenReplicas<'a>> {
     let template = record.previous.as_deref()?;
     let spec = store.projects.spec_of(key)?;
-    let is_pending = |job: &ServiceName| {
-        let job = ServiceKey { project: key.project.clone(), service: job.clone() };
-        let job_runs = store
-            .state
-            .services()
-            .get(&job)
-            .and_then(|service| job_runs(store, &job, service, now));
-        job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
-    };
     let unfrozen_count = match record.rollout.stage {
         Stage::Done => return None,
         Stage::Paused => 0,
         Stage::Progressing | Stage::Canary | Stage::RollingBack
-            if spec.pre_rollout_jobs().any(is_pending) =>
+            if spec.pre_rollout_jobs().any(|job| has_pending_runs(store, key, job, now)) =>
         {
             0
         }
@@ -364,6 +365,14 @@ fn held_back_replicas<'a>(
         Stage::Progressing | Stage::RollingBack => return None,
     };
     Some(FrozenReplicas { template, unfrozen_count })
+}
+
+/// Whether a job in the project of `key` has runs that have not finished.
+fn has_pending_runs(store: &Store, key: &ServiceKey, job: &ServiceName, now: Now) -> bool {
+    let job = ServiceKey { project: key.project.clone(), service: job.clone() };
+    let job_runs =
+        store.state.services().get(&job).and_then(|service| job_runs(store, &job, service, now));
+    job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
 }
 
 /// The records of the volumes that tie a colocation group to the nodes that own them. Global services are not tied, as
@@ -382,11 +391,10 @@ pub(crate) fn node_bound_volumes<'a>(
     for service in group {
         let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
         let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
-        let binds = |record: &&Arc<VolumeRecord>| {
-            !parsed.prefers_availability(service) || is_owner_alive(store, record)
-        };
         let volumes = rules.local_volumes_and_paths().filter_map(|name| store.state.volume(name));
-        records.extend(volumes.filter(binds));
+        records.extend(volumes.filter(|record| {
+            !parsed.prefers_availability(service) || is_owner_alive(store, record)
+        }));
     }
     records
 }
@@ -405,20 +413,19 @@ fn singleton_containers(
     let start_time = |container: &ContainerRecord| {
         container.state.is_up().then_some((container.state_since, container.id))
     };
-    let is_last = |container: &ContainerRecord| {
-        let same_slot = records.iter().filter(|other| other.slot == container.slot);
-        same_slot.filter_map(|other| start_time(other)).max() == start_time(container)
-    };
-    let ranked_container = |container: &&Arc<ContainerRecord>| {
+    let ranked = records.iter().map(|container| {
         let existing = existing_container(container);
-        let keep_priority = if is_last(container) {
+        let same_slot = records.iter().filter(|other| other.slot == container.slot);
+        let is_last =
+            same_slot.filter_map(|other| start_time(other)).max() == start_time(container);
+        let keep_priority = if is_last {
             existing.keep_priority
         } else {
             existing.keep_priority.min(STOPPED_KEEP_PRIORITY_MAX)
         };
         ExistingContainer { keep_priority, ..existing }
-    };
-    records.iter().map(ranked_container).collect()
+    });
+    ranked.collect()
 }
 
 /// The request to the scheduler for a group of services.

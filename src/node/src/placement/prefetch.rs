@@ -43,10 +43,10 @@ impl ImagePrefetcher {
 /// of the whole cluster.
 fn is_in_minority(store: &Store) -> bool {
     let nodes = || store.node_cache.nodes().iter();
-    let is_lost = |node: &&NodeInfo| {
+    let lost = nodes().filter(|node| {
         matches!(node.schedulability, Schedulability::Unreachable | Schedulability::Dead)
-    };
-    nodes().count() < 2 * nodes().filter(is_lost).count()
+    });
+    nodes().count() < 2 * lost.count()
 }
 
 /// Those of the services that would get their first replica on this node if all unreachable nodes died.

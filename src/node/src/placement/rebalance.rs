@@ -34,11 +34,14 @@ pub(super) fn balancing_moves(
 ) -> Vec<Move> {
     let mut inputs_by_project: Vec<(&ParsedProject, Vec<PlacementInput>)> = vec![];
     for (name, parsed) in store.projects.iter() {
-        let key =
-            |service: &ServiceName| ServiceKey { project: name.clone(), service: service.clone() };
         let groups = colocation_groups(store, name, parsed);
-        for group in groups.iter().filter(|group| group.iter().any(|it| is_selected(&key(it)))) {
-            inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
+        for group in groups.iter() {
+            let mut keys = group
+                .iter()
+                .map(|service| ServiceKey { project: name.clone(), service: service.clone() });
+            if keys.any(|key| is_selected(&key)) {
+                inputs_by_project.push((parsed, placement_inputs(store, name, group, now)));
+            }
         }
     }
     let groups = inputs_by_project
@@ -84,15 +87,15 @@ pub(crate) fn drop_finished_replica_moves(store: &mut Store, project: &ProjectNa
     let moves = store.state.services_of(project).flat_map(|(key, service)| {
         service.target_nodes.iter().map(move |(slot, to)| (key.clone(), *slot, *to))
     });
-    let is_finished = |(key, slot, to): &(ServiceKey, Slot, NodeId)| {
+    let finished = moves.filter(|(key, slot, to)| {
         let replicas = || {
             let containers = store.containers.of_service(key);
             containers.filter(|container| container.slot == *slot && container.one_off.is_none())
         };
         !store.node_cache.may_accept_containers(*to)
             || (replicas().all(|replica| replica.node == *to) && replicas().next().is_some())
-    };
-    let finished: Vec<_> = moves.filter(is_finished).collect();
+    });
+    let finished: Vec<_> = finished.collect();
     for (key, slot, _) in finished {
         store.update_service_status(&key, now, |record| {
             record.target_nodes.remove(&slot);

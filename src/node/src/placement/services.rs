@@ -66,13 +66,10 @@ pub(crate) fn place_services(
             Some(first) if group.len() > GROUP_MAX => is_first && services.contains(first),
             Some(_) | None => group.iter().any(|service| services.contains(service)),
         };
-        let is_missing = || {
-            let is_relevant =
-                |service: &ServiceName| others.contains(service) || services.contains(service);
-            group.iter().any(is_relevant)
-                && !group.iter().any(|service| placements.is_computed(service))
-        };
-        if !is_requested && !is_missing() {
+        let needs_placement = is_requested
+            || (group.iter().any(|service| others.contains(service) || services.contains(service))
+                && !group.iter().any(|service| placements.is_computed(service)));
+        if !needs_placement {
             continue;
         }
         let previous = placements.remove(group);
@@ -153,10 +150,11 @@ pub(crate) fn describe_unplaced(
     slot: &UnplacedSlot,
 ) -> String {
     let reasons = store.node_cache.describe_rejections(&slot.rejections);
-    let needs_directory = |(_, rejection): &(NodeId, Rejection)| {
-        matches!(rejection, Rejection::OtherReplicasData { .. })
-    };
-    if !slot.rejections.iter().any(needs_directory) {
+    let needs_directory = slot
+        .rejections
+        .iter()
+        .any(|(_, rejection)| matches!(rejection, Rejection::OtherReplicasData { .. }));
+    if !needs_directory {
         return reasons;
     }
     let key = ServiceKey { project: project.clone(), service: slot.service.clone() };
@@ -186,22 +184,37 @@ fn schedule(
     if finished_inputs.is_empty() {
         return placement;
     }
-    let is_finished = |service: &ServiceName, slot: Slot, node: Option<NodeId>| {
-        let spec = parsed.spec.services.get(service);
-        let is_global = spec.is_some_and(|service| service.deploy.mode.is_global());
-        let is_same_replica = |assignment: &Assignment| {
-            if is_global { Some(assignment.node) == node } else { assignment.slot == slot }
-        };
-        finished_inputs.get(service).is_some_and(|input| {
-            input.finished_replicas().iter().any(is_same_replica)
-                || node.is_some_and(|node| input.nodes_with_init_done.contains(&node))
-        })
-    };
     placement.assignments.retain(|assignment| {
-        !is_finished(&assignment.service, assignment.slot, Some(assignment.node))
+        !is_finished(
+            parsed,
+            &finished_inputs,
+            &assignment.service,
+            assignment.slot,
+            Some(assignment.node),
+        )
     });
-    placement.unplaced.retain(|slot| !is_finished(&slot.service, slot.slot, slot.node));
     placement
+        .unplaced
+        .retain(|slot| !is_finished(parsed, &finished_inputs, &slot.service, slot.slot, slot.node));
+    placement
+}
+
+/// Whether a replica has nothing left to run.
+fn is_finished(
+    parsed: &ParsedProject,
+    finished_inputs: &BTreeMap<&ServiceName, &PlacementInput>,
+    service: &ServiceName,
+    slot: Slot,
+    node: Option<NodeId>,
+) -> bool {
+    let spec = parsed.spec.services.get(service);
+    let is_global = spec.is_some_and(|service| service.deploy.mode.is_global());
+    finished_inputs.get(service).is_some_and(|input| {
+        let has_finished = input.finished_replicas().iter().any(|assignment| {
+            if is_global { Some(assignment.node) == node } else { assignment.slot == slot }
+        });
+        has_finished || node.is_some_and(|node| input.nodes_with_init_done.contains(&node))
+    })
 }
 
 /// The placement of a colocation group, or of one service, as it will be after a planned deployment.
@@ -288,18 +301,17 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         explanations.iter().filter(|it| it.rejections.is_empty()).map(|it| it.node).collect();
     let origins = OriginalReasons::new(store, key, &request_group, eligible);
     let pinned: Vec<(Slot, NodeId)> = used_anonymous_volumes(store, key).collect();
-    let reason = |replica: &scheduler::Assignment| {
-        if pinned.contains(&(replica.slot, replica.node)) {
+    let explained = assignments.map(|replica| {
+        let reason = if pinned.contains(&(replica.slot, replica.node)) {
             HAS_ANONYMOUS_DATA.to_owned()
         } else if replica.reason == scheduler::PlacementReason::Kept {
             origins.of(replica)
         } else {
             replica.reason.to_string()
-        }
-    };
-    response.assignments = assignments
-        .map(|assignment| (assignment.slot, assignment.node, reason(assignment)))
-        .collect();
+        };
+        (replica.slot, replica.node, reason)
+    });
+    response.assignments = explained.collect();
     response.assignments.extend(
         finished.iter().map(|assignment| (assignment.slot, assignment.node, COMPLETED.to_owned())),
     );
@@ -310,11 +322,11 @@ pub(crate) fn explain(store: &Store, key: &ServiceKey, now: Now) -> Result<Respo
         response.unplaced.push((replica.slot, replica.reason.to_string()));
         response.waits_for_data = Some(replica.reason.to_string());
     }
-    let describe = |rejection: &Rejection| rejection.describe_for(key);
     response.nodes = explanations
         .iter()
         .map(|explanation| {
-            (explanation.node, explanation.rejections.iter().map(describe).collect())
+            let rejections = explanation.rejections.iter().map(|it| it.describe_for(key));
+            (explanation.node, rejections.collect())
         })
         .collect();
     response.colocated_with =

@@ -97,12 +97,7 @@ impl ReplicaSpreader {
                 targets.entry(it.service).or_default().push(it.to);
             }
         }
-        // Replicas that must share a node may all move to another one.
-        let spreads = |key: &ServiceKey, nodes: &[NodeId]| {
-            nodes.len() < replicas_by_node(store, key).values().sum()
-                || nodes.windows(2).any(|pair| pair[0] != pair[1])
-        };
-        targets.retain(|key, nodes| on_one_node.contains(key) && spreads(key, nodes));
+        targets.retain(|key, nodes| on_one_node.contains(key) && spreads(store, key, nodes));
         let movable = targets.into_keys();
         let with_spreading = movable.map(|key| {
             let is_automatic = self.done_by.is_some() && moves_unnoticed(store, &key);
@@ -110,6 +105,12 @@ impl ReplicaSpreader {
         });
         self.on_one_node = with_spreading.collect();
     }
+}
+
+/// Whether moves to `nodes` spread a service. Replicas that must share a node may all move to another one.
+fn spreads(store: &Store, key: &ServiceKey, nodes: &[NodeId]) -> bool {
+    nodes.len() < replicas_by_node(store, key).values().sum()
+        || nodes.windows(2).any(|pair| pair[0] != pair[1])
 }
 
 /// The number of running replicas on each node that has any.

@@ -194,11 +194,10 @@ impl Projects {
 
     /// Whether a service needs a resource: the data at a path, a volume, or an image.
     pub(super) fn is_needed(&self, resource: &str) -> bool {
-        let needs = |rules: &PlacementRules| {
+        self.rules().any(|rules| {
             rules.local_volumes_and_paths().chain(rules.image()).any(|needed| needed == resource)
                 || rules.replica_of(resource).is_some()
-        };
-        self.rules().any(needs)
+        })
     }
 
     /// The projects with a service that needs one of these resources. A resource is a string that a node advertises. It
@@ -211,20 +210,20 @@ impl Projects {
         let taken_ports_and_names: Vec<TakenPortOrName> =
             resources.iter().filter_map(|resource| TakenPortOrName::parse(resource)).collect();
         let has_devices = resources.iter().any(|resource| NodeDevices::is_resource(resource));
-        let is_affected = move |rules: &PlacementRules| {
-            rules
-                .local_volumes_and_paths()
-                .chain(rules.image())
-                .any(|needed| resources.contains(needed))
-                || (rules.replica_volumes().next().is_some()
-                    && resources.iter().any(|resource| rules.replica_of(resource).is_some()))
-                || (has_devices && !rules.resource_claim().devices.is_empty())
-                || taken_ports_and_names
-                    .iter()
-                    .any(|taken| taken.conflicts_with(rules.resource_claim()))
-        };
-        let affected =
-            self.parsed.iter().filter(move |(_, parsed)| parsed.rules.values().any(&is_affected));
+        let affected = self.parsed.iter().filter(move |(_, parsed)| {
+            parsed.rules.values().any(|rules| {
+                rules
+                    .local_volumes_and_paths()
+                    .chain(rules.image())
+                    .any(|needed| resources.contains(needed))
+                    || (rules.replica_volumes().next().is_some()
+                        && resources.iter().any(|resource| rules.replica_of(resource).is_some()))
+                    || (has_devices && !rules.resource_claim().devices.is_empty())
+                    || taken_ports_and_names
+                        .iter()
+                        .any(|taken| taken.conflicts_with(rules.resource_claim()))
+            })
+        });
         affected.map(|(name, _)| name)
     }
 
@@ -330,8 +329,8 @@ impl Projects {
 
     /// Whether a container belongs to a job, which runs to completion.
     pub(super) fn is_job_container(&self, container: &ContainerRecord) -> bool {
-        let is_job = |service: &ServiceSpec| service.deploy.mode.is_job();
-        container.one_off.is_none() && self.spec_of(&container.service).is_some_and(is_job)
+        container.one_off.is_none()
+            && self.spec_of(&container.service).is_some_and(|service| service.deploy.mode.is_job())
     }
 
     /// The resources of its node that a container uses exclusively. A finished container of a job uses only its name. A

@@ -53,9 +53,11 @@ impl ParsedCompose {
         });
         let definitions = definitions.collect();
         let has_local_images = project.services.values().any(|service| service.needs_local_image());
-        let parse_project =
-            |overlay| ParsedProject::from_spec(Arc::clone(&project), &BTreeMap::new(), overlay);
-        let parsed_projects = (!has_local_images).then(|| [false, true].map(parse_project));
+        let parsed_projects = (!has_local_images).then(|| {
+            [false, true].map(|overlay| {
+                ParsedProject::from_spec(Arc::clone(&project), &BTreeMap::new(), overlay)
+            })
+        });
         Ok(Self { project, model_without_services, definitions, parsed_projects })
     }
 

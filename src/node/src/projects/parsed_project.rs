@@ -116,7 +116,7 @@ impl ParsedProject {
             templates.get(service).and_then(|template| template.image.as_ref())
         });
         let relations = ServiceRelations::from_project(&spec);
-        let rules_of = |(name, template): (&ServiceName, &Template)| {
+        let rules = templates.iter().filter_map(|(name, template)| {
             let image = template
                 .image
                 .as_ref()
@@ -132,8 +132,8 @@ impl ParsedProject {
                 None => rules(&spec, &relations, name, image, deployment.overlay),
             };
             Some((name.clone(), rules?))
-        };
-        let rules = templates.iter().filter_map(rules_of).collect();
+        });
+        let rules = rules.collect();
         let parsed = Self::new(Arc::new(spec), rules, local_image_services, deployment.overlay);
         Some(Self { other_templates, renames, inputs, ..parsed })
     }
@@ -147,14 +147,14 @@ impl ParsedProject {
         let local_image_services =
             local_image_services(&spec, |service| images.get(service).copied());
         let relations = ServiceRelations::from_project(&spec);
-        let rules_of = |name: &ServiceName| {
+        let rules = spec.services.keys().filter_map(|name| {
             let image = images
                 .get(name)
                 .copied()
                 .filter(|image| limits_placement(image, local_image_services.contains(name)));
             Some((name.clone(), rules(&spec, &relations, name, image, overlay)?))
-        };
-        let rules = spec.services.keys().filter_map(rules_of).collect();
+        });
+        let rules = rules.collect();
         let parsed = Self::new(Arc::clone(&spec), rules, local_image_services, overlay);
         Self { inputs: ParseInputs { overlay, ..ParseInputs::default() }, ..parsed }
     }
@@ -188,12 +188,12 @@ impl ParsedProject {
         if volumes.is_empty() {
             return BTreeSet::new();
         }
-        let has_standby = |rules: &PlacementRules| {
-            rules.local_volumes_and_paths().any(|name| volumes.contains(name))
-        };
         let groups = self.colocation_groups(|_, _| true);
         let groups = groups.iter().filter(|group| {
-            group.iter().filter_map(|service| self.rules.get(service)).any(has_standby)
+            group
+                .iter()
+                .filter_map(|service| self.rules.get(service))
+                .any(|rules| rules.local_volumes_and_paths().any(|name| volumes.contains(name)))
         });
         groups.flatten().cloned().collect()
     }
@@ -230,10 +230,9 @@ impl ParsedProject {
     }
 
     fn is_singleton_with(&self, service: &ServiceName, rules: &PlacementRules) -> bool {
-        let is_global = |spec: &Arc<ServiceSpec>| spec.deploy.mode.is_global();
         (rules.on_network_partition() == Some(NetworkPartitionMode::Singleton)
             || self.has_standby(service))
-            && !self.spec.services.get(service).is_some_and(is_global)
+            && !self.spec.services.get(service).is_some_and(|spec| spec.deploy.mode.is_global())
     }
 
     /// Turns a planned project into the deployed one. `None` unless the deployment has exactly the planned services,
@@ -387,25 +386,23 @@ fn other_templates(
     let mut other_templates = BTreeMap::new();
     for (service, template) in templates {
         let key = (service.clone(), template.hash);
-        let is_unchanged = |other: &&OtherTemplate| {
+        let unchanged = reusable.and_then(|templates| templates.get(&key)).filter(|other| {
             other.definition == template.definition
                 && other.old_resource_definitions == template.old_resource_definitions
-        };
-        if let Some(unchanged) =
-            reusable.and_then(|templates| templates.get(&key)).filter(is_unchanged)
-        {
+        });
+        if let Some(unchanged) = unchanged {
             other_templates.insert(key, unchanged.clone());
             continue;
         }
         let Some(spec) = definitions.spec(service, template) else { continue };
         let project_without_services = match &template.old_resource_definitions {
             None => Some(&**definitions.project_without_services()),
-            Some(referenced) => {
-                let decode = || {
+            Some(referenced) => projects_without_services
+                .entry(referenced)
+                .or_insert_with(|| {
                     definition::decode_without_services(definitions.model(), Some(referenced)).ok()
-                };
-                projects_without_services.entry(referenced).or_insert_with(decode).as_ref()
-            }
+                })
+                .as_ref(),
         };
         let Some(project_without_services) = project_without_services else { continue };
         let services = [(service.clone(), spec.clone())].into();

@@ -66,10 +66,9 @@ impl Placements {
 
     /// Whether these services have the same placements as in `other`.
     pub(crate) fn is_same_for(&self, other: &Self, services: &[ServiceName]) -> bool {
-        let is_same = |service| {
+        services.iter().all(|service| {
             self.assignments.get(service) == other.assignments.get(service)
                 && self.unplaced.get(service) == other.unplaced.get(service)
-        };
-        services.iter().all(is_same)
+        })
     }
 }

@@ -58,6 +58,8 @@ pub(crate) fn set_renames(model: &mut Value, renames: &BTreeSet<Rename>) {
         model.remove(KEY);
         return;
     }
-    let entry = |rename: &Rename| json!({"new": rename.new.as_str(), "old": rename.old.as_str()});
-    model.insert(KEY.to_owned(), renames.iter().map(entry).collect());
+    let entries = renames
+        .iter()
+        .map(|rename| json!({"new": rename.new.as_str(), "old": rename.old.as_str()}));
+    model.insert(KEY.to_owned(), entries.collect());
 }

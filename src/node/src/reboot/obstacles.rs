@@ -23,13 +23,12 @@ pub(super) fn missing_node(view: &NodeView) -> Option<String> {
 
 /// Data that is on its way to or from this node. A move fails by itself if it stalls, so no timeout applies.
 pub(super) fn moving_data(store: &Store) -> Option<String> {
-    let is_moving = |volume: &VolumeRecord| {
+    let (name, _) = store.state.volumes().find(|(_, volume)| {
         volume.last_move.as_ref().is_some_and(|it| {
             [it.from, it.to].contains(&store.me)
                 && !matches!(it.phase, MovePhase::Done | MovePhase::Failed(_))
         })
-    };
-    let (name, _) = store.state.volumes().find(|(_, volume)| is_moving(volume))?;
+    })?;
     Some(format!("the move of {name}"))
 }
 
@@ -57,13 +56,9 @@ fn own_containers(store: &Store) -> impl Iterator<Item = &ContainerRecord> {
 
 /// Data in use that has standby copies must move. Otherwise a copy would take over while this node is down.
 fn unmoved_data(store: &Store) -> Option<String> {
-    let is_in_use = |name: &str| {
-        let containers = own_containers_of(store, &volume_group(store, name, store.me));
-        containers.iter().any(|it| it.state.is_up())
-    };
     let mut own =
         store.state.volumes().filter(|(_, it)| it.owner == store.me && !it.standby.is_empty());
-    let (name, volume) = own.find(|(name, _)| is_in_use(name))?;
+    let (name, volume) = own.find(|(name, _)| is_in_use(store, name))?;
     let last_move = volume.last_move.as_ref().filter(|it| it.from == store.me);
     Some(match last_move.map(|it| &it.phase) {
         Some(MovePhase::Failed(why)) => {
@@ -71,6 +66,12 @@ fn unmoved_data(store: &Store) -> Option<String> {
         }
         _ => format!("{name} to move to its standby copy"),
     })
+}
+
+/// Whether a container of this node runs with a volume, or with one that moves together with it.
+fn is_in_use(store: &Store, name: &str) -> bool {
+    let containers = own_containers_of(store, &volume_group(store, name, store.me));
+    containers.iter().any(|it| it.state.is_up())
 }
 
 /// A job that still runs, or a replica that belongs on another node.
@@ -83,8 +84,8 @@ fn leaving_container(store: &Store, now: Now) -> Option<String> {
         }
         let placements =
             placements.entry(&key.project).or_insert_with(|| place(store, &key.project, now));
-        let is_here = |slot, node| slot == container.slot && node == store.me;
-        let stays = placements.assignments(&key.service).iter().any(|it| is_here(it.slot, it.node))
+        let assignments = placements.assignments(&key.service);
+        let stays = assignments.iter().any(|it| it.slot == container.slot && it.node == store.me)
             || placements.unplaced(&key.service).iter().any(|it| it.slot == container.slot);
         let is_active = container.state.is_up() || container.state == ContainerState::Pending;
         (is_active && !stays).then(|| format!("{} to move", container.name))

@@ -65,9 +65,11 @@ impl NodeView {
     #[doc(hidden)]
     #[must_use]
     pub fn has_reboot_work(&self, now: WallTime) -> bool {
-        let is_own_turn = |state| matches!(state, RebootState::Turn(node, _) if node == self.me);
         self.state.node_reboots().get(&self.me).is_some_and(|it| !it.stage.has_ended())
-            || self.state.reboot().is_some_and(|it| is_own_turn(self.reboot_state(it, now)))
+            || self.state.reboot().is_some_and(|it| {
+                let state = self.reboot_state(it, now);
+                matches!(state, RebootState::Turn(node, _) if node == self.me)
+            })
     }
 
     /// Whether a node has stopped its containers for a reboot, and is expected back.

@@ -33,8 +33,10 @@ pub(crate) fn change_reboot(
             store.write_batch(changes, now);
         }
         RebootRequest::Abort => {
-            let has_ended = |state| matches!(state, RebootState::Finished | RebootState::Aborted);
-            let reboot = current.filter(|it| !has_ended(view.reboot_state(it, now.wall)));
+            let reboot = current.filter(|it| {
+                let state = view.reboot_state(it, now.wall);
+                !matches!(state, RebootState::Finished | RebootState::Aborted)
+            });
             let reboot =
                 reboot.ok_or_else(|| Refusal::Conflict("no reboot is in progress".to_owned()))?;
             let aborted = RebootRecord { is_aborted: true, ..RebootRecord::clone(&reboot) };

@@ -106,9 +106,7 @@ fn next(
     report: &MachineReport,
     now: Now,
 ) -> Next {
-    let runtime =
-        || (view.runtime != RuntimeStatus::Up).then(|| "its container runtime".to_owned());
-    let unhealthy = || obstacles::missing_node(view).or_else(runtime).or(report.awaited.clone());
+    let unhealthy = || awaited_health(view, report);
     let then = |awaited: Option<String>, stage| awaited.map_or(Next::Enter(stage), Next::Wait);
     // A report of a failure may lack the id of the boot.
     if let Some(why) = &report.failure {
@@ -142,10 +140,23 @@ fn next(
         RebootStage::Rebooting => Next::Wait("its machine to reboot".to_owned()),
         RebootStage::Recovering => {
             let is_early = now.wall < progress.since + RECOVERY_TIME_MIN;
-            let early = || is_early.then(|| "its containers to prove stable".to_owned());
-            then(unhealthy().or_else(early), RebootStage::Done)
+            match unhealthy() {
+                None if is_early => Next::Wait("its containers to prove stable".to_owned()),
+                awaited => then(awaited, RebootStage::Done),
+            }
         }
         RebootStage::Done | RebootStage::Failed => Next::Enter(progress.stage),
+    }
+}
+
+/// What this node waits for until it and the cluster are healthy.
+fn awaited_health(view: &NodeView, report: &MachineReport) -> Option<String> {
+    if let Some(missing) = obstacles::missing_node(view) {
+        Some(missing)
+    } else if view.runtime != RuntimeStatus::Up {
+        Some("its container runtime".to_owned())
+    } else {
+        report.awaited.clone()
     }
 }
 

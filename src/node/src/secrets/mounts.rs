@@ -33,10 +33,14 @@ pub(crate) fn secret_changes(
     name: &ProjectName,
     request: &DeployRequest,
 ) -> Result<Vec<Change>, Refusal> {
-    let secret = |key: &String| SecretPath::Project(name.clone(), key.clone());
-    let secrets = request.secrets.iter().map(|(key, sealed)| (secret(key), sealed));
-    let registry = |host: &String| SecretPath::Registry(host.clone());
-    let registries = request.credentials.iter().map(|(host, sealed)| (registry(host), sealed));
+    let secrets = request
+        .secrets
+        .iter()
+        .map(|(key, sealed)| (SecretPath::Project(name.clone(), key.clone()), sealed));
+    let registries = request
+        .credentials
+        .iter()
+        .map(|(host, sealed)| (SecretPath::Registry(host.clone()), sealed));
     let sealed_secrets = secrets.chain(registries);
     let changes: Vec<Change> = sealed_secrets
         .flat_map(|(path, sealed)| with_earlier_value(store, &path, sealed))
@@ -186,8 +190,9 @@ pub fn secret_of_container<'a>(
         })?;
         return Ok((past_version, sealed));
     }
-    let missing = || format!("the secret `{key}` has no value on this node: deploy it again");
-    Ok((current, sealed.ok_or_else(missing)?))
+    let sealed = sealed
+        .ok_or_else(|| format!("the secret `{key}` has no value on this node: deploy it again"))?;
+    Ok((current, sealed))
 }
 
 /// The external secret that a project refers to by `name`. If several are available in the project, the one with the
@@ -356,7 +361,7 @@ pub fn deployments_for_rotation(
             (key.service.to_string(), definition)
         });
         model["services"] = Value::Object(definitions.collect());
-        let request = |parsed_compose| DeployRequest {
+        let request = ParsedCompose::parse(&model).map(|parsed_compose| DeployRequest {
             parsed_compose: Some(Arc::new(parsed_compose)),
             working_dir: deployment.working_dir.clone(),
             files: deployment.files.clone(),
@@ -365,8 +370,8 @@ pub fn deployments_for_rotation(
             only_secrets: true,
             if_version: Some(deployment.version),
             ..DeployRequest::default()
-        };
-        Some(ParsedCompose::parse(&model).map(request))
+        });
+        Some(request)
     });
     requests.collect()
 }

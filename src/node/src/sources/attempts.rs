@@ -124,14 +124,14 @@ impl<'a> Source<'a> {
         if self.record.is_paused || is_removing || !is_due {
             return false;
         }
-        let is_working = |status: &&SourceStatusRecord| {
+        let working = self.status.filter(|status| {
             matches!(status.stage, SourceStage::Preparing(_))
                 && (status.node == view.me || view.state.members().any(|(id, _)| id == status.node))
                 && view.unreachable_state(status.node).is_none()
-        };
+        });
         // The projects of a repository have one turn, so that they share a fetch.
         let key = self.record.git.as_ref().map_or(self.project.as_str(), |(url, _)| url.as_str());
-        match self.status.filter(is_working) {
+        match working {
             Some(status) => status.node == view.me && view.may_deliver(),
             None => view.has_delivery_turn(key, self.failures()),
         }

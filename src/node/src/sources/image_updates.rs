@@ -150,14 +150,10 @@ impl<'a> FollowedImage<'a> {
     }
 
     fn records(&self) -> impl Iterator<Item = &'a ServiceRecord> {
-        let key = |it: &ServiceSpec| ServiceKey {
-            project: self.project.clone(),
-            service: it.name.clone(),
-        };
-        self.services
-            .iter()
-            .filter_map(move |it| self.view.state.services().get(&key(it)))
-            .map(AsRef::as_ref)
+        self.services.iter().filter_map(move |it| {
+            let key = ServiceKey { project: self.project.clone(), service: it.name.clone() };
+            self.view.state.services().get(&key).map(AsRef::as_ref)
+        })
     }
 
     /// The digest that the services run.
@@ -176,8 +172,12 @@ impl<'a> FollowedImage<'a> {
                 None if self.deployed() <= check.checked => check.known.len().saturating_sub(1),
                 None => return vec![],
             };
-        let is_lower = |it: &KnownImage| is_lower_version(&it.tag, split_tag(self.image).1);
-        check.known.iter().skip(first).filter(|it| !is_lower(it)).collect()
+        check
+            .known
+            .iter()
+            .skip(first)
+            .filter(|it| !is_lower_version(&it.tag, split_tag(self.image).1))
+            .collect()
     }
 
     /// The image that is to replace the current one, now or later.
@@ -185,11 +185,11 @@ impl<'a> FollowedImage<'a> {
     pub fn update(&self, now: WallTime) -> Option<ImageUpdate<'a>> {
         let newer = self.newer();
         let state = &self.view.state;
-        let has_run = |it: &KnownImage| {
-            self.services.iter().any(|own| has_run(state, self.project, &own.name, &it.digest))
-        };
         let mature_at = |it: &KnownImage| it.since + self.settings.min_age;
-        let last_failed = newer.iter().rposition(|it| has_run(it)).map_or(0, |index| index + 1);
+        let last_run = newer.iter().rposition(|it| {
+            self.services.iter().any(|own| has_run(state, self.project, &own.name, &it.digest))
+        });
+        let last_failed = last_run.map_or(0, |index| index + 1);
         let untried = newer.get(last_failed..).unwrap_or_default();
         let Some(image) = untried.iter().rev().copied().find(|it| mature_at(it) <= now) else {
             let young = untried

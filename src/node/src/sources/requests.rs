@@ -181,9 +181,10 @@ fn set_variables(
              `fizz env unset`"
         )));
     }
-    let change =
-        |(name, value)| secret_change(store, SourceSecret::Variable(project.clone(), name), value);
-    Ok(variables.into_iter().map(change).collect())
+    let changes = variables.into_iter().map(|(name, value)| {
+        secret_change(store, SourceSecret::Variable(project.clone(), name), value)
+    });
+    Ok(changes.collect())
 }
 
 fn secret_change(store: &Store, secret: SourceSecret, sealed: Option<SealedSecret>) -> Change {

@@ -201,11 +201,10 @@ impl ClusterContainers {
 
     /// Whether all created replicas of these services are on the same node, or there are none.
     pub(crate) fn are_on_one_node(&self, project: &ProjectName, services: &[ServiceName]) -> bool {
-        let key = |service: &ServiceName| ServiceKey {
-            project: project.clone(),
-            service: service.clone(),
-        };
-        let keys: Vec<ServiceKey> = services.iter().map(key).collect();
+        let keys: Vec<ServiceKey> = services
+            .iter()
+            .map(|service| ServiceKey { project: project.clone(), service: service.clone() })
+            .collect();
         let created = keys.iter().flat_map(|service| self.of_service(service));
         let created = created
             .filter(|container| container.runtime_id.is_some() && container.one_off.is_none());

@@ -18,12 +18,10 @@ impl Store {
     /// Decodes projects that other nodes have changed, up to [`DEFINITIONS_MAX`] definitions. Rate-limited projects are
     /// left out. Returns whether this step has time left to reconcile, which it has not after a large project was parsed.
     pub(crate) fn decode_due_projects(&mut self, now: Now) -> bool {
-        let is_rate_limited =
-            |name: &ProjectName| self.work_queue.rate_limited_until(name, now.monotonic).is_some();
         let due: Vec<ProjectName> = self
             .projects
             .awaiting_decode()
-            .filter(|project| !is_rate_limited(project))
+            .filter(|project| self.work_queue.rate_limited_until(project, now.monotonic).is_none())
             .cloned()
             .collect();
         let mut budget = DEFINITIONS_MAX;

@@ -31,9 +31,13 @@ impl Store {
             .filter(|container| container.node == self.me && container.runtime_id.is_some());
         let templates: BTreeSet<(&ServiceKey, TemplateHash)> =
             containers.map(|container| (&container.service, container.template_hash)).collect();
-        let paths =
-            |(key, template_hash)| self.projects.data_paths(key, template_hash, &self.state);
-        templates.into_iter().filter_map(paths).flatten().collect()
+        templates
+            .into_iter()
+            .filter_map(|(key, template_hash)| {
+                self.projects.data_paths(key, template_hash, &self.state)
+            })
+            .flatten()
+            .collect()
     }
 
     /// Writes this node's record if other programs use different ports and names than before. This happens before

@@ -103,15 +103,13 @@ impl NodeCache {
 
     /// Why nodes were rejected, as text for users.
     pub(crate) fn describe_rejections(&self, rejections: &[(NodeId, Rejection)]) -> String {
-        let name_of = |id: NodeId| {
-            let node = self.nodes.get(id);
-            node.map_or_else(|| id.to_string(), |node| node.name.clone())
-        };
         if rejections.is_empty() {
             return "there are no nodes".to_owned();
         }
-        let reasons =
-            rejections.iter().map(|(id, rejection)| format!("{}: {rejection}", name_of(*id)));
+        let reasons = rejections.iter().map(|(id, rejection)| {
+            let name = self.nodes.get(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
+            format!("{name}: {rejection}")
+        });
         reasons.collect::<Vec<_>>().join("; ")
     }
 }

@@ -57,13 +57,16 @@ impl Store {
                 membership_state,
             )));
         }
-        let local_node = || match record {
+        if !is_me {
+            return None;
+        }
+        let local_node = match record {
             Some(record) => node_cache::node_info(id, record, membership_state),
             None => node_cache::node_info(id, &self.record_from_host_facts(), membership_state),
         };
-        is_me.then(|| NodeInfo {
+        Some(NodeInfo {
             schedulability: Schedulability::Schedulable,
-            ..self.with_owned_data(local_node())
+            ..self.with_owned_data(local_node)
         })
     }
 

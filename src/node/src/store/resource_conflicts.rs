@@ -57,9 +57,9 @@ impl Store {
                 claims().any(|claim| changed.iter().any(|other| claim.shares_port_or_name(other)));
             let has_conflict =
                 claims().any(|claim| changed.iter().any(|other| claim.conflicts_with(other)));
-            let is_waiting =
-                || placements.has_unplaced() || self.containers.lacks_replicas(name, placements);
-            if shares_port_or_name || (has_conflict && is_waiting()) {
+            let waits_for_conflict = has_conflict
+                && (placements.has_unplaced() || self.containers.lacks_replicas(name, placements));
+            if shares_port_or_name || waits_for_conflict {
                 self.work_queue.enqueue(name);
             }
         }

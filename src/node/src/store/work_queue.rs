@@ -174,16 +174,16 @@ impl WorkQueue {
         now: MonotonicTime,
         busy: &BTreeSet<ProjectName>,
     ) -> BTreeMap<ProjectName, BTreeSet<ServiceName>> {
-        let is_due = |key: &ServiceKey, when: &mut MonotonicTime| {
+        let taken = self.services.extract_if(.., |key, when| {
             if *when <= now
                 && let Some(until) = self.rate_limited.get(&key.project)
             {
                 *when = *until;
             }
             *when <= now && !busy.contains(&key.project)
-        };
+        });
         let mut due: BTreeMap<ProjectName, BTreeSet<ServiceName>> = BTreeMap::new();
-        for (key, _) in self.services.extract_if(.., is_due) {
+        for (key, _) in taken {
             due.entry(key.project).or_default().insert(key.service);
         }
         due

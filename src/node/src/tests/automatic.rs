@@ -20,11 +20,11 @@ fn shop() -> ProjectName {
 
 fn deploy_automatically(harness: &mut Harness, services: Value) {
     let view = harness.view();
-    let mark = |request: &mut DeployRequest| {
+    let deployed = harness.deploy(services, |request| {
         request.remove_orphans = true;
         AutomaticRollout::mark(&view, &shop(), "it".to_owned(), &mut request.model);
-    };
-    harness.deploy(services, mark).unwrap();
+    });
+    deployed.unwrap();
 }
 
 /// Does what the daemon does about a failing rollout. Returns the version to which the project has returned.
@@ -198,8 +198,11 @@ fn a_schedule_has_the_registry_asked_at_its_time_and_allows_updates_for_an_hour(
         following(&json!({"auto_update": {"track": "patch", "schedule": "30 0 * * *"}}));
     let minutes = |count: u64| DAY + count * 60_000;
     check(&mut harness, 1, '1');
-    let is_due = |now| harness.view().followed_images()[0].is_check_due(WallTime(now));
-    assert_eq!([minutes(29), minutes(30)].map(is_due), [false, true]);
+    assert_eq!(
+        [minutes(29), minutes(30)]
+            .map(|now| harness.view().followed_images()[0].is_check_due(WallTime(now))),
+        [false, true]
+    );
     assert_eq!(
         [minutes(90), minutes(91), minutes(30) + DAY].map(|now| update(&harness, now)),
         ["1.0.1 None", "1.0.1 Some(Schedule)", "1.0.1 None"]

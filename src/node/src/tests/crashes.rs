@@ -16,25 +16,26 @@ fn a_runtime_outage_changes_no_container_state() {
     assert_eq!((harness.created_count(), harness.start_count("shop-web-1")), (1, 1));
 }
 
+fn deploy_and_update(harness: &mut Harness) {
+    harness.up(json!({
+        "db": {"image": "db"},
+        "web": {"image": "web", "scale": 2, "depends_on": {
+            "db": {"condition": "service_started", "required": true}}},
+    }));
+    harness.up(json!({"db": {"image": "db"}, "web": {"image": "web:2", "scale": 2}}));
+}
+
 #[test]
 fn a_daemon_killed_at_any_point_starts_nothing_twice_and_loses_nothing() {
-    let scenario = |harness: &mut Harness| {
-        harness.up(json!({
-            "db": {"image": "db"},
-            "web": {"image": "web", "scale": 2, "depends_on": {
-                "db": {"condition": "service_started", "required": true}}},
-        }));
-        harness.up(json!({"db": {"image": "db"}, "web": {"image": "web:2", "scale": 2}}));
-    };
     let mut undisturbed = Harness::new();
-    scenario(&mut undisturbed);
+    deploy_and_update(&mut undisturbed);
     let effects = undisturbed.effect_count() - Harness::new().effect_count();
     assert!(effects > 12, "the scenario has too few effects: {effects}");
     for kill_at in 0..effects {
         for is_carried_out in [false, true] {
             let mut harness = Harness::new();
             harness.kill_daemon_at(kill_at, is_carried_out);
-            scenario(&mut harness);
+            deploy_and_update(&mut harness);
             harness.advance(15_000);
             assert!(harness.was_killed(), "killed at {kill_at}");
             assert_eq!(

@@ -97,15 +97,15 @@ fn finished_runs_do_not_displace_a_due_one() {
     assert_eq!(names, run_names(&[5, 10, 15]));
 }
 
+fn after_two_ticks(policy: &str) -> Harness {
+    let mut harness = harness();
+    harness.up(json!({"job": scheduled_service("*/5 * * * *", json!({"concurrency": policy}))}));
+    harness.advance(11 * MINUTE);
+    harness
+}
+
 #[test]
 fn by_default_a_tick_is_skipped_during_a_run() {
-    let after_two_ticks = |policy: &str| {
-        let mut harness = harness();
-        harness
-            .up(json!({"job": scheduled_service("*/5 * * * *", json!({"concurrency": policy}))}));
-        harness.advance(11 * MINUTE);
-        harness
-    };
     let mut forbids = after_two_ticks("forbid");
     assert_eq!(forbids.running(), run_names(&[5]));
     forbids.exit_container(&run_name(5), 0);
@@ -128,18 +128,19 @@ fn by_default_a_tick_is_skipped_during_a_run() {
     );
 }
 
+fn after_downtime(policy: &str) -> Harness {
+    let mut harness = harness();
+    harness.exit_immediately("job", 0);
+    harness.up(json!({"job": scheduled_service("0 * * * *", json!({"missed": policy}))}));
+    // The daemon is down from before 10:00 until 12:30.
+    harness.set_clock(WallTime(NINE + 210 * MINUTE));
+    harness.restart_daemon();
+    harness.advance(1_000);
+    harness
+}
+
 #[test]
 fn missed_ticks_are_skipped_or_replaced_by_one_run() {
-    let after_downtime = |policy: &str| {
-        let mut harness = harness();
-        harness.exit_immediately("job", 0);
-        harness.up(json!({"job": scheduled_service("0 * * * *", json!({"missed": policy}))}));
-        // The daemon is down from before 10:00 until 12:30.
-        harness.set_clock(WallTime(NINE + 210 * MINUTE));
-        harness.restart_daemon();
-        harness.advance(1_000);
-        harness
-    };
     assert!(after_downtime("skip").container_states("job").is_empty());
     let mut late = after_downtime("run_once");
     assert_eq!(late.container_states("job"), [(run_name(180), S::Stopped)]);

@@ -35,22 +35,23 @@ fn a_dependent_keeps_running_until_its_replaced_dependency_is_ready() {
     assert_eq!((harness.images("app"), harness.running().len()), (vec!["app:2".to_owned()], 2));
 }
 
+fn app_with_migration(version: u32) -> serde_json::Value {
+    json!({
+        "migrate": {"image": "migrate"},
+        "app": {
+            "image": format!("app:{version}"),
+            "depends_on": depends_on("migrate", "service_completed_successfully"),
+        },
+    })
+}
+
 #[test]
 fn a_dependent_waits_again_for_a_job_that_runs_again() {
     let mut harness = Harness::new();
     harness.exit_immediately("migrate", 0);
-    let services = |version: u32| {
-        json!({
-            "migrate": {"image": "migrate"},
-            "app": {
-                "image": format!("app:{version}"),
-                "depends_on": depends_on("migrate", "service_completed_successfully"),
-            },
-        })
-    };
-    harness.up(services(1));
+    harness.up(app_with_migration(1));
     harness.clear_log();
-    harness.up(services(2));
+    harness.up(app_with_migration(2));
     let log = harness.log();
     assert!(
         log_index(&log, "start shop-migrate-1") < log_index(&log, "start shop-app-1"),
@@ -58,7 +59,7 @@ fn a_dependent_waits_again_for_a_job_that_runs_again() {
     );
     harness.clear_log();
     harness.exit_immediately("migrate", 1);
-    harness.up(services(3));
+    harness.up(app_with_migration(3));
     assert_eq!(harness.running(), ["shop-app-1"], "the old version keeps running");
     assert_eq!(
         harness.stuck_reason("app"),

@@ -17,11 +17,13 @@ fn a_deployment_becomes_running_containers() {
 fn a_large_project_is_created_in_batches_and_removed_in_order() {
     let mut harness = Harness::new();
     let depends_on = json!({"s0": {"condition": "service_started", "required": true}});
-    let service = |number: usize| match number {
-        0 => json!({"image": "web"}),
-        _ => json!({"image": "web", "depends_on": depends_on}),
-    };
-    let services = (0..300).map(|number| (format!("s{number}"), service(number)));
+    let services = (0..300).map(|number| {
+        let service = match number {
+            0 => json!({"image": "web"}),
+            _ => json!({"image": "web", "depends_on": depends_on}),
+        };
+        (format!("s{number}"), service)
+    });
     harness.up(services.collect::<serde_json::Map<_, _>>().into());
     assert!(harness.running().len() < 300, "all in one step");
     harness.advance(1_000);
@@ -42,13 +44,10 @@ fn a_large_project_is_created_in_batches_and_removed_in_order() {
 #[test]
 fn the_changes_of_a_request_are_one_update_and_a_large_deployment_is_decoded_later() {
     let mut harness = Harness::new();
-    let services = |image: &str| {
-        let services = (0..260).map(|number| (format!("s{number}"), json!({"image": image})));
-        services.collect::<serde_json::Map<_, _>>().into()
-    };
     for image in ["web:1", "web:1", "web:2"] {
         harness.take_update_sizes();
-        harness.up(services(image));
+        let services = (0..260).map(|number| (format!("s{number}"), json!({"image": image})));
+        harness.up(services.collect::<serde_json::Map<_, _>>().into());
         let updates = harness.take_update_sizes();
         // The deployment with its services, then the revision. A revision with the same content as the last one
         // replaces it, so that the last one is removed and its tombstone collected.

@@ -25,13 +25,13 @@ fn init_services(harness: &Harness) -> Vec<String> {
 
 /// Deploys the service `web` without containers, as `fizz run --no-deps` does.
 fn create_without_containers(harness: &mut Harness, services: Value) {
-    let options = |request: &mut DeployRequest| {
+    let deployed = harness.deploy(services, |request| {
         request.no_deps = true;
         request.no_recreate = true;
         request.services = vec!["web".parse().unwrap()];
         request.scale = [("web".parse().unwrap(), 0)].into();
-    };
-    harness.deploy(services, options).unwrap();
+    });
+    deployed.unwrap();
 }
 
 /// A global service with an init container.
@@ -57,6 +57,11 @@ fn init_containers_complete_in_order_before_the_service_starts() {
     assert!([FIRST, SECOND, "web"].iter().all(|service| harness.is_ready(service)));
 }
 
+fn force_recreate_web(request: &mut DeployRequest) {
+    request.force_recreate = Some(5);
+    request.services = vec!["web".parse().unwrap()];
+}
+
 #[test]
 fn init_containers_run_again_only_for_a_new_version_or_with_force_recreate() {
     let mut harness = Harness::new();
@@ -78,10 +83,6 @@ fn init_containers_run_again_only_for_a_new_version_or_with_force_recreate() {
     harness.apply_verb(&["web"], ServiceVerb::Stop(None));
     harness.apply_verb(&["web"], ServiceVerb::Start);
     assert!(!start_log(&harness).contains(&"start shop-web-pre_start-0-1".to_owned()));
-    let force_recreate_web = |request: &mut DeployRequest| {
-        request.force_recreate = Some(5);
-        request.services = vec!["web".parse().unwrap()];
-    };
     for services in [web("web:1", &["b"]), web("web:2", &["b"])] {
         harness.clear_log();
         harness.up(services);

@@ -198,23 +198,24 @@ fn pre_stop_hooks_run_before_a_replacement_and_a_requested_stop() {
     assert_eq!(hooks, 2);
 }
 
+fn app_with_pre_deploy_job(version: u32) -> serde_json::Value {
+    json!({
+        "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
+        "app": {"image": format!("app:{version}"),
+            "x-fizz": {"pre_deploy": {"service": "migrate"}}},
+    })
+}
+
 #[test]
 fn a_job_that_a_service_depends_on_runs_before_each_new_version() {
     let mut harness = Harness::new();
     harness.exit_immediately("migrate", 0);
-    let services = |version: u32| {
-        json!({
-            "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
-            "app": {"image": format!("app:{version}"),
-                "x-fizz": {"pre_deploy": {"service": "migrate"}}},
-        })
-    };
-    harness.up(services(1));
-    harness.up(services(1));
+    harness.up(app_with_pre_deploy_job(1));
+    harness.up(app_with_pre_deploy_job(1));
     assert_eq!((harness.running(), harness.created_count()), (vec!["shop-app-1".to_owned()], 2));
     harness.clear_log();
     harness.exit_immediately("migrate", 1);
-    harness.up(services(2));
+    harness.up(app_with_pre_deploy_job(2));
     assert_eq!(harness.images("app"), ["app:1"]);
     assert_eq!(harness.running(), ["shop-app-1"]);
     assert!(harness.stuck_reason("app").contains("waits for migrate to complete"));
@@ -240,21 +241,22 @@ fn a_job_that_a_service_depends_on_runs_before_each_new_build() {
     }
 }
 
+fn scaled_app_with_pre_deploy_job(version: u32, scale: u32) -> serde_json::Value {
+    json!({
+        "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
+        "app": {"image": format!("app:{version}"), "restart": "always", "scale": scale,
+            "x-fizz": {"pre_deploy": {"service": "migrate"}}},
+    })
+}
+
 #[test]
 fn unchanged_replicas_do_not_wait_for_the_job_of_the_new_version() {
-    let services = |version: u32, scale: u32| {
-        json!({
-            "migrate": {"image": "migrate", "x-fizz": {"job": {}}},
-            "app": {"image": format!("app:{version}"), "restart": "always", "scale": scale,
-                "x-fizz": {"pre_deploy": {"service": "migrate"}}},
-        })
-    };
     for (scale, crashed) in [(1, "shop-app-1"), (2, "shop-app-2")] {
         let mut harness = Harness::new();
         harness.exit_immediately("migrate", 0);
-        harness.up(services(1, scale));
+        harness.up(scaled_app_with_pre_deploy_job(1, scale));
         harness.exit_immediately("migrate", 1);
-        harness.up(services(2, scale));
+        harness.up(scaled_app_with_pre_deploy_job(2, scale));
         harness.exit_container(crashed, 1);
         harness.advance(5_000);
         assert!(harness.running().contains(&crashed.to_owned()), "{:?}", harness.log());

@@ -72,6 +72,19 @@ fn a_node_restored_from_a_backup_gets_the_current_key() {
 /// A node that was removed from the cluster while a member was off still has the old key, which this member uses, too.
 #[test]
 fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
+    assert_eq!(receive_with_key(2), Reception { is_applied: true, is_fetched: false });
+    assert_eq!(receive_with_key(1), Reception { is_applied: false, is_fetched: true });
+}
+
+/// What a node does about a broadcast write.
+#[derive(Debug, PartialEq, Eq)]
+struct Reception {
+    is_applied: bool,
+    is_fetched: bool,
+}
+
+/// Sends a node the record of a new node, sealed with the key of an epoch.
+fn receive_with_key(epoch: u32) -> Reception {
     let now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
     let new_node = NodeId(3 << 96);
     let address = "10.0.0.2:7946".parse().unwrap();
@@ -81,27 +94,18 @@ fn a_member_with_an_old_key_is_notified_of_changes_without_their_content() {
     let writes = update.writes().iter().map(|write| encode_write(write).unwrap()).collect();
     let payload = BroadcastPayload { writes, ..BroadcastPayload::default() };
     let packet = Packet::Broadcast(RelayRange::empty(), payload).encode().unwrap();
-    let receive_with_key = |epoch| {
-        let mut state = ClusterState::new(WriterId(1));
-        for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 1))] {
-            let _update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);
-        }
-        let config = ClusterConfig {
-            keys: keyring(1..=2),
-            incarnation: 2,
-            config: Config::lan(),
-            mesh: None,
-        };
-        let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
-        let datagram = PacketSealer::new(OTHER, 1).seal(ME, &packet, &keyring(1..=2), Epoch(epoch));
-        let effects = node.handle(Event::Datagram(address, datagram.unwrap()), now);
-        let fetches = effects
-            .iter()
-            .any(|effect| matches!(effect, Effect::Fetch(fetch) if fetch.from == OTHER));
-        (node.state().nodes().get(&new_node).is_some(), fetches)
-    };
-    assert_eq!(receive_with_key(2), (true, false));
-    assert_eq!(receive_with_key(1), (false, true));
+    let mut state = ClusterState::new(WriterId(1));
+    for (id, record) in [(ME, record("here", 1, 2)), (OTHER, record("there", 2, 1))] {
+        let _update = state.write(Change::Node(id, Some(Arc::new(record))), now.wall);
+    }
+    let config =
+        ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
+    let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
+    let datagram = PacketSealer::new(OTHER, 1).seal(ME, &packet, &keyring(1..=2), Epoch(epoch));
+    let effects = node.handle(Event::Datagram(address, datagram.unwrap()), now);
+    let is_fetched =
+        effects.iter().any(|effect| matches!(effect, Effect::Fetch(fetch) if fetch.from == OTHER));
+    Reception { is_applied: node.state().nodes().get(&new_node).is_some(), is_fetched }
 }
 
 #[test]
@@ -125,11 +129,7 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
         ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
     let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
     let mut state_after = |seconds: u64| {
-        let end = now.monotonic.0 + seconds * 1_000;
-        while now.monotonic.0 < end {
-            now.monotonic.0 += 10;
-            drop(node.handle(Event::Tick, now));
-        }
+        tick_for(&mut node, &mut now, seconds);
         let secret = |host| SealedSecret::clone(node.state().secrets().get(&path(host)).unwrap());
         (node.state().last_seen_sequence(WriterId(1)), secret("a"), secrets::epoch_of(&secret("b")))
     };
@@ -138,35 +138,37 @@ fn secrets_get_the_newest_key_and_damaged_ones_stay_as_they_are() {
     assert_eq!(state_after(10), first, "nothing more is written");
 }
 
+fn tick_for(node: &mut Node, now: &mut Now, seconds: u64) {
+    for _ in 0..seconds * 100 {
+        now.monotonic.0 += 10;
+        drop(node.handle(Event::Tick, *now));
+    }
+}
+
+/// The epoch of a secret after a minute, if the other member has the key of `other_epoch`.
+fn epoch_of_secret(other_epoch: u32) -> Option<Epoch> {
+    let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+    let mut state = ClusterState::new(WriterId(1));
+    let keys = WrappingKeys { cluster: &keyring(1..=1), locks: &LockKeys::default() };
+    let path = SecretPath::Registry("a".to_owned());
+    let changes = vec![
+        Change::Node(ME, Some(Arc::new(record("here", 1, 2)))),
+        Change::Node(OTHER, Some(Arc::new(record("there", 2, other_epoch)))),
+        Change::Secret(path.clone(), Some(Arc::new(secrets::rewrap(keys, None, sealed("one"))))),
+    ];
+    assert!(!state.write_batch(changes, now.wall).is_empty());
+    let config =
+        ClusterConfig { keys: keyring(1..=2), incarnation: 2, config: Config::lan(), mesh: None };
+    let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
+    for _ in 0..600 {
+        now.monotonic.0 += 100;
+        drop(node.handle(Event::Tick, now));
+    }
+    secrets::epoch_of(node.state().secrets().get(&path).unwrap())
+}
+
 #[test]
 fn secrets_keep_their_key_until_another_member_has_the_new_one() {
-    let epoch_of_secret = |other_epoch| {
-        let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
-        let mut state = ClusterState::new(WriterId(1));
-        let keys = WrappingKeys { cluster: &keyring(1..=1), locks: &LockKeys::default() };
-        let path = SecretPath::Registry("a".to_owned());
-        let changes = vec![
-            Change::Node(ME, Some(Arc::new(record("here", 1, 2)))),
-            Change::Node(OTHER, Some(Arc::new(record("there", 2, other_epoch)))),
-            Change::Secret(
-                path.clone(),
-                Some(Arc::new(secrets::rewrap(keys, None, sealed("one")))),
-            ),
-        ];
-        assert!(!state.write_batch(changes, now.wall).is_empty());
-        let config = ClusterConfig {
-            keys: keyring(1..=2),
-            incarnation: 2,
-            config: Config::lan(),
-            mesh: None,
-        };
-        let mut node = Node::new(ME, record("here", 1, 2), state, 1).with_cluster(config, now);
-        for _ in 0..600 {
-            now.monotonic.0 += 100;
-            drop(node.handle(Event::Tick, now));
-        }
-        secrets::epoch_of(node.state().secrets().get(&path).unwrap())
-    };
     assert_eq!(epoch_of_secret(1), Some(Epoch(1)));
     assert_eq!(epoch_of_secret(2), Some(Epoch(2)));
 }
@@ -187,10 +189,7 @@ fn old_keys_are_forgotten_after_another_member_wrote_this_nodes_record() {
     };
     let run = |node: &mut Node, now: &mut Now| {
         drop(node.handle(Event::NodeInventory(NodeInventory::default()), *now));
-        for _ in 0..1_000 {
-            now.monotonic.0 += 10;
-            drop(node.handle(Event::Tick, *now));
-        }
+        tick_for(node, now, 10);
     };
     let mut first = start(ClusterState::new(WriterId(1)), now);
     run(&mut first, &mut now);

@@ -49,7 +49,11 @@ fn up_with_files(harness: &mut Harness, change: impl FnOnce(&mut DeployRequest))
 
 /// The reasons of a service in short form.
 fn reasons(plan: &DeploymentPlan, service: &str) -> Vec<String> {
-    let describe = |reason| match reason {
+    planned(plan, service).reasons().into_iter().map(describe_reason).collect()
+}
+
+fn describe_reason(reason: ReplaceReason) -> String {
+    match reason {
         ReplaceReason::Image { .. } => "image".to_owned(),
         ReplaceReason::Config(mount) | ReplaceReason::Secret(mount) => mount.target,
         ReplaceReason::Dependent(service) => service.to_string(),
@@ -57,8 +61,7 @@ fn reasons(plan: &DeploymentPlan, service: &str) -> Vec<String> {
         | ReplaceReason::Network
         | ReplaceReason::Forced
         | ReplaceReason::Outdated) => format!("{other:?}"),
-    };
-    planned(plan, service).reasons().into_iter().map(describe).collect()
+    }
 }
 
 type Edit = fn(&mut DeployRequest);

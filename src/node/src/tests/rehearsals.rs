@@ -12,10 +12,9 @@ fn rehearsal(request: Request) -> Request {
 #[test]
 fn a_rehearsal_has_writes_and_leaves_the_node_as_it_was() {
     let mut harness = Harness::new();
-    let web =
-        |image| json!({"web": {"image": image, "scale": 2, "x-fizz": {"update": {"canary": 1}}}});
     for image in ["web:1", "web:2"] {
-        harness.up(web(image));
+        harness
+            .up(json!({"web": {"image": image, "scale": 2, "x-fizz": {"update": {"canary": 1}}}}));
         harness.advance(60_000);
     }
     let before = harness.view();
@@ -41,6 +40,17 @@ fn a_rehearsal_has_writes_and_leaves_the_node_as_it_was() {
     }
 }
 
+fn rollback_request(dry_run: bool) -> Request {
+    Request::Rollback(Box::new(RollbackRequest {
+        project: "shop".parse().unwrap(),
+        service: None,
+        version: None,
+        content: None,
+        if_version: None,
+        dry_run,
+    }))
+}
+
 #[test]
 fn a_dry_run_of_a_rollback_changes_nothing_and_has_the_response_of_the_real_one() {
     let mut harness = Harness::new();
@@ -48,25 +58,15 @@ fn a_dry_run_of_a_rollback_changes_nothing_and_has_the_response_of_the_real_one(
         harness.up(json!({"web": {"image": image}}));
         harness.advance(60_000);
     }
-    let rollback = |dry_run| {
-        Request::Rollback(Box::new(RollbackRequest {
-            project: "shop".parse().unwrap(),
-            service: None,
-            version: None,
-            content: None,
-            if_version: None,
-            dry_run,
-        }))
-    };
     let before = harness.view();
     let containers = harness.runtime_ids();
-    let planned = harness.request(rollback(true)).unwrap();
+    let planned = harness.request(rollback_request(true)).unwrap();
     harness.advance(60_000);
     let after = harness.view();
     assert!(after.state == before.state && after.projects == before.projects);
     assert_eq!(harness.runtime_ids(), containers);
 
-    let done = harness.request(rollback(false)).unwrap();
+    let done = harness.request(rollback_request(false)).unwrap();
     assert_eq!(format!("{planned:?}"), format!("{done:?}"));
     harness.advance(60_000);
     assert_ne!(harness.runtime_ids(), containers);

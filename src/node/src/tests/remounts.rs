@@ -8,12 +8,12 @@ use crate::{DataReport, Event};
 
 /// A service with mounts in the short syntax.
 fn service(mounts: &[&str]) -> Value {
-    let mount = |text: &&str| {
+    let mounts = mounts.iter().map(|text| {
         let (source, target) = text.split_once(':').unwrap();
         let kind = if source.starts_with('/') { "bind" } else { "volume" };
         json!({"type": kind, "source": source, "target": target})
-    };
-    json!({"image": "postgres", "volumes": mounts.iter().map(mount).collect::<Value>()})
+    });
+    json!({"image": "postgres", "volumes": mounts.collect::<Value>()})
 }
 
 /// Deploys services, which then fill their data. Returns the lines under `Data:`.

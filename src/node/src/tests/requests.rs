@@ -78,10 +78,15 @@ fn only_the_named_services_are_recreated_by_force() {
             plan.services.iter().filter(|service| service.action == PlannedAction::Replace);
         replaced.map(|service| service.service.to_string()).collect()
     };
-    let named = replaced(&|request| (request.services, request.force_recreate) = (web(), Some(1)));
+    let named = replaced(&|request| {
+        request.services = web();
+        request.force_recreate = Some(1);
+    });
     assert_eq!(named, ["web"]);
-    let dependencies =
-        replaced(&|request| (request.services, request.always_recreate_deps) = (web(), Some(2)));
+    let dependencies = replaced(&|request| {
+        request.services = web();
+        request.always_recreate_deps = Some(2);
+    });
     assert_eq!(dependencies, ["app", "db"]);
     assert_eq!(replaced(&|request| request.force_recreate = Some(3)), ["app", "db", "web"]);
     assert!(
@@ -136,10 +141,8 @@ fn a_service_with_an_inactive_profile_is_no_orphan() {
 #[test]
 fn a_pinned_image_is_dropped_when_the_file_names_another() {
     let mut harness = Harness::new();
-    let pin = |image: &str| BTreeMap::from([("web".parse().unwrap(), ImageId(image.into()))]);
-    harness
-        .deploy(json!({"web": {"image": "web"}}), |request| request.images = pin("sha256:1"))
-        .unwrap();
+    let images = BTreeMap::from([("web".parse().unwrap(), ImageId("sha256:1".into()))]);
+    harness.deploy(json!({"web": {"image": "web"}}), |request| request.images = images).unwrap();
     harness.up(json!({"web": {"image": "web", "labels": {"a": "b"}}}));
     assert_eq!(harness.record("shop-web-1").image, Some(ImageId("sha256:1".into())));
     harness.up(json!({"web": {"image": "web:2"}}));

@@ -35,10 +35,10 @@ fn deploy(
 /// Deploys services with a secret of the project that has this value.
 fn up(harness: &mut Harness, services: Value, value: &str) {
     let secret = json!({"name": "shop_password", "file": "/password"});
-    let add_value = |request: &mut DeployRequest| {
+    deploy(harness, services, secret, |request| {
         request.secrets.insert("password".to_owned(), sealed(value));
-    };
-    deploy(harness, services, secret, add_value).unwrap();
+    })
+    .unwrap();
 }
 
 /// Deploys `web` with the external secret `db`.
@@ -144,10 +144,10 @@ fn a_value_in_the_request_does_not_replace_an_external_secret() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
     let external = json!({"name": "db", "external": true});
-    let add_value = |request: &mut DeployRequest| {
+    deploy(&mut harness, web("web"), external, |request| {
         request.secrets.insert("password".to_owned(), sealed("two"));
-    };
-    deploy(&mut harness, web("web"), external, add_value).unwrap();
+    })
+    .unwrap();
     assert_eq!(harness.secrets("shop-web-1"), ["one"]);
 }
 
@@ -236,17 +236,18 @@ fn a_secret_cannot_be_removed_while_replicas_of_the_previous_template_mount_it()
     assert!(refused.contains("is used by web of `shop`"), "{refused}");
 }
 
+fn up_with_config(harness: &mut Harness, content: &str) {
+    let mut services = web("web");
+    services["web"]["configs"] = json!([{"source": "site", "target": "/site"}]);
+    let configs = json!({"site": {"name": "shop_site", "content": content}});
+    let external = json!({"name": "db", "external": true});
+    deploy(harness, services, external, |request| request.model["configs"] = configs).unwrap();
+}
+
 #[test]
 fn a_rotation_does_not_deploy_what_was_rolled_back() {
     let mut harness = Harness::new();
     create_secret(&mut harness, "*", "one");
-    let up_with_config = |harness: &mut Harness, content: &str| {
-        let mut services = web("web");
-        services["web"]["configs"] = json!([{"source": "site", "target": "/site"}]);
-        let configs = json!({"site": {"name": "shop_site", "content": content}});
-        let external = json!({"name": "db", "external": true});
-        deploy(harness, services, external, |request| request.model["configs"] = configs).unwrap();
-    };
     up_with_config(&mut harness, "good");
     harness.set_healthy("web", false);
     up_with_config(&mut harness, "bad");

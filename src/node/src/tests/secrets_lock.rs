@@ -114,10 +114,14 @@ impl Daemon {
 }
 
 fn fetched_locks(effects: &[Effect]) -> Vec<SecretsLockId> {
-    let lock = |effect: &Effect| {
-        if let Effect::FetchLockKey(lock) = effect { Some(*lock) } else { None }
-    };
-    effects.iter().filter_map(lock).collect()
+    effects
+        .iter()
+        .filter_map(
+            |effect| {
+                if let Effect::FetchLockKey(lock) = effect { Some(*lock) } else { None }
+            },
+        )
+        .collect()
 }
 
 #[test]
@@ -182,19 +186,20 @@ fn secrets_whose_lock_was_removed_open_on_every_restarted_node() {
     assert_eq!(restarted.secret(), Ok(sealed("one")));
 }
 
+fn lock_with_peer_at(key_epoch: u32) -> Result<Response, Refusal> {
+    let peer =
+        NodeRecord { name: "b".parse().unwrap(), writer: WriterId(2), key_epoch, ..record() };
+    let mut state = ClusterState::clone(Daemon::new_cluster().node.state());
+    let peer = Change::Node(NodeId(2 << 96), Some(Arc::new(peer)));
+    assert!(!state.write(peer, WallTime(1_000_000)).is_empty());
+    let mut daemon = Daemon::start(state).0;
+    let (response, _) = daemon.request(lock_request(7, true));
+    assert_eq!(current_lock(daemon.node.state()).is_some(), response.is_ok());
+    response
+}
+
 #[test]
 fn a_lock_is_refused_until_another_member_has_the_newest_key() {
-    let lock_with_peer_at = |key_epoch: u32| {
-        let peer =
-            NodeRecord { name: "b".parse().unwrap(), writer: WriterId(2), key_epoch, ..record() };
-        let mut state = ClusterState::clone(Daemon::new_cluster().node.state());
-        let peer = Change::Node(NodeId(2 << 96), Some(Arc::new(peer)));
-        assert!(!state.write(peer, WallTime(1_000_000)).is_empty());
-        let mut daemon = Daemon::start(state).0;
-        let (response, _) = daemon.request(lock_request(7, true));
-        assert_eq!(current_lock(daemon.node.state()).is_some(), response.is_ok());
-        response
-    };
     let refusal = lock_with_peer_at(0).unwrap_err().to_string();
     assert!(refusal.contains("no other node has the cluster's new key"), "{refusal}");
     lock_with_peer_at(1).unwrap();

@@ -20,11 +20,14 @@ fn project(version: u32, migrate_keys: &Value) -> Value {
 }
 
 fn starts(harness: &Harness, service: &str) -> usize {
-    let is_start = |line: &&String| {
-        let slot = line.strip_prefix(&format!("start shop-{service}-"));
-        slot.is_some_and(|slot| slot.parse::<u32>().is_ok())
-    };
-    harness.log().iter().filter(is_start).count()
+    harness
+        .log()
+        .iter()
+        .filter(|line| {
+            let slot = line.strip_prefix(&format!("start shop-{service}-"));
+            slot.is_some_and(|slot| slot.parse::<u32>().is_ok())
+        })
+        .count()
 }
 
 /// A harness in which version 1 has run, and whose next database does not become healthy.

@@ -1,6 +1,6 @@
 //! Rolling updates: the replacement of containers by a new version.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::harness::Harness;
 use crate::ServiceVerb;
@@ -29,20 +29,21 @@ fn a_revision_that_cannot_be_created_leaves_the_old_one_running() {
     assert!(harness.is_ready("web"));
 }
 
+fn web_with_migration(version: &str) -> Value {
+    json!({
+        "migrate": {"image": format!("migrate:{version}")},
+        "web": {"image": format!("web:{version}"), "depends_on": {
+            "migrate": {"condition": "service_completed_successfully", "required": true}}},
+    })
+}
+
 #[test]
 fn the_old_revision_runs_until_the_dependencies_of_the_new_one_are_ready() {
     let mut harness = Harness::new();
-    let services = |version: &str| {
-        json!({
-            "migrate": {"image": format!("migrate:{version}")},
-            "web": {"image": format!("web:{version}"), "depends_on": {
-                "migrate": {"condition": "service_completed_successfully", "required": true}}},
-        })
-    };
     harness.exit_immediately("migrate", 0);
-    harness.up(services("1"));
+    harness.up(web_with_migration("1"));
     harness.exit_immediately("migrate", 5);
-    harness.up(services("2"));
+    harness.up(web_with_migration("2"));
     assert_eq!(
         (harness.running(), harness.images("web")),
         (vec!["shop-web-1".into()], vec!["web:1".into(), "web:2".into()])
@@ -73,7 +74,6 @@ fn by_default_replicas_are_replaced_one_at_a_time() {
 fn a_service_without_replicas_starts_with_the_new_version() {
     let web = |image: &str, replicas: u32| json!({"web": {"image": image, "scale": replicas}});
     let scale = |replicas| ServiceVerb::Scale([("web".parse().unwrap(), replicas)].into());
-    let remove = || ServiceVerb::Remove { force: true, volumes: false };
     let remove_replicas: [fn(&mut Harness, ServiceVerb); 3] = [
         |harness, verb| harness.apply_verb(&["web"], verb),
         |harness, _| drop(harness.up(json!({"web": {"image": "web:1", "scale": 0}}))),
@@ -83,7 +83,11 @@ fn a_service_without_replicas_starts_with_the_new_version() {
             harness.apply_verb(&["web"], verb);
         },
     ];
-    for (remove_replicas, verb) in remove_replicas.into_iter().zip([scale(0), scale(0), remove()]) {
+    for (remove_replicas, verb) in remove_replicas.into_iter().zip([
+        scale(0),
+        scale(0),
+        ServiceVerb::Remove { force: true, volumes: false },
+    ]) {
         let mut harness = Harness::new();
         harness.up(web("web:1", 2));
         harness.advance(20_000);

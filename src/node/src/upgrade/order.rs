@@ -179,8 +179,8 @@ mod tests {
             let nodes = [0; 3].map(|_| progress_values[choose_index(4)].clone());
             let all_readiness = [0; 3].map(|_| READINESS[choose_index(3)]);
             let record = upgrade(stage, &nodes);
-            let readiness = |id: NodeId| all_readiness[usize::try_from(id.0).unwrap() - 1];
-            check(&record, all_readiness, &next_step(&record, readiness));
+            let step = next_step(&record, |id| all_readiness[usize::try_from(id.0).unwrap() - 1]);
+            check(&record, all_readiness, &step);
         }
     }
 
@@ -226,23 +226,20 @@ mod tests {
     fn a_blocked_upgrade_has_a_reason() {
         use NodeUpgrade::{Upgraded, Waiting};
         let ready = |_| Some(UpgradeReadiness::Ready);
-        let first_not_ready = |id| {
-            Some(if id == NodeId(1) { UpgradeReadiness::NotReady } else { UpgradeReadiness::Ready })
-        };
         let running = upgrade(UpgradeStage::Running, &[Upgraded, Waiting]);
         assert_eq!(next_step(&running, ready), UpgradeStep::Node(NodeId(2)));
-        assert_eq!(
-            next_step(&running, first_not_ready),
-            UpgradeStep::Blocked(UpgradeBlocker::NotReady(NodeId(1)))
-        );
+        let step = next_step(&running, |id| match id {
+            NodeId(1) => Some(UpgradeReadiness::NotReady),
+            _ => Some(UpgradeReadiness::Ready),
+        });
+        assert_eq!(step, UpgradeStep::Blocked(UpgradeBlocker::NotReady(NodeId(1))));
         let paused = upgrade(UpgradeStage::Paused, &[Upgraded, Waiting]);
         assert_eq!(next_step(&paused, ready), UpgradeStep::Blocked(UpgradeBlocker::Paused));
         let broken = upgrade(UpgradeStage::Running, &[failed(), Waiting]);
         let blocker = UpgradeBlocker::Failed(NodeId(1), "it did not start".into());
         assert_eq!(next_step(&broken, ready), UpgradeStep::Blocked(blocker));
-        let without_first = |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready);
         assert_eq!(
-            next_step(&broken, without_first),
+            next_step(&broken, |id| (id != NodeId(1)).then_some(UpgradeReadiness::Ready)),
             UpgradeStep::Node(NodeId(2)),
             "it was removed"
         );

@@ -164,8 +164,9 @@ impl Group {
     /// Whether more than half of the other members are healthy, so that a member can get its data from them.
     #[must_use]
     pub fn has_healthy_majority_without(&self, member: &MemberId) -> bool {
-        let is_healthy = |it: &&Member| matches!(it.absence, None | Some(Absence::Settling));
-        self.others(member).count() < 2 * self.others(member).filter(is_healthy).count()
+        let healthy =
+            self.others(member).filter(|it| matches!(it.absence, None | Some(Absence::Settling)));
+        self.others(member).count() < 2 * healthy.count()
     }
 
     /// A member by its id.

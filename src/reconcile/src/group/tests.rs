@@ -12,7 +12,7 @@ fn node(slot: u32) -> NodeId {
 
 /// Three healthy members. Each runs on the node with its number.
 fn group() -> Group {
-    let member = |slot| Member {
+    let members = (1..=3).map(|slot| Member {
         id: id(slot),
         nodes: [node(slot)].into(),
         absence: None,
@@ -20,9 +20,9 @@ fn group() -> Group {
         due: None,
         is_primary: false,
         depth: 0,
-    };
+    });
     Group {
-        members: (1..=3).map(member).collect(),
+        members: members.collect(),
         turns: (1..=3).map(|slot| (node(slot), TurnRecord::default())).collect(),
     }
 }
@@ -155,31 +155,32 @@ fn broken_members_are_replaced_one_at_a_time_without_waiting_for_health() {
     assert_eq!(answers(group, &takings), [Ok(()), Err(Obstacle::Queued(id(2)))]);
 }
 
+/// The slots in the order in which a restart of all members takes them.
+fn restart_order(mut group: Group) -> Vec<u32> {
+    for member in &mut group.members {
+        member.due = Some(Disruption::Restart);
+    }
+    assert_eq!(answers(group.clone(), &[taking(3, Disruption::Pause)]), [Ok(())]);
+    let mut waiting = vec![1, 2, 3];
+    let mut order = vec![];
+    for _ in 0..3 {
+        let takings: Vec<_> = waiting.iter().map(|it| taking(*it, Disruption::Restart)).collect();
+        let next = answers(group.clone(), &takings).iter().position(Result::is_ok);
+        let slot = waiting.remove(next.unwrap());
+        group.members[slot as usize - 1].due = None;
+        order.push(slot);
+    }
+    order
+}
+
 #[test]
 fn a_change_of_all_members_goes_in_order_with_dependencies_first_and_the_primary_last() {
-    let order = |mut group: Group| {
-        for member in &mut group.members {
-            member.due = Some(Disruption::Restart);
-        }
-        assert_eq!(answers(group.clone(), &[taking(3, Disruption::Pause)]), [Ok(())]);
-        let mut waiting = vec![1, 2, 3];
-        let mut order = vec![];
-        for _ in 0..3 {
-            let takings: Vec<_> =
-                waiting.iter().map(|it| taking(*it, Disruption::Restart)).collect();
-            let next = answers(group.clone(), &takings).iter().position(Result::is_ok);
-            let slot = waiting.remove(next.unwrap());
-            group.members[slot as usize - 1].due = None;
-            order.push(slot);
-        }
-        order
-    };
     let mut group = group();
-    assert_eq!(order(group.clone()), [1, 2, 3]);
+    assert_eq!(restart_order(group.clone()), [1, 2, 3]);
     group.members[0].is_primary = true;
-    assert_eq!(order(group.clone()), [2, 3, 1]);
+    assert_eq!(restart_order(group.clone()), [2, 3, 1]);
     group.members[1].depth = 1;
-    assert_eq!(order(group), [3, 1, 2]);
+    assert_eq!(restart_order(group), [3, 1, 2]);
 }
 
 #[test]

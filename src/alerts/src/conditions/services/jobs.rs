@@ -40,10 +40,8 @@ impl Service<'_> {
         };
         let failed_run = failed_run
             .filter(|run| run.state != ContainerState::Stopped && !run.stopped_on_request);
-        let describe = |run: &&ContainerRecord| {
-            format!("{}: {}", run.name, run.reason.as_deref().unwrap_or("it is being retried"))
-        };
-        match self.stuck_reason().map(str::to_owned).or_else(|| failed_run.map(describe)) {
+        let stuck_reason = self.stuck_reason().map(str::to_owned);
+        match stuck_reason.or_else(|| failed_run.map(|run| describe_failed_run(run))) {
             Some(cause) => Some(self.job_problem("failed").because(cause, self.command("logs"))),
             None => self.endless_run(spec),
         }
@@ -120,4 +118,8 @@ impl Service<'_> {
         let hint = "wait for the next run, or set `x-fizz.cron.missed: run_once` to catch up on missed ones";
         (covered < due).then(|| self.job_problem("missed its last run").because(cause, hint))
     }
+}
+
+fn describe_failed_run(run: &ContainerRecord) -> String {
+    format!("{}: {}", run.name, run.reason.as_deref().unwrap_or("it is being retried"))
 }

@@ -20,11 +20,9 @@ impl Service<'_> {
             return verdict;
         }
         let is_ok = matches!(verdict, Verdict::Ok);
-        let is_new =
-            |it: &&ContainerRecord| it.is_starting() || self.time_in_state(it) < ELECTION_TIME_MAX;
         let (title, cause) = match self.cluster.primaries.passing(self.key) {
             [_] => return verdict,
-            [] if self.lost.is_empty() && running().all(is_new) => {
+            [] if self.lost.is_empty() && running().all(|it| self.is_new(it)) => {
                 let waiting = Verdict::Changing("starting: waiting for a primary".to_owned(), None);
                 return if is_ok { waiting } else { verdict };
             }
@@ -46,5 +44,10 @@ impl Service<'_> {
         }
         assessment.problems([problem]);
         verdict
+    }
+
+    /// Whether a replica may still be taking part in its first election.
+    fn is_new(&self, it: &ContainerRecord) -> bool {
+        it.is_starting() || self.time_in_state(it) < ELECTION_TIME_MAX
     }
 }

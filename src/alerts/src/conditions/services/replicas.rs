@@ -104,10 +104,11 @@ impl Service<'_> {
             None => "it failed, and was restarted",
         };
         let cause = format!("{}: {reason}", self.name_and_node(container));
-        let is_back = |it: &&ContainerRecord| {
-            !self.is_failing(it) || (it.is_healthy() && it.consecutive_restarts == 1)
-        };
-        let condition = if self.live.iter().all(is_back) {
+        let are_all_back = self
+            .live
+            .iter()
+            .all(|it| !self.is_failing(it) || (it.is_healthy() && it.consecutive_restarts == 1));
+        let condition = if are_all_back {
             self.problem(AlertKind::ServiceRestarting, "replicas", "was restarted")
                 .because(cause, self.command("explain"))
         } else {
@@ -181,16 +182,18 @@ impl Service<'_> {
 
     /// Whether all replicas work, although some can't leave a draining node. That is the node's problem.
     pub(super) fn is_only_held_on_draining_node(&self) -> bool {
-        let is_current =
-            |it: &&ContainerRecord| it.is_serving() && it.matches_template(&self.record.template);
-        let is_draining = |it: &&ContainerRecord| {
-            let node = self.view.state.nodes().get(&it.node);
-            node.is_some_and(|node| node.settings.availability == Availability::Draining)
-        };
         self.stuck_reason().is_some()
             && self.live.len() >= self.record.replicas as usize
-            && self.live.iter().all(is_current)
-            && self.live.iter().any(is_draining)
+            && self
+                .live
+                .iter()
+                .all(|it| it.is_serving() && it.matches_template(&self.record.template))
+            && self.live.iter().any(|it| self.is_on_draining_node(it))
+    }
+
+    fn is_on_draining_node(&self, it: &ContainerRecord) -> bool {
+        let node = self.view.state.nodes().get(&it.node);
+        node.is_some_and(|node| node.settings.availability == Availability::Draining)
     }
 
     /// Replicas that have exited with status 0, although something needs them to run.
@@ -266,16 +269,12 @@ impl Service<'_> {
         let (cause, limit) =
             self.live.iter().filter(|it| it.state.is_up()).find_map(|container| {
                 let node = self.view.name_of(container.node);
-                let unknown = |why| {
-                    (
-                        format!("the state of {} is unknown, as {why}", container.name),
-                        UNKNOWN_TIME_MAX,
-                    )
-                };
+                let unknown = |why| format!("the state of {} is unknown, as {why}", container.name);
                 if self.view.unreachable_state(container.node).is_some() {
-                    Some(unknown(format!("node {node} is unreachable")))
+                    Some((unknown(format!("node {node} is unreachable")), UNKNOWN_TIME_MAX))
                 } else if self.view.is_runtime_down(container.node) {
-                    Some(unknown(format!("the container runtime on {node} does not respond")))
+                    let why = format!("the container runtime on {node} does not respond");
+                    Some((unknown(why), UNKNOWN_TIME_MAX))
                 } else {
                     container.is_paused().then(|| {
                         (format!("{} is paused", self.name_and_node(container)), PAUSE_TIME_MAX)

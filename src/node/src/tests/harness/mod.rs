@@ -354,11 +354,9 @@ impl Harness {
             self.containers.values().all(|container| container.name != name),
             "{name} is taken"
         );
-        let is_linked = |service| launch.links.iter().any(|(known, _)| known == service);
-        assert!(
-            launch.spec.links.iter().all(|(service, _)| is_linked(service)),
-            "a link leads nowhere"
-        );
+        for (service, _) in &launch.spec.links {
+            assert!(launch.links.iter().any(|(known, _)| known == service), "a link leads nowhere");
+        }
         assert!(
             launch.namespace_owners.iter().all(|(_, owner)| self.containers.contains_key(owner)),
             "{name} would join a container that was removed"
@@ -381,18 +379,19 @@ impl Harness {
     /// Starts a container, and runs its hooks.
     fn start(&mut self, id: &RuntimeId, launch: &Launch) -> Result<(), Failure> {
         self.log.push(format!("start {}", launch.name));
-        let content = |key: &String| launch.project.configs.get(key)?.content.as_deref();
-        let configs = launch.spec.configs.iter().filter_map(|config| content(&config.source));
+        let configs =
+            launch.spec.configs.iter().filter_map(|config| {
+                launch.project.configs.get(&config.source)?.content.as_deref()
+            });
         let configs = String::from_utf8(configs.flatten().copied().collect()).unwrap();
         self.configs.insert(launch.name.to_string(), configs);
         let state = self.view().state;
-        let secret = |mount: &FileMount| {
+        let secrets = launch.spec.secrets.iter().map(|mount| {
             let spec = &launch.project.secrets[&mount.source];
             let value = secret_of_container(&state, &launch.service, &mount.source, spec);
             value.map_or_else(|error| error, |(_, sealed)| secret_value(sealed))
-        };
-        let secrets = launch.spec.secrets.iter().map(secret).collect();
-        self.secrets.insert(launch.name.to_string(), secrets);
+        });
+        self.secrets.insert(launch.name.to_string(), secrets.collect());
         let is_duplicate = self.containers.values().any(|container| {
             let is_running = matches!(container.state, RuntimeState::Running { .. });
             container.name == launch.name.as_str() && container.runtime_id != *id && is_running

@@ -25,13 +25,10 @@ impl Harness {
 
     /// The names of the running containers, sorted.
     pub(crate) fn running(&self) -> Vec<String> {
-        let is_running = |container: &&ObservedContainer| {
-            matches!(container.state, RuntimeState::Running { .. })
-        };
         let mut names: Vec<String> = self
             .containers
             .values()
-            .filter(is_running)
+            .filter(|container| matches!(container.state, RuntimeState::Running { .. }))
             .map(|container| container.name.clone())
             .collect();
         names.sort();
@@ -40,10 +37,8 @@ impl Harness {
 
     /// The images of a service's containers, sorted.
     pub(crate) fn images(&self, service: &str) -> Vec<String> {
-        let image_of = |(id, container): (&RuntimeId, &ObservedContainer)| {
-            (container.service.as_str() == service).then(|| self.images[id].clone())
-        };
-        let mut images: Vec<String> = self.containers.iter().filter_map(image_of).collect();
+        let containers = self.containers.iter().filter(|(_, it)| it.service.as_str() == service);
+        let mut images: Vec<String> = containers.map(|(id, _)| self.images[id].clone()).collect();
         images.sort();
         images
     }

@@ -140,9 +140,11 @@ impl Harness {
         services: Value,
         networks: &[&str],
     ) -> DeploymentPlan {
-        let definition = |key: &&str| ((*key).to_owned(), json!({"name": format!("shop_{key}")}));
-        let networks: Value =
-            networks.iter().map(definition).collect::<serde_json::Map<_, _>>().into();
+        let networks: Value = networks
+            .iter()
+            .map(|key| ((*key).to_owned(), json!({"name": format!("shop_{key}")})))
+            .collect::<serde_json::Map<_, _>>()
+            .into();
         self.deploy(services, |request| request.model["networks"] = networks).unwrap()
     }
 

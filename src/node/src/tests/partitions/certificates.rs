@@ -128,28 +128,30 @@ fn of_concurrent_claims_all_nodes_keep_the_same() {
     assert!((0..NODES).all(|node| cluster.certificate(node).attempt.unwrap().node == claimant));
 }
 
+/// Lets an order fail. Returns the node that tried, and the minutes until the next attempt.
+fn fail_order(cluster: &mut Cluster) {
+    let node = cluster.first_of(0..NODES);
+    let now = cluster.wall();
+    cluster.send(node, CertificateRequest::Claim(host()));
+    let error = OrderError { retry_at, ..OrderError::new(OrderProblem::PortClosed, "no\nway") };
+    cluster.send(node, CertificateRequest::Failed(host(), error));
+    cluster.advance(1_000);
+    assert!(!cluster.is_due_anywhere());
+    let failure = cluster.certificate(0).failure.clone().unwrap();
+    assert_eq!(failure.detail, "no way");
+    cluster.advance_days(1);
+    (node, (failure.retry_at.0 - now.0) / 60_000)
+}
+
 #[test]
 fn all_nodes_back_off_after_a_failure_and_then_another_one_tries() {
     let mut cluster = Cluster::with_routes(json!([host().as_str()]));
-    let fail = |cluster: &mut Cluster, retry_at| {
-        let node = cluster.first_of(0..NODES);
-        let now = cluster.wall();
-        cluster.send(node, CertificateRequest::Claim(host()));
-        let error = OrderError { retry_at, ..OrderError::new(OrderProblem::PortClosed, "no\nway") };
-        cluster.send(node, CertificateRequest::Failed(host(), error));
-        cluster.advance(1_000);
-        assert!(!cluster.is_due_anywhere());
-        let failure = cluster.certificate(0).failure.clone().unwrap();
-        assert_eq!(failure.detail, "no way");
-        cluster.advance_days(1);
-        (node, (failure.retry_at.0 - now.0) / 60_000)
-    };
-    let first = fail(&mut cluster, None);
-    let second = fail(&mut cluster, None);
+    let first = fail_order(&mut cluster, None);
+    let second = fail_order(&mut cluster, None);
     assert_eq!((first.1, second.1), (5, 15), "minutes");
     assert_ne!(first.0, second.0);
     let in_two_days = cluster.wall() + DAY + DAY;
-    assert_eq!(fail(&mut cluster, Some(in_two_days)).1, 48 * 60, "as the authority asks");
+    assert_eq!(fail_order(&mut cluster, Some(in_two_days)).1, 48 * 60, "as the authority asks");
     assert!(!cluster.is_due_anywhere());
     cluster.send(0, CertificateRequest::Renew(host()));
     cluster.advance(1_000);

@@ -117,28 +117,28 @@ impl Cluster {
             writes.extend(state.write(node, now.wall).writes().iter().cloned());
             states.push(state);
         }
-        let machine = |(index, mut state): (usize, ClusterState)| {
+        for state in &mut states {
             for write in &writes {
                 drop(state.apply(write.clone(), now.wall));
             }
-            Machine {
-                id: id(index),
-                address: address(index),
-                node: None,
-                state,
-                keys: Keyring::new(Epoch(0), Key::new([7; 32])),
-                run_id: 1,
-                containers: BTreeMap::new(),
-                labels: BTreeMap::new(),
-                encoding_version_max: EncodingVersion::FIRST,
-                persisted_groups: 0,
-                was_off: false,
-                api_events: vec![],
-            }
-        };
+        }
+        let machines = states.into_iter().enumerate().map(|(index, state)| Machine {
+            id: id(index),
+            address: address(index),
+            node: None,
+            state,
+            keys: Keyring::new(Epoch(0), Key::new([7; 32])),
+            run_id: 1,
+            containers: BTreeMap::new(),
+            labels: BTreeMap::new(),
+            encoding_version_max: EncodingVersion::FIRST,
+            persisted_groups: 0,
+            was_off: false,
+            api_events: vec![],
+        });
         let mut cluster = Self {
             wall_start_ms,
-            machines: states.into_iter().enumerate().map(machine).collect(),
+            machines: machines.collect(),
             queue,
             partitions: Partitions::default(),
             stops_hang: false,
@@ -415,16 +415,15 @@ impl Cluster {
 
     /// The indexes of the machines that run containers, once for each container.
     pub(super) fn running(&self) -> Vec<usize> {
-        let running_count = |machine: &Machine| {
-            let is_running = |container: &&ObservedContainer| {
-                matches!(container.state, RuntimeState::Running { .. })
-            };
-            machine.containers.values().filter(is_running).count()
-        };
-        let machines = self.machines.iter().enumerate();
-        machines
-            .flat_map(|(index, machine)| std::iter::repeat_n(index, running_count(machine)))
-            .collect()
+        let mut running = vec![];
+        for (index, machine) in self.machines.iter().enumerate() {
+            for container in machine.containers.values() {
+                if matches!(container.state, RuntimeState::Running { .. }) {
+                    running.push(index);
+                }
+            }
+        }
+        running
     }
 
     pub(super) fn view(&self, index: usize) -> NodeView {

@@ -252,25 +252,26 @@ fn a_new_volume_is_created_on_a_node_where_its_service_may_run() {
     assert_eq!(cluster.running(), <[usize; 0]>::default());
 }
 
+fn deploy_built_image(cluster: &mut Cluster, node: usize, digit: &str) {
+    let services = json!({
+        "app": {"image": "shop/app:1", "build": {"context": "/srv"}, "deploy": {"replicas": 2}},
+        "worker": {"image": "shop/app:1"},
+    });
+    let id = ImageId(format!("sha256:{}", digit.repeat(64)).into());
+    let images = ["app", "worker"].map(|text| (text.parse().unwrap(), id.clone()));
+    let model = json!({"name": "shop", "services": services,
+                           "networks": {"default": {"name": "shop_default"}}});
+    let request = DeployRequest { model, images: images.into(), ..DeployRequest::default() };
+    cluster.request(node, Request::Deploy(Box::new(request)));
+    cluster.advance(60_000);
+}
+
 #[test]
 fn a_built_image_runs_only_on_nodes_that_have_it() {
-    let deploy = |cluster: &mut Cluster, node: usize, digit: &str| {
-        let services = json!({
-            "app": {"image": "shop/app:1", "build": {"context": "/srv"}, "deploy": {"replicas": 2}},
-            "worker": {"image": "shop/app:1"},
-        });
-        let id = ImageId(format!("sha256:{}", digit.repeat(64)).into());
-        let images = ["app", "worker"].map(|text| (text.parse().unwrap(), id.clone()));
-        let model = json!({"name": "shop", "services": services,
-                           "networks": {"default": {"name": "shop_default"}}});
-        let request = DeployRequest { model, images: images.into(), ..DeployRequest::default() };
-        cluster.request(node, Request::Deploy(Box::new(request)));
-        cluster.advance(60_000);
-    };
     let mut cluster = Cluster::new(3);
     cluster.advance(15_000);
     cluster.set_running_max(6);
-    deploy(&mut cluster, 1, "a");
+    deploy_built_image(&mut cluster, 1, "a");
     assert_eq!(cluster.running(), [1, 1, 1], "{}", cluster.describe());
     // Now another node also has the image, but running containers do not move there.
     for node in [1, 2] {
@@ -278,36 +279,41 @@ fn a_built_image_runs_only_on_nodes_that_have_it() {
         cluster.set_resources(node, NodeInventory { images, ..NodeInventory::default() });
     }
     cluster.advance(1_000);
-    deploy(&mut cluster, 2, "a");
+    deploy_built_image(&mut cluster, 2, "a");
     assert_eq!(cluster.running(), [1, 1, 1], "{}", cluster.describe());
     // The new version is built on another node, and the services have no data.
-    deploy(&mut cluster, 2, "b");
+    deploy_built_image(&mut cluster, 2, "b");
     assert_eq!(cluster.running(), [2, 2, 2], "{}", cluster.describe());
+}
+
+fn running_after_up_on(node: usize) -> Vec<usize> {
+    let mut cluster = Cluster::new(3);
+    cluster.advance(15_000);
+    cluster.up(node, json!({"app": {"image": "shop/app:1", "build": {"context": "/srv"}}}));
+    cluster.advance(6_000);
+    cluster.running()
 }
 
 #[test]
 fn deploying_without_a_local_image_ties_no_service_to_the_node() {
-    let running = |node: usize| {
-        let mut cluster = Cluster::new(3);
-        cluster.advance(15_000);
-        cluster.up(node, json!({"app": {"image": "shop/app:1", "build": {"context": "/srv"}}}));
-        cluster.advance(6_000);
-        cluster.running()
-    };
-    let expected = running(0);
-    assert_eq!((expected.len(), running(1), running(2)), (1, expected.clone(), expected));
+    let expected = running_after_up_on(0);
+    assert_eq!(
+        (expected.len(), running_after_up_on(1), running_after_up_on(2)),
+        (1, expected.clone(), expected)
+    );
 }
 
 /// Two services that mount the same path. They have no network, which would colocate them.
 fn services_with_shared_path(db: &Value, backup: &Value) -> Value {
-    let service = |read_only: bool, options: &Value| {
-        let mount = json!([{"type": "bind", "source": "/srv/shop/db", "target": "/data",
+    json!({"db": service_with_shared_path(false, db), "backup": service_with_shared_path(true, backup)})
+}
+
+fn service_with_shared_path(read_only: bool, options: &Value) -> Value {
+    let mount = json!([{"type": "bind", "source": "/srv/shop/db", "target": "/data",
                             "read_only": read_only}]);
-        let mut definition = json!({"image": "db", "network_mode": "none", "volumes": mount});
-        definition.as_object_mut().unwrap().extend(options.as_object().unwrap().clone());
-        definition
-    };
-    json!({"db": service(false, db), "backup": service(true, backup)})
+    let mut definition = json!({"image": "db", "network_mode": "none", "volumes": mount});
+    definition.as_object_mut().unwrap().extend(options.as_object().unwrap().clone());
+    definition
 }
 
 fn placed_on(node: &str) -> Value {

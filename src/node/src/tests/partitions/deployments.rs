@@ -7,14 +7,16 @@ use super::cluster::Cluster;
 /// Two services that share a local volume. `bytes` is the size of an environment variable, to vary the number of
 /// datagrams.
 fn services_with_shared_volume(version: u32, bytes: usize) -> Value {
-    let service = |name: &str| {
-        json!({
-            "image": format!("{name}:{version}"), "restart": "always",
-            "environment": {"LONG": "x".repeat(bytes)},
-            "volumes": [{"type": "volume", "source": "data", "target": "/d"}],
-        })
-    };
-    json!({"app": service("app"), "db": service("db")})
+    let [app, db] = ["app", "db"].map(|name| service_with_shared_volume(version, bytes, name));
+    json!({"app": app, "db": db})
+}
+
+fn service_with_shared_volume(version: u32, bytes: usize, name: &str) -> Value {
+    json!({
+        "image": format!("{name}:{version}"), "restart": "always",
+        "environment": {"LONG": "x".repeat(bytes)},
+        "volumes": [{"type": "volume", "source": "data", "target": "/d"}],
+    })
 }
 
 /// Advances the time, and checks that all containers run on the same node.

@@ -9,9 +9,12 @@ use super::cluster::Cluster;
 use crate::NodeInventory;
 
 fn set_gpus(cluster: &mut Cluster, index: usize, count: usize) {
-    let gpu =
-        |index: usize| Device { kind: NVIDIA_GPU.into(), name: index.to_string(), aliases: vec![] };
-    let devices = NodeDevices { devices: (0..count).map(gpu).collect(), ..NodeDevices::default() };
+    let gpus = (0..count).map(|index| Device {
+        kind: NVIDIA_GPU.into(),
+        name: index.to_string(),
+        aliases: vec![],
+    });
+    let devices = NodeDevices { devices: gpus.collect(), ..NodeDevices::default() };
     cluster.set_resources(index, NodeInventory { devices, ..NodeInventory::default() });
     cluster.advance(5_000);
 }

@@ -44,9 +44,11 @@ fn desired(cluster: &Cluster, node: usize) -> DesiredRecords {
 }
 
 fn writers(cluster: &Cluster, living: &[usize]) -> Vec<usize> {
-    let is_writer =
-        |node: &usize| cluster.view(*node).dns_zones().next().unwrap().is_own_turn(cluster.wall());
-    living.iter().copied().filter(is_writer).collect()
+    living
+        .iter()
+        .copied()
+        .filter(|node| cluster.view(*node).dns_zones().next().unwrap().is_own_turn(cluster.wall()))
+        .collect()
 }
 
 /// Plays the daemons of the living nodes for some seconds. Returns the nodes that each write has published.

@@ -26,21 +26,22 @@ fn cluster(nodes: usize) -> Cluster {
 
 /// A database with three members whose health check is this command, and three coordinators with derived volumes.
 fn model(check: &str) -> Value {
-    let service = |name: &str, check: &str| {
-        json!({
-            "image": name, "restart": "always", "network_mode": "none", "deploy": {"replicas": 3},
-            "volumes": [{"type": "volume", "source": name, "target": "/data"}],
-            "healthcheck": {"test": check, "interval": "1s", "retries": 2},
-            "x-fizz": {"group": name, "health": {"failed_after": 1000}},
-        })
-    };
     json!({
         "name": "shop",
-        "services": {"db": service("db", check), "etcd": service("etcd", "true")},
+        "services": {"db": group_service("db",  check), "etcd": group_service("etcd",  "true")},
         "volumes": {
             "db": {"name": "shop_db", "x-fizz": {"sharing": "per_replica"}},
             "etcd": {"name": "shop_etcd", "x-fizz": {"sharing": "per_replica", "derived_from": "db"}},
         },
+    })
+}
+
+fn group_service(name: &str, check: &str) -> Value {
+    json!({
+        "image": name, "restart": "always", "network_mode": "none", "deploy": {"replicas": 3},
+        "volumes": [{"type": "volume", "source": name, "target": "/data"}],
+        "healthcheck": {"test": check, "interval": "1s", "retries": 2},
+        "x-fizz": {"group": name, "health": {"failed_after": 1000}},
     })
 }
 

@@ -116,29 +116,30 @@ fn a_step_names_the_missing_member_on_every_node_until_it_is_forced() {
     assert_eq!(cluster.running().len(), 0);
 }
 
+fn dependent_members(image: &str) -> Value {
+    let after = |name: &str| json!({name: {"condition": "service_started", "required": true, "restart": true}});
+    let mut services = three_services(image);
+    services["a"]["depends_on"] = after("c");
+    services["web"] = json!({"image": "web", "network_mode": "none", "depends_on": after("a")});
+    services
+}
+
 #[test]
 fn members_that_depend_on_each_other_are_updated_and_restarted_before_their_dependents() {
-    let services = |image| {
-        let after = |name: &str| json!({name: {"condition": "service_started", "required": true, "restart": true}});
-        let mut services = three_services(image);
-        services["a"]["depends_on"] = after("c");
-        services["web"] = json!({"image": "web", "network_mode": "none", "depends_on": after("a")});
-        services
-    };
     let mut cluster = cluster(&[""; 3]);
-    cluster.up(0, services("db:1"));
+    cluster.up(0, dependent_members("db:1"));
     cluster.advance(10_000);
     cluster.request(0, command(&[], RESTART));
     cluster.advance(30_000);
     assert_eq!(restarted(&cluster), ["shop-b-1", "shop-c-1", "shop-a-1", "shop-web-1"]);
-    cluster.up(0, services("db:2"));
+    cluster.up(0, dependent_members("db:2"));
     cluster.advance(40_000);
     assert!(cluster.is_ready(0), "{}", cluster.describe());
     assert_eq!(cluster.images().values().filter(|image| image.ends_with("db:2")).count(), 3);
     // The missing member can't wait for the update of its dependency, which waits for it.
     cluster.request(0, command(&["a"], ServiceVerb::Stop(None)));
     cluster.advance(2_000);
-    cluster.up(0, services("db:3"));
+    cluster.up(0, dependent_members("db:3"));
     cluster.advance(40_000);
     assert!(cluster.is_ready(0), "{}", cluster.describe());
     assert_eq!(cluster.images().values().filter(|image| image.ends_with("db:3")).count(), 3);
@@ -192,6 +193,18 @@ fn groups_and_single_replicas_need_all_nodes_to_support_them() {
     assert!(refusal.contains("`--index` and `--rolling` need all nodes"), "{refusal}");
 }
 
+fn backup_sources(cluster: &Cluster) -> Vec<String> {
+    let views = (0..3).map(|node| cluster.view(node));
+    let made = views.flat_map(|view| {
+        let own = ConfiguredBackup::all(&view).filter(|it| {
+            it.source.holders(&view).contains(&view.me)
+                && !it.is_left_to_other_member(&view, view.me)
+        });
+        own.map(|it| it.source.to_string()).collect::<Vec<_>>()
+    });
+    made.collect()
+}
+
 #[test]
 fn the_first_healthy_member_makes_the_backups() {
     let mut cluster = cluster(&[""; 3]);
@@ -204,21 +217,10 @@ fn the_first_healthy_member_makes_the_backups() {
     });
     cluster.request(0, deployment(model));
     cluster.advance(8_000);
-    let sources = |cluster: &Cluster| -> Vec<String> {
-        let views = (0..3).map(|node| cluster.view(node));
-        let made = views.flat_map(|view| {
-            let own = ConfiguredBackup::all(&view).filter(|it| {
-                it.source.holders(&view).contains(&view.me)
-                    && !it.is_left_to_other_member(&view, view.me)
-            });
-            own.map(|it| it.source.to_string()).collect::<Vec<_>>()
-        });
-        made.collect()
-    };
-    assert_eq!(sources(&cluster), ["shop_data-1"]);
+    assert_eq!(backup_sources(&cluster), ["shop_data-1"]);
     cluster.request(0, command(&["db"], ServiceVerb::StopReplica(Slot(1), None)));
     cluster.advance(2_000);
-    assert_eq!(sources(&cluster), ["shop_data-2"]);
+    assert_eq!(backup_sources(&cluster), ["shop_data-2"]);
 }
 
 #[test]

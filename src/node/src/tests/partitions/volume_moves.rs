@@ -75,6 +75,20 @@ fn a_service_of_a_dead_node_starts_where_its_bound_volume_is_restored() {
     assert_eq!(cluster.running(), [1], "{}", cluster.stuck_reasons(1));
 }
 
+/// Reports the result of the task for a holder: a copy, or that it could not start the service.
+fn report_copy(cluster: &mut Cluster, holder: NodeId, is_suitable: bool) {
+    let mut tasks = cluster.view(0).volume_tasks.into_iter();
+    let task =
+        tasks.find(|it| matches!(it.action, VolumeAction::Refresh { to, .. } if to == holder));
+    let request = if is_suitable {
+        VolumeRequest::Finished(task.unwrap(), Ok(cluster.wall()))
+    } else {
+        VolumeRequest::UnsuitableHolder(task.unwrap(), "no image".to_owned())
+    };
+    cluster.request(0, Request::Volume(Box::new(request)));
+    cluster.advance(5_000);
+}
+
 #[test]
 fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
     let mut cluster = Cluster::new(3);
@@ -92,37 +106,24 @@ fn a_standby_copy_goes_to_a_node_that_could_start_the_services() {
     cluster.advance(60_000);
     let record = |cluster: &Cluster| cluster.view(0).state.volume("shop_data").unwrap().clone();
     let holders = |cluster: &Cluster| record(cluster).standby.keys().copied().collect::<Vec<_>>();
-    // Reports the result of the task for a holder: a copy, or that it could not start the service.
-    let report = |cluster: &mut Cluster, holder: NodeId, is_suitable: bool| {
-        let mut tasks = cluster.view(0).volume_tasks.into_iter();
-        let task =
-            tasks.find(|it| matches!(it.action, VolumeAction::Refresh { to, .. } if to == holder));
-        let request = if is_suitable {
-            VolumeRequest::Finished(task.unwrap(), Ok(cluster.wall()))
-        } else {
-            VolumeRequest::UnsuitableHolder(task.unwrap(), "no image".to_owned())
-        };
-        cluster.request(0, Request::Volume(Box::new(request)));
-        cluster.advance(5_000);
-    };
     let [first] = holders(&cluster)[..] else { panic!("{}", cluster.describe()) };
 
-    report(&mut cluster, first, false);
+    report_copy(&mut cluster, first, false);
     let [second] = holders(&cluster)[..] else { panic!("{:?}", record(&cluster)) };
     assert_ne!(second, first);
     // The last candidate stays, so that it is checked again.
-    report(&mut cluster, second, false);
+    report_copy(&mut cluster, second, false);
     assert_eq!(holders(&cluster), [second]);
     assert_eq!(record(&cluster).standby_copy_failure.as_deref(), Some("no image"));
-    report(&mut cluster, second, true);
+    report_copy(&mut cluster, second, true);
     cluster.advance(600_000);
     assert_eq!(holders(&cluster), [second]);
     assert_eq!(record(&cluster).standby_copy_failure, None);
 
     // A complete copy stays until another node has one.
-    report(&mut cluster, second, false);
+    report_copy(&mut cluster, second, false);
     assert!(record(&cluster).standby[&second].is_some());
-    report(&mut cluster, first, true);
+    report_copy(&mut cluster, first, true);
     assert_eq!(holders(&cluster), [first]);
     assert_eq!(record(&cluster).standby_copy_failure, None);
 }
@@ -150,10 +151,13 @@ fn a_holder_that_could_not_start_the_services_lets_another_one_take_over() {
     };
     let [older, newer] = [1, 2].map(|node| cluster.view(node).me);
     for holder in [older, newer] {
-        let is_copy =
-            |it: &VolumeAction| matches!(it, VolumeAction::Refresh { to, .. } if *to == holder);
         let now = cluster.wall();
-        finish(&mut cluster, 0, &is_copy, Ok(now));
+        finish(
+            &mut cluster,
+            0,
+            &|it| matches!(it, VolumeAction::Refresh { to, .. } if *to == holder),
+            Ok(now),
+        );
     }
     cluster.power_off(0);
     cluster.advance(15_000);
