@@ -150,13 +150,7 @@ fn plan_boxed<'a: 'f, 'f>(
         let catalog = ImageCatalog::read(client, &services).await?;
         catalog.pin_for_plan(&services, &local_images, &mut request.images);
         shared_names::warn(client, project, &services);
-        shared_names::keep_deployed_images(
-            client,
-            project,
-            services.iter().copied(),
-            &mut request.images,
-        )
-        .await?;
+        shared_names::keep_deployed_images(client, project, &services, &mut request.images).await?;
         request.inactive = deployed_inactive(client, project).await?;
         let mut plan_result = plan_with_files(client, project, &mut request).await;
         // A daemon of an earlier version rejects `inactive`. Without it, the daemon treats these services as orphans.
@@ -166,8 +160,8 @@ fn plan_boxed<'a: 'f, 'f>(
             request.inactive.clear();
             if std::mem::take(&mut request.remove_orphans) {
                 client.warn(
-                "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
-            );
+                    "the daemon is too old to tell orphans from services with inactive profiles; orphans are kept",
+                );
             }
             plan_result = plan_with_files(client, project, &mut request).await;
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    AlertNews, Change, ChannelRecord, ClusterState, DeliveryKey, DeliveryRecord, EncodingVersion,
-    Feature, SealedSecret, SecretPath, SilenceRecord,
+    AlertNews, Change, ChannelRecord, ClusterState, DeliveryKey, EncodingVersion, Feature,
+    SealedSecret, SecretPath, SilenceRecord,
 };
 use fizz_model::{ChannelName, Millis, WallTime};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord};
-use fizz_model::{Millis, NodeId, Slot, WallTime, spec::ServiceSpec};
+use fizz_model::{Millis, Slot, WallTime, spec::ServiceSpec};
 
 use super::{
     Assignment, ContainerView, ContainersByReplica, Replica, ServiceView, Step, TemplateVersion,

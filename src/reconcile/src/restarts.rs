@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use fizz_cluster::state::{DesiredState, ReplicaRequests};
-use fizz_model::{ContainerId, Millis, ServiceName};
+use fizz_model::{Millis, ServiceName};
 
 use super::{
     ContainerView, Plan, Project, ServiceView, Step,

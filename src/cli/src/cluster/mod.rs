@@ -287,7 +287,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
 
 fn located_text(own_name: &str, located: &Located, address: &str) -> String {
     let Located { node, was_connected } = located;
-    if was_connected {
+    if *was_connected {
         format!("Node `{own_name}` is already connected to `{node}`.")
     } else {
         format!(

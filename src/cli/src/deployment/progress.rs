@@ -211,7 +211,7 @@ pub(crate) fn canary_hints(snapshot: &Snapshot, filter: &ServiceFilter) -> Vec<S
 fn canary_hint(service: &Service) -> String {
     format!(
         "Service {0} is waiting for its canaries to be promoted, {1}.\n  Run `fizz rollout promote {0}` to update \
-             the other replicas, or `fizz rollout abort {0}` to roll back.",
+         the other replicas, or `fizz rollout abort {0}` to roll back.",
         service.name,
         replicas_text(service)
     )

@@ -107,7 +107,7 @@ pub(crate) async fn wait_for_handovers(
         Err(error) if error.is_not_found() => vec![],
         addresses => addresses?,
     };
-    // Until its job has succeeded, a routed address may still lead to thenode.
+    // Until its job has succeeded, a routed address may still lead to the node.
     let affected = addresses.iter().filter(|it| {
         it.node.as_deref() == Some(node)
             || [AddressState::Moving, AddressState::JobFailed].contains(&it.state)

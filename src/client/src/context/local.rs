@@ -24,10 +24,10 @@ fn connect_error(socket: &Path, error: &io::Error) -> Error {
     let path = socket.display();
     let start_hint = if cfg!(target_os = "linux") {
         "start it with `sudo systemctl start fizz` or `sudo fizz daemon`, or select another daemon with \
-             `--host unix:///path` or `--context NAME`"
+         `--host unix:///path` or `--context NAME`"
     } else {
         "the daemon runs on Linux; set up a server with `fizz node add USER@HOST`, or connect to one with \
-             `fizz context create` and `fizz context use`"
+         `fizz context create` and `fizz context use`"
     };
     let group_hint = "join the group `fizz` (`sudo usermod -aG fizz \"$USER\"`, then log in again), or use \
                 sudo";

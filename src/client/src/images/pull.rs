@@ -214,7 +214,7 @@ fn prepare_boxed<'a>(
             if let Some(service) = to_build.iter().chain(missing).next() {
                 return Err(Error::Failed(format!(
                     "service {} needs to be built, but this node has no container runtime\n  hint: build it with `fizz \
-                 build --on NODE`, or add --no-build to deploy the existing image",
+                     build --on NODE`, or add --no-build to deploy the existing image",
                     service.name
                 )));
             }

@@ -9,10 +9,10 @@ use fizz_cluster::{
 };
 use fizz_model::{
     ContainerId, ObservedPort, Random, Slot,
-    spec::{ContainerSpec, NetworkMode, PortSpec, ProjectSpec, PublishedPorts},
+    spec::{ContainerSpec, NetworkMode, ProjectSpec, PublishedPorts},
 };
 
-use super::{ContainerAgent, local_container::LocalContainer};
+use super::ContainerAgent;
 use crate::{
     Activity, Effect, IngressHealth, Now, Underlay,
     host::overlay::{AddressAllocator, CLAIM_DELAY},
@@ -142,7 +142,7 @@ impl ContainerAgent {
     /// runtime was unavailable before the container was attached to it.
     pub(super) fn reattach_to_overlay_network(&self, store: &mut Store) {
         let running = self.containers.iter().filter(|(id, _)| {
-            store.state.container(*id).is_some_and(|container| container.state.is_up())
+            store.state.container(**id).is_some_and(|container| container.state.is_up())
         });
         let effects = running.filter_map(|(id, local_container)| {
             Some(Effect::ReattachOverlay { container: *id, address: local_container.address? })

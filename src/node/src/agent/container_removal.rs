@@ -8,11 +8,7 @@ use super::{
     ContainerAgent,
     local_container::{Operation, RemovalRequest},
 };
-use crate::{
-    Now, Refusal, Response,
-    data::anonymous::{AnonymousVolume, release_anonymous_volumes},
-    store::Store,
-};
+use crate::{Now, Refusal, Response, data::anonymous::release_anonymous_volumes, store::Store};
 
 impl ContainerAgent {
     /// Accepts the removal of a container of this node, if the container does not run or `force` is set.

@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use fizz_cluster::state::ContainerRecord;
 use fizz_model::{
     ContainerEvent, ContainerId, ContainerState, Millis, MonotonicTime, NodeState, ProjectName,
     ServiceName, spec::HealthTest,

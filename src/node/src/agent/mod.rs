@@ -42,7 +42,7 @@ mod writer_gate;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use fizz_model::{ContainerId, MonotonicTime, ProjectName, WallTime};
+use fizz_model::{ContainerId, MonotonicTime, WallTime};
 
 use super::{Activity, CheckResult, Event, Now, Request, cluster::quorum::Quorum, store::Store};
 use group_memory::GroupGate;

@@ -1,9 +1,9 @@
 //! Reconciles projects: places the replicas, asks `reconcile` for this node's steps, and applies them. A pass over a
 //! large project handles its services in batches.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use fizz_cluster::state::{ClusterState, ContainerRecord, DesiredState, Rollout, Stage};
+use fizz_cluster::state::{ClusterState, DesiredState, Rollout, Stage};
 use fizz_model::{ContainerId, ContainerState, Millis, ProjectName, ServiceKey, ServiceName};
 use fizz_reconcile::{self as reconcile, RolloutOutcome, Step};
 
@@ -11,7 +11,6 @@ use super::{
     ContainerAgent,
     apply_steps::mark_starts_applied,
     batch::{Batch, BatchPlan, next_batch, report_services},
-    local_container::LocalContainer,
     single_replicas::withdraw_for_restart,
 };
 use crate::{

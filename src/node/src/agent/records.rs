@@ -1,8 +1,6 @@
 //! Deletes the records of containers from the replicated state.
 
-use std::sync::Arc;
-
-use fizz_cluster::state::{Change, ContainerRecord};
+use fizz_cluster::state::Change;
 use fizz_model::{ContainerId, ProjectName};
 
 use super::{ContainerAgent, addresses::release_addresses_of, job::save_completed_job_slots};

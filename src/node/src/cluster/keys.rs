@@ -3,7 +3,7 @@
 //! All members share one key, which is rotated. To pass a key on, a node *wraps* (encrypts) it with a member's public
 //! key, and stores the result in the replicated state. The cluster's keys wrap secrets, too.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use fizz_cluster::{
     gossip::{Epoch, Key, Keyring},

@@ -16,7 +16,7 @@ use std::{
 };
 
 use fizz_cluster::{
-    gossip::{AuthorizedSender, Epoch, Gossip, Input, Keyring, Output, Packet},
+    gossip::{Epoch, Gossip, Input, Keyring, Output, Packet},
     state::{ClusterState, Digest, VersionVector, WriterId},
     swim::{self, Incarnation, Swim},
     topology::AddressLayout,

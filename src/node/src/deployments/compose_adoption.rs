@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fizz_model::{ServiceKey, ServiceName};
+use fizz_model::ServiceKey;
 
 use super::{decision::ServiceDecision, planned_groups::planned_colocation_groups};
 use crate::{

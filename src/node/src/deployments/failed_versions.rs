@@ -1,6 +1,6 @@
 //! Finds the versions of a service that have failed or were rolled back.
 
-use fizz_cluster::state::{ClusterState, RevisionRecord, ServiceRecord, Stage, Template};
+use fizz_cluster::state::{ClusterState, ServiceRecord, Stage, Template};
 use fizz_model::ServiceKey;
 
 use crate::RolledBack;

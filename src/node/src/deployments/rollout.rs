@@ -348,7 +348,6 @@ pub fn rollback_target(
     let matching: Vec<_> =
         revisions.iter().filter(|(key, _)| is_requested(request, key)).cloned().collect();
     let Some(version) = request.version else {
-        let services = state.services();
         // The default target is never a version whose rollout has just failed.
         let failed: Vec<(&ServiceName, Template)> = keys
             .iter()

@@ -8,7 +8,7 @@ use std::{
 use fizz_cluster::state::{
     Change, ClaimKey, ClaimRecord, ClusterState, EncodingVersion, Feature, FloatingRecord,
 };
-use fizz_model::{NodeName, WallTime};
+use fizz_model::WallTime;
 
 use crate::{RecordRequest, Refusal};
 

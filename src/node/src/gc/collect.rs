@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, Dot, NodeRecord};
+use fizz_cluster::state::{Change, NodeRecord};
 use fizz_model::{Millis, NodeId, NodeState, WallTime};
 
 use super::{GarbageCollector, compromised_key::is_key_exposed_to};

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use fizz_cluster::state::{BootstrapRecord, Change, DataKey, GroupKey};
 use fizz_compose::lexical;
 use fizz_model::{
-    ServiceKey, ServiceName, Slot,
+    ServiceName, Slot,
     spec::{Mount, MountKind, ProjectSpec, VolumeSharing, replica_of_volume, replica_volume_name},
 };
 

@@ -1,8 +1,6 @@
 //! Lets a member whose node was removed start empty, as it can get its data from the other members.
 
-use fizz_cluster::state::{DataKey, DataLoss, DataRecord, MemberId};
-use fizz_model::{NodeId, ServiceKey};
-use fizz_scheduler::MountedData;
+use fizz_cluster::state::{DataKey, DataLoss, DataRecord};
 
 use super::members::group_of;
 use crate::{

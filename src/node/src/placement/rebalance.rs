@@ -2,7 +2,7 @@
 //!
 //! A move is stored in the service's record, as the target node of a slot.
 
-use fizz_model::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use fizz_model::{ProjectName, ServiceKey};
 use fizz_scheduler::{self as scheduler, Move, PlacementGroup};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fizz_cluster::state::{ContainerRecord, MovePhase, VolumeRecord};
+use fizz_cluster::state::{ContainerRecord, MovePhase};
 use fizz_model::ContainerState;
 
 use crate::{

@@ -46,7 +46,7 @@ impl Service<'_> {
         verdict
     }
 
-    /// Whether a replica may still be taking part in its first election.
+    /// Whether a replica has not had the time yet to become the primary.
     fn is_new(&self, it: &ContainerRecord) -> bool {
         it.is_starting() || self.time_in_state(it) < ELECTION_TIME_MAX
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, SealedSecret, WriterId};
 use fizz_model::{
     ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, ProjectName,
-    RuntimeId, RuntimeState, WallTime, spec::FileMount,
+    RuntimeId, RuntimeState, WallTime,
 };
 use serde_json::{Value, json};
 

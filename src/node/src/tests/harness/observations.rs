@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use fizz_cluster::state::ContainerRecord;
-use fizz_model::{
-    ContainerId, ContainerState, ObservedContainer, RuntimeId, RuntimeState, ServiceKey,
-    ServiceName,
-};
+use fizz_model::{ContainerId, ContainerState, RuntimeId, RuntimeState, ServiceKey, ServiceName};
 
 use super::{Harness, shop};
 use crate::NodeView;

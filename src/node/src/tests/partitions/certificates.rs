@@ -129,7 +129,7 @@ fn of_concurrent_claims_all_nodes_keep_the_same() {
 }
 
 /// Lets an order fail. Returns the node that tried, and the minutes until the next attempt.
-fn fail_order(cluster: &mut Cluster) {
+fn fail_order(cluster: &mut Cluster, retry_at: Option<WallTime>) -> (usize, u64) {
     let node = cluster.first_of(0..NODES);
     let now = cluster.wall();
     cluster.send(node, CertificateRequest::Claim(host()));
