@@ -1,7 +1,7 @@
 //! The problems of data: losses, backups and standby copies.
 
 use fizz_cluster::state::{DataKind, DataLoss, DataRecord};
-use fizz_model::{Millis, NodeId, WallTime};
+use fizz_model::{Millis, WallTime};
 use fizz_node::{ConfiguredBackup, NodeView, describe_data, describe_loss, describe_outdated_copy};
 use fizz_wire::AlertKind;
 

@@ -174,7 +174,7 @@ async fn warn_of_missing_replicas(
             || data_plan::list_data(invocation, Some(project))
                 .await?
                 .iter()
-                .any(|data| is_lost_data_of(data, service))
+                .any(|data| is_lost_data_of(data, &service))
         {
             invocation.output.warn(&format!("service {}: {reason}", service.name));
         }

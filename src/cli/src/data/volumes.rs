@@ -212,7 +212,7 @@ fn print(invocation: &Invocation, volumes: &[Volume], args: &LsArgs) -> Result<(
     }
     if args.quiet {
         // Scripts pass these names to `fizz volume rm`.
-        let mut existing = volumes.iter().filter(|volume| !volume.driver.is_empty());
+        let existing = volumes.iter().filter(|volume| !volume.driver.is_empty());
         for volume in existing {
             output.line(&volume.name)?;
         }

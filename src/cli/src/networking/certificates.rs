@@ -135,8 +135,7 @@ async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
         return invocation.output.json(&certificates);
     }
     invocation.output.line(&certificates_table(&certificates, now()))?;
-    let mut problems =
-        certificates.iter().filter_map(|certificate| problem_text(certificate, now()));
+    let problems = certificates.iter().filter_map(|certificate| problem_text(certificate, now()));
     for problem in problems {
         invocation.output.line(&format!("\n{problem}"))?;
     }

@@ -11,7 +11,7 @@ use fizz_client::{
 };
 use fizz_wire::{
     Accepted, DataKind, DataState, Deployment, Node, ProblemKind, RemoveDeployment, RemovedImages,
-    Service, Volume,
+    Volume,
 };
 use serde_json::Value;
 
