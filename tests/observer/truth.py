@@ -75,6 +75,11 @@ class Truth:
         if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
             raise Violation(3, f"{cause}, and `fizz status` has no problem of the kind {kind} after {REPORT_SECONDS} s")
 
+    def expect_subject(self, subject: str, cause: str) -> None:
+        is_reported = lambda: any(problem["subject"] == subject for problem in self.problems())
+        if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
+            raise Violation(3, f"{cause}, and `fizz status` has no problem about {subject} after {REPORT_SECONDS} s")
+
     def expect_status_like_doctor(self, node: str) -> None:
         """What `fizz doctor` calls an error is either repaired, or a problem in the status."""
         passes = lambda: node in self.cluster.lab.off or self.cluster.fizz.ask("doctor", node=node).status == 0

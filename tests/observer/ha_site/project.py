@@ -15,6 +15,8 @@ from programs import execute
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples"
 IMAGE = "site:1"
+# A service with one replica that never pulls ties all services with its image to the nodes that are known to have it.
+MIGRATION_IMAGE = "site-migration:1"
 MEMBERS = 3
 USERS = {"postgres": (2001, "/var/lib/postgresql"), "etcd": (2002, "/var/lib/etcd")}
 SCRIPTS = ("migrate.sh", "web.py")
@@ -56,6 +58,7 @@ def override_file(version: Version) -> str:
         "db": member | {"environment": {"REVISION": version.database_revision}, "secrets": ["token"]} | snapshot,
         "etcd": member | {"environment": {"REVISION": version.etcd_revision}},
         "migrate": programs | {
+            "image": MIGRATION_IMAGE,
             "command": ["sh", "/migrate.sh", str(version.migration_status)],
             "environment": {"VERSION": str(version.number)},
             "configs": ["migrate.sh"],
@@ -106,5 +109,6 @@ def build_image(lab: Lab, node: str) -> None:
             archive.addfile(entry(home.lstrip("/"), type=tarfile.DIRTYPE, mode=0o755, uid=uid, gid=uid))
     path = f"{postgres_files()[0][0].parent}:/usr/bin"
     lab.on(node, "docker", "import", "--change", f"ENV PATH={path} PYTHONPATH=/opt/python", lab.dir / "root.tar", IMAGE)
+    lab.on(node, "docker", "tag", IMAGE, MIGRATION_IMAGE)
     lab.sync_disk(node)
-    lab.on(node, "docker", "save", "--output", lab.dir / "image.tar", IMAGE)
+    lab.on(node, "docker", "save", "--output", lab.dir / "image.tar", IMAGE, MIGRATION_IMAGE)
