@@ -11,14 +11,15 @@ use fizz_reconcile::Plan;
 use super::{
     ContainerAgent, bootstrap_gate, dependency_gate,
     hold::{Hold, Scope},
-    partition_gate, reboot_gate, undo_gate, volume_gate, writer_gate,
+    partition_gate, reboot_gate, undo_gate, update_gate, volume_gate, writer_gate,
 };
 use crate::{Now, store::Store};
 
 type Gate = fn(&Scope<'_>, &Plan) -> Vec<Hold>;
 
 /// The gates that write nothing.
-const GATES: [Gate; 8] = [
+const GATES: [Gate; 9] = [
+    update_gate::queued_updates,
     dependency_gate::unreadable_dependencies,
     // Before the gates that stop containers, as a pending snapshot must not keep one running on data that changes.
     undo_gate::snapshots,

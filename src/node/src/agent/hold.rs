@@ -46,7 +46,7 @@ pub(super) struct Hold {
 /// What a hold forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Forbidden {
-    /// Nothing. The hold only gives the service its status, while other holds or other nodes stop the steps.
+    /// Nothing. The hold only gives a status or a reason, while the rollout, other holds or other nodes stop the steps.
     Nothing,
     /// To write the record of a new container.
     Record,

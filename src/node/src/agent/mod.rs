@@ -36,6 +36,7 @@ mod single_replicas;
 mod singleton;
 mod teardown;
 mod undo_gate;
+mod update_gate;
 mod volume_gate;
 mod waits;
 mod writer_gate;

@@ -68,8 +68,9 @@ fn delays(store: &Store, hold: &Hold, container: &ContainerRecord) -> bool {
             is_being_replaced(store, container)
                 && !store.projects.is_job_finished(container, &store.state)
         }
+        Forbidden::Nothing => hold.container.is_some() && container.state.has_ended(),
         // Only its own node knows whether a container is to stop.
-        Forbidden::Nothing | Forbidden::Record | Forbidden::Stop => false,
+        Forbidden::Record | Forbidden::Stop => false,
     }
 }
 
