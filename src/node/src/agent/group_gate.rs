@@ -20,14 +20,14 @@ use super::{
 };
 use crate::{
     GroupStatus, GroupWait, Now, Refusal, Response,
-    data::replica_volumes::volumes_of_replica,
+    data::view::DataView,
     groups::{
         GROUPS,
         members::{cause_of, group_of, member_of, responds, settling_time, taking_of},
         obstacles::{describe_obstacle, needs_help},
         separation::{places_of, shared_fate},
     },
-    placement::{inputs::node_bound_volumes, services::colocation_group_of},
+    placement::services::colocation_group_of,
     store::Store,
 };
 
@@ -250,11 +250,11 @@ fn must_stop_now(store: &Store, container: &ContainerRecord) -> bool {
             && other.is_serving()
             && responds(store, other.node)
     });
-    let colocated = store.projects.get(&key.project).map(|it| colocation_group_of(store, key, it));
-    let common = node_bound_volumes(store, &key.project, &colocated.unwrap_or_default());
-    let own = volumes_of_replica(store, key, container.slot);
-    let mut volumes = own.iter().filter_map(|name| store.state.volume(name)).chain(common);
-    is_replaced || volumes.any(|volume| volume.owner != store.me)
+    let Some(parsed) = store.projects.get(&key.project) else { return is_replaced };
+    let view = DataView::new(store, parsed);
+    is_replaced
+        || !view.owned_data(&colocation_group_of(store, key, parsed)).is_owned_by(store.me)
+        || !view.owned_data_of_replica(&key.service, container.slot).is_owned_by(store.me)
 }
 
 fn own_members<'a>(

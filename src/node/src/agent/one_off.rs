@@ -8,7 +8,7 @@ use fizz_model::{ContainerId, ContainerName, ContainerState, ServiceKey};
 use super::{ContainerAgent, apply_steps::new_container_record};
 use crate::{
     Now, Refusal, Response, RunRequest,
-    data::availability::DataNeeds,
+    data::view::DataView,
     deployments::{
         lookup::{in_dependency_order, refuse_during_removal, service_keys},
         ports::refuse_to_start,
@@ -38,10 +38,11 @@ impl ContainerAgent {
         if let Some(node) = place_one_off(store, &key, now).filter(|node| *node != store.me) {
             return Err(Refusal::Elsewhere(node));
         }
-        if let Some(wait) =
-            DataNeeds::of(store, &key).and_then(|needs| needs.wait(None, Some(store.me)))
+        if let Some(view) = DataView::deployed(store, &key.project)
+            && let Some(needs) = view.needs(&key, None)
+            && let Some(wait) = needs.wait(None, Some(store.me))
         {
-            return Err(Refusal::Conflict(wait.reason.to_string()));
+            return Err(Refusal::Conflict(wait.describe(store)));
         }
         refuse_one_off_writer(store, &key)?;
         let definition: Arc<str> = request.definition.to_string().into();

@@ -11,8 +11,8 @@ use fizz_scheduler::ReplicaBindings;
 
 use super::{
     anonymous::anonymous_volumes,
-    bindings::has_directory,
     loss::{describe_data, describe_loss, explain_loss},
+    previous::has_directory,
     records::data_key,
     users::{data_of, has_data_on_each_node},
 };

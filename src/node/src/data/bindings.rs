@@ -1,14 +1,16 @@
-//! Writes the records that bind replicas to their directories. [`super::directories`] reads them.
+//! Writes the records that bind replicas to their directories. [`super::view`] reads them.
 
 use std::sync::Arc;
 
 use fizz_cluster::state::{
-    BindingKey, BindingRecord, Change, ContainerRecord, DataCondition, DataKey, EncodingVersion,
-    Feature,
+    BindingKey, BindingRecord, Change, ContainerRecord, DataKey, EncodingVersion, Feature,
 };
 use fizz_model::{NodeId, ServiceKey, Slot};
 
-use super::users::{exclusive_data, sharing_of};
+use super::{
+    content::has_directory,
+    users::{exclusive_data, sharing_of},
+};
 use crate::{Now, store::Store};
 
 /// Older releases place replicas without regard to their data, and refuse a project with `x-fizz.sharing`.
@@ -22,13 +24,6 @@ pub(crate) const BINDINGS: Feature = Feature {
 pub(crate) fn can_bind(store: &Store) -> bool {
     store.state.encoding_version_max() >= BINDINGS.encoding_version
         && store.state.supports(BINDINGS).is_ok()
-}
-
-/// Whether a node has, or has lost, a directory that replicas can be bound to.
-pub(super) fn has_directory(store: &Store, key: &DataKey) -> bool {
-    let record = store.state.data(&key.name, key.node);
-    record.is_some_and(|record| record.condition != DataCondition::Released)
-        && store.state.is_current_data(key)
 }
 
 fn is_bindable(store: &Store, key: &DataKey) -> bool {

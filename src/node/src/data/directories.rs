@@ -11,8 +11,9 @@ use fizz_model::{NodeId, ServiceKey, Slot};
 use fizz_scheduler::{BoundData, MountedData, ReplicaBindings};
 
 use super::{
-    bindings::{bindings_to, can_bind, has_directory},
+    bindings::{bindings_to, can_bind},
     owners::needs_owner,
+    previous::has_directory,
     users::exclusive_data,
 };
 use crate::{projects::parsed_project::ParsedProject, store::Store};

@@ -10,6 +10,7 @@ use fizz_model::{
 use fizz_scheduler::MountedData;
 
 use super::{
+    content::exists_anywhere,
     replica_volumes::{for_replicas, recorded_replicas},
     users::{DataUsers, data_of},
 };
@@ -90,7 +91,6 @@ impl<'a> Planner<'a> {
     pub(super) fn is_new(&self, name: &str) -> bool {
         self.users.of(name).is_empty()
             && !self.planned.existing.contains(name)
-            && !self.store.state.data_named(name).any(|(_, record)| record.is_needed())
-            && self.store.node_cache.nodes_with_data_or_image(name).next().is_none()
+            && !exists_anywhere(self.store, name)
     }
 }

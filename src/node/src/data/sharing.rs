@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::DataKind;
 use fizz_model::spec::{DeployMode, ProjectSpec, ServiceSpec, VolumeSharing, VolumeSpec};
 
-use super::{bindings::BINDINGS, loss::describe_data, users::data_of};
+use super::{bindings::BINDINGS, content::needed_directories, loss::describe_data, users::data_of};
 use crate::{
     DataChange, DataEffect, FieldError,
     groups::volume::{ambiguous_name_errors, derived_volume_errors},
@@ -112,10 +112,7 @@ fn change_error(
     exists: bool,
 ) -> Option<String> {
     let name = &volume.name;
-    let used = store
-        .state
-        .data_named(name)
-        .filter(|(key, record)| record.ties_to_node() && store.state.is_current_data(key));
+    let used = needed_directories(store, name);
     let nodes: BTreeSet<String> = used.map(|(key, _)| store.state.node_name(key.node)).collect();
     let deployed = deployed_volume(store, project, name);
     let was_per_replica = deployed.map(VolumeSpec::is_per_replica);

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     DataLocation, DeployRequest, NodeBoundService, Now,
+    data::view::{DataView, Home},
     placement::{inputs::NewReplicas, services::simulate_placement_with},
     projects::parsed_project::ParsedProject,
     store::Store,
@@ -97,40 +98,11 @@ struct DataNode {
 /// The node that has the data of a colocation group, or runs its services already. For new data it is this node, which
 /// the user has chosen for the request, if the services may run here.
 fn data_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> Option<DataNode> {
-    let local_data = group
-        .iter()
-        .filter_map(|service| parsed.rules.get(service))
-        .flat_map(PlacementRules::local_volumes_and_paths);
-    let advertised =
-        local_data.flat_map(|resource| store.node_cache.nodes_with_data_or_image(resource)).next();
-    let current = store.projects.get(&parsed.spec.name);
-    // A node with an older Fizz release does not advertise the data of its containers.
-    let keeps_data = |service: &ServiceName| {
-        let [before, after] = [current, Some(parsed)].map(|parsed| parsed?.rules.get(service));
-        let paths_before = before.map_or(&[][..], PlacementRules::paths);
-        after.is_some_and(|rules| rules.paths().iter().any(|path| paths_before.contains(path)))
-    };
-    let containers = store.containers.of_project(&parsed.spec.name).filter(|container| {
-        let service = &container.service.service;
-        container.runtime_id.is_some() && group.contains(service) && keeps_data(service)
-    });
-    if let Some(node) = advertised.or_else(|| containers.map(|container| container.node).next()) {
-        return Some(DataNode { node, is_new: false });
+    match DataView::new(store, parsed).home(group) {
+        Home::On(node) => Some(DataNode { node, is_new: false }),
+        Home::Lost => None,
+        Home::New => first_node(store, parsed, group).map(|node| DataNode { node, is_new: true }),
     }
-    if awaits_lost_data(store, parsed, group) {
-        return None;
-    }
-    first_node(store, parsed, group).map(|node| DataNode { node, is_new: true })
-}
-
-/// Whether a colocation group waits for lost data. That is not new, even if no node advertises it.
-fn awaits_lost_data(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> bool {
-    let waiting = group.iter().filter(|service| !parsed.prefers_availability(service));
-    waiting
-        .filter_map(|service| parsed.rules.get(service))
-        .flat_map(PlacementRules::local_volumes_and_paths)
-        .flat_map(|name| store.state.data_named(name))
-        .any(|(key, _)| store.state.data_loss(key).is_some())
 }
 
 /// The location of a service's volumes, if the node with its built image does not have them: then the service can
@@ -262,11 +234,24 @@ pub(super) fn choose_nodes_for_new_volumes(
                     || store.node_cache.nodes_with_data_or_image(resource).next().is_some()
             })
     };
+    // No node advertises an external volume before its first deployment.
+    let may_have_data = |service: &ServiceName| {
+        let mut data =
+            parsed.rules.get(service).into_iter().flat_map(PlacementRules::local_volumes_and_paths);
+        store.containers.of_service(&key(service)).next().is_some()
+            || data.any(|name| external_volumes.contains(name))
+    };
     for group in planned_colocation_groups(store, parsed).iter() {
         let is_new =
             group.iter().any(|service| records.contains_key(service) && has_volumes(service))
+                && !group.iter().any(may_have_data)
+                && DataView::new(store, parsed).home(group) == Home::New;
+        debug_assert_eq!(
+            is_new,
+            group.iter().any(|service| records.contains_key(service) && has_volumes(service))
                 && !group.iter().any(has_data)
-                && !awaits_lost_data(store, parsed, group);
+                && !crate::data::previous::awaits_lost_data(store, parsed, group)
+        );
         if !is_new {
             continue;
         }

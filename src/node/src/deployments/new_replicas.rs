@@ -12,9 +12,10 @@ use crate::{
     DataChange, DataEffect, Now,
     data::{
         bindings::can_bind,
-        directories::Directories,
+        content::exists_anywhere,
         loss::describe_data,
         records::{can_record_data, data_key},
+        view::{DataView, Directories, Layout},
     },
     placement::{inputs::NewReplicas, services::simulate_placement_with},
     projects::parsed_project::ParsedProject,
@@ -50,7 +51,7 @@ pub(super) fn plan_new_replicas(
         ..ReplicaPlan::default()
     };
     let untargeted = ServiceRecord { target_nodes: [].into(), ..record.clone() };
-    let before = Directories::of(store, parsed, key, &untargeted);
+    let before = DataView::new(store, parsed).directories(&key.service, &untargeted);
     if before.data.is_empty() || record.replicas < 2 || !can_record_data(store) {
         return plan;
     }
@@ -79,10 +80,7 @@ fn new_replica_volumes(
     let names = volumes.flat_map(|volume| {
         added.clone().map(move |slot| (slot, replica_volume_name(volume, Slot(slot))))
     });
-    let new =
-        names.filter(|(_, name)| store.node_cache.nodes_with_data_or_image(name).next().is_none());
-    let new =
-        new.filter(|(_, name)| !store.state.data_named(name).any(|(_, record)| record.is_needed()));
+    let new = names.filter(|(_, name)| !exists_anywhere(store, name));
     let changes = new.map(|(slot, name)| DataChange {
         effect: DataEffect::Sharing,
         subject: describe_data(&name, &DataKind::Volume),
@@ -97,7 +95,7 @@ struct Planner<'a> {
     parsed: &'a ParsedProject,
     key: &'a ServiceKey,
     /// The directories before the request.
-    before: Directories,
+    before: Directories<'a>,
     /// `None` if the service is not deployed.
     replicas_before: Option<u32>,
     now: Now,
@@ -110,6 +108,11 @@ impl Planner<'_> {
         let group = groups.iter().find(|group| group.contains(&self.key.service));
         let key = |service| ServiceKey { project: self.key.project.clone(), service };
         group.into_iter().flatten().cloned().map(key).collect()
+    }
+
+    /// The directories that the service has with this record.
+    fn directories(&self, record: &ServiceRecord) -> Directories<'_> {
+        DataView::new(self.store, self.parsed).directories(&self.key.service, record)
     }
 
     /// Whether no replica has a directory yet.
@@ -162,7 +165,7 @@ impl Planner<'_> {
             &[NewReplicas::Separate, NewReplicas::Separate, NewReplicas::MayShare]
         };
         for round in rounds {
-            let directories = Directories::of(self.store, self.parsed, self.key, record);
+            let directories = self.directories(record);
             let is_allowed = |slot: Slot, node: NodeId| match round {
                 NewReplicas::Separate => true,
                 NewReplicas::MayShare if directories.nodes.is_empty() => may_share(slot),
@@ -215,7 +218,7 @@ impl Planner<'_> {
     /// The bindings of new replicas to directories that exist. They last, whereas a target node is dropped when its
     /// node stops accepting containers.
     fn bindings(&self, record: &ServiceRecord) -> Vec<Change> {
-        let after = Directories::of(self.store, self.parsed, self.key, record);
+        let after = self.directories(record);
         let new = after
             .bindings
             .bound
@@ -244,9 +247,7 @@ impl Planner<'_> {
             self.place(group, record, NewReplicas::Separate)
         };
         // A replica that waits for its node has its directory there nevertheless.
-        for (slot, data) in
-            Directories::of(self.store, self.parsed, self.key, record).bindings.bound
-        {
+        for (slot, data) in self.directories(record).bindings.bound {
             if !replicas.iter().any(|(placed, _)| *placed == slot) {
                 replicas.extend(data.iter().find_map(|data| Some((slot, *data.nodes.first()?))));
             }
@@ -270,7 +271,7 @@ impl Planner<'_> {
 
     /// The nodes of the replicas of a service that must share a node with others, which may be new, too.
     fn place_together(&self, group: &[ServiceKey], record: &ServiceRecord) -> Vec<(Slot, NodeId)> {
-        if self.before.are_separate(self.store, true) {
+        if self.before.layout(true) != Layout::Unbound {
             return self.place(group, record, NewReplicas::Separate);
         }
         let alone = ServiceRecord { replicas: 1, ..record.clone() };

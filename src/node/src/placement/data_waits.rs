@@ -9,7 +9,7 @@ use fizz_scheduler::{NodeInfo, NodeTable, Placement, Schedulability};
 
 use super::inputs::PlacementInput;
 use crate::{
-    data::{anonymous::anonymous_volumes, availability::DataNeeds},
+    data::{anonymous::anonymous_volumes, view::DataView},
     store::Store,
 };
 
@@ -47,8 +47,8 @@ pub(super) fn take_waiting(
     let mut waiting = vec![];
     for input in inputs {
         let key = &input.key;
-        let Some(needs) = DataNeeds::of(store, key) else { continue };
-        let needs = needs.with_bindings(input.bindings());
+        let Some(view) = DataView::deployed(store, &key.project) else { continue };
+        let Some(needs) = view.needs(key, input.bindings()) else { continue };
         let mut may_start = |slot, node| {
             let Some(unplaced) = waiting_replica(store, key, &needs, slot, node) else {
                 return true;

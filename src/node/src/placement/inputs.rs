@@ -7,9 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use fizz_cluster::state::{
-    ContainerRecord, DesiredState, ServiceRecord, Stage, Template, VolumeRecord,
-};
+use fizz_cluster::state::{ContainerRecord, DesiredState, ServiceRecord, Stage, Template};
 use fizz_model::{ContainerState, NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
 use fizz_scheduler::{
@@ -20,7 +18,10 @@ use fizz_scheduler::{
 use super::{completed::completed_runs, container_sync::has_synced};
 use crate::{
     Now,
-    data::{anonymous::anonymous_volumes, availability::DataNeeds, directories::Directories},
+    data::{
+        anonymous::anonymous_volumes,
+        view::{DataNeeds, DataView, Layout},
+    },
     projects::parsed_project::ParsedProject,
     store::Store,
 };
@@ -81,8 +82,8 @@ impl PlacementInput {
         new: NewReplicas,
     ) -> Self {
         let Some(rules) = parsed.rules.get(&self.key.service) else { return self };
-        let directories = Directories::of(store, parsed, &self.key, &self.record);
-        if !directories.are_separate(store, is_colocated || rules.shares_volume()) {
+        let directories = DataView::new(store, parsed).directories(&self.key.service, &self.record);
+        if directories.layout(is_colocated) == Layout::Unbound {
             return self;
         }
         let mut bindings = directories.bindings;
@@ -176,7 +177,6 @@ pub(super) fn placement_inputs(
     group: &[ServiceName],
     now: Now,
 ) -> Vec<PlacementInput> {
-    let volumes = node_bound_volumes(store, project, group);
     let keys = group
         .iter()
         .map(|service| ServiceKey { project: project.clone(), service: service.clone() });
@@ -189,14 +189,14 @@ pub(super) fn placement_inputs(
         Some(input.with_bindings(store, parsed, group.len() > 1, NewReplicas::Separate))
     });
     let mut inputs: Vec<PlacementInput> = inputs.collect();
-    let needs = inputs.iter().filter_map(|input| {
-        Some(DataNeeds::of(store, &input.key)?.with_bindings(input.bindings()))
-    });
+    let view = DataView::new(store, parsed);
+    let owned = view.owned_data(group);
+    let needs = inputs.iter().filter_map(|input| view.needs(&input.key, input.bindings()));
     let needs: Vec<DataNeeds<'_>> = needs.collect();
     // A container does not keep its replica on a node without the data.
     let staying = inputs.iter().map(|input| {
         let containers = input.containers.iter().filter(|existing| {
-            volumes.iter().all(|volume| volume.owner == existing.node)
+            owned.is_owned_by(existing.node)
                 && !needs
                     .iter()
                     .any(|needs| needs.must_leave(existing.node, existing.keep_priority != 0))
@@ -373,35 +373,6 @@ fn has_pending_runs(store: &Store, key: &ServiceKey, job: &ServiceName, now: Now
     let job_runs =
         store.state.services().get(&job).and_then(|service| job_runs(store, &job, service, now));
     job_runs.is_some_and(|job_runs| !job_runs.pending.is_empty())
-}
-
-/// The records of the volumes that tie a colocation group to the nodes that own them. Global services are not tied, as
-/// they have their own data on each node. A service with `partition: available` is not tied to a dead owner, unless
-/// other nodes keep standby copies of its data for a failover.
-pub(crate) fn node_bound_volumes<'a>(
-    store: &'a Store,
-    project: &ProjectName,
-    group: &[ServiceName],
-) -> Vec<&'a Arc<VolumeRecord>> {
-    if store.state.volumes().next().is_none() {
-        return vec![];
-    }
-    let Some(parsed) = store.projects.get(project) else { return vec![] };
-    let mut records = vec![];
-    for service in group {
-        let spec = parsed.spec.services.get(service).filter(|spec| !spec.deploy.mode.is_global());
-        let Some(rules) = spec.and(parsed.rules.get(service)) else { continue };
-        let volumes = rules.local_volumes_and_paths().filter_map(|name| store.state.volume(name));
-        records.extend(volumes.filter(|record| {
-            !parsed.prefers_availability(service) || is_owner_alive(store, record)
-        }));
-    }
-    records
-}
-
-/// Whether a volume's owner is this node, or is alive as far as this node knows.
-pub(crate) fn is_owner_alive(store: &Store, record: &VolumeRecord) -> bool {
-    record.owner == store.me || store.cluster.is_alive(record.owner)
 }
 
 /// The containers of a singleton. If the records say that several of its containers run, only the last to start counts

@@ -18,8 +18,7 @@ use super::{
     standby_status::record_own_obstacle,
 };
 use crate::{
-    Now, VolumeAction, VolumeTask, agent::ContainerAgent, data::records::data_key,
-    placement::inputs::is_owner_alive, store::Store,
+    Now, VolumeAction, VolumeTask, agent::ContainerAgent, data::records::data_key, store::Store,
 };
 
 /// How long data must be lost before a copy takes over. A disk may be mounted a moment after the daemon has started,
@@ -78,7 +77,7 @@ impl VolumeController {
         volume: &String,
         record: &VolumeRecord,
     ) -> Option<VolumeTask> {
-        let is_due = !is_owner_alive(store, record)
+        let is_due = !store.is_alive(record.owner)
             && record.group.first() == Some(volume)
             && record.standby.get(&store.me).is_some_and(Option::is_some)
             && !self.tasks.could_start(&record.group);
@@ -133,7 +132,7 @@ pub(super) fn adopt_standby_copy(
     let owner = store.state.node_name(record.owner);
     let is_lost = |name: &String| store.state.data_loss(&data_key(name, record.owner)).is_some();
     let has_lost_data = record.group.iter().any(is_lost) && !store.state.has_left(record.owner);
-    if is_owner_alive(store, &record) && !has_lost_data {
+    if store.is_alive(record.owner) && !has_lost_data {
         return Err(format!(
             "{owner} is alive and has newer data than the standby copy: move it with `fizz volume mv`"
         ));

@@ -11,10 +11,10 @@ use fizz_scheduler::{PlacementRules, RuntimeAvailability, Schedulability, data_m
 use crate::{
     Now,
     data::{
-        directories::Directories,
         records::data_key,
         replica_volumes::{replica_with_volume, volumes_of_replica},
         users::{DataUsers, sharing_of},
+        view::{DataView, Layout},
     },
     placement::{
         inputs::job_runs,
@@ -325,11 +325,8 @@ fn check_replicas_can_follow(store: &Store, group: &VolumeGroup) -> Result<(), S
                 key.project, key.service
             ));
         }
-        let directories = Directories::of(store, parsed, &key, record);
-        if group.replica.is_none()
-            && directories.are_separate(store, is_colocated)
-            && !directories.is_one_for_all()
-        {
+        let directories = DataView::new(store, parsed).directories(&key.service, record);
+        if group.replica.is_none() && directories.layout(is_colocated) == Layout::Separate {
             return Err(format!(
                 "the replicas of {key} have separate data of the same name, and all would follow this copy; only \
                  volumes with `x-fizz.sharing: per_replica` move one by one"

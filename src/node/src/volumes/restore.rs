@@ -12,7 +12,6 @@ use crate::{
         records::data_key,
         requests::{adopt_data, check_adoption, take_over_restored_data},
     },
-    placement::inputs::is_owner_alive,
     store::Store,
 };
 
@@ -60,7 +59,7 @@ pub(super) fn adopt(
 fn become_owner(store: &mut Store, volume: &str, now: Now) -> Result<(), Refusal> {
     if let Some(current) = store.state.volume(volume).filter(|record| record.owner != store.me) {
         let is_lost = store.state.data_loss(&data_key(volume, current.owner)).is_some();
-        if is_owner_alive(store, current) && !is_lost {
+        if store.is_alive(current.owner) && !is_lost {
             let owner = store.state.node_name(current.owner);
             return Err(Refusal::Conflict(format!("{owner} is alive and owns the data")));
         }

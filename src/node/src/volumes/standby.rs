@@ -17,10 +17,7 @@ use super::{
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
     standby_status::{Rejections, record_stops, record_unready_holders},
 };
-use crate::{
-    Now, VolumeAction, VolumeTask, agent::ContainerAgent, placement::inputs::is_owner_alive,
-    store::Store,
-};
+use crate::{Now, VolumeAction, VolumeTask, agent::ContainerAgent, store::Store};
 
 /// The nodes that keep copies, each with the time of its complete copy, if it has one.
 type Holders = BTreeMap<NodeId, Option<WallTime>>;
@@ -73,7 +70,7 @@ impl VolumeController {
                     }
                     wanted.extend(group.volumes);
                 }
-                Some(record) if !is_owner_alive(store, &record) => {
+                Some(record) if !store.is_alive(record.owner) => {
                     self.take_over(store, agent, &volume, &record, now);
                 }
                 Some(_) => {}

@@ -13,7 +13,6 @@ use crate::{
     Now,
     agent::ContainerAgent,
     data::{records::data_key, users::data_of_container},
-    placement::inputs::is_owner_alive,
     store::Store,
 };
 
@@ -103,7 +102,7 @@ pub(super) fn remove_obsolete_standby_records(store: &mut Store, now: Now) {
     let checked = store.state.standby_records().iter().filter(|(key, record)| {
         key.node == store.me
             && record.unready.contains_key(&store.me)
-            && store.state.volume(&key.name).is_some_and(|volume| is_owner_alive(store, volume))
+            && store.state.volume(&key.name).is_some_and(|volume| store.is_alive(volume.owner))
     });
     for name in checked.map(|(key, _)| key.name.clone()).collect::<Vec<_>>() {
         record_own_obstacle(store, &[name], None, now);
@@ -119,7 +118,7 @@ fn is_obsolete(store: &Store, key: &DataKey) -> bool {
     let is_consulted = store.state.volume(&key.name).is_some_and(|volume| {
         volume.owner == key.node
             || volume.previous_owner == Some(key.node)
-            || (volume.standby.contains_key(&key.node) && !is_owner_alive(store, volume))
+            || (volume.standby.contains_key(&key.node) && !store.is_alive(volume.owner))
     });
     if is_consulted {
         return false;

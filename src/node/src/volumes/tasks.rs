@@ -35,7 +35,6 @@ use crate::{
     data::requests::{check_adoption, set_backup_status},
     groups::bootstrap::force_bootstrap,
     leftover_data_name,
-    placement::inputs::is_owner_alive,
     store::Store,
 };
 
@@ -128,7 +127,7 @@ impl VolumeController {
     pub(crate) fn update_volume_tasks(&mut self, store: &Store, agent: &ContainerAgent) {
         self.tasks.retain_startable(|group| {
             let record = group.first().and_then(|name| store.state.volume(name));
-            record.is_some_and(|record| !is_owner_alive(store, record))
+            record.is_some_and(|record| !store.is_alive(record.owner))
         });
         if !store.host.runtime.is_up() {
             return self.tasks.set(vec![]);
@@ -251,7 +250,7 @@ fn group_task(
 
 /// The task that removes what this node no longer needs of a volume. Nothing is touched while the owner is dead.
 fn cleanup_task(store: &Store, name: &str, record: &VolumeRecord) -> Option<VolumeTask> {
-    if !is_owner_alive(store, record)
+    if !store.is_alive(record.owner)
         || record.copy_to_install.is_some()
         || is_any_reverting(store, &record.group)
     {

@@ -1,11 +1,11 @@
-//! Removes the records of owners that data no longer [needs](needs_owner), and the standby copies of that data.
+//! Removes the records of owners that data no longer [needs](DataView::owner_reason), and the standby copies of that data.
 
-use fizz_cluster::state::{Change, VolumeRecord};
+use fizz_cluster::state::Change;
 
 use super::group::update_volumes;
 use crate::{
     Now,
-    data::{bindings::can_bind, owners::needs_owner, requests::release_standby_copies},
+    data::{bindings::can_bind, requests::release_standby_copies, view::DataView},
     store::Store,
 };
 
@@ -14,7 +14,7 @@ pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
     let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
     let mut names = vec![];
     let mut changes = vec![];
-    for (name, record) in own.filter(|(name, record)| is_unneeded(store, name, record)) {
+    for (name, record) in own.filter(|(name, _)| is_unneeded(store, name)) {
         let Some(data) = store.state.data(name, store.me) else { continue };
         changes.extend(release_standby_copies(store, &data.project, name, record, now));
         changes.push(Change::Volume(name.clone(), None));
@@ -31,12 +31,12 @@ pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
 }
 
 /// Data that no service uses keeps its record, as its project may return with standby copies.
-fn is_unneeded(store: &Store, name: &str, record: &VolumeRecord) -> bool {
+fn is_unneeded(store: &Store, name: &str) -> bool {
     // The project that has created the data comes first, as it mostly ends the search.
     let creator = store.state.data(name, store.me).and_then(|it| store.projects.get(&it.project));
     let mut projects = creator.into_iter().chain(store.projects.iter().map(|(_, parsed)| parsed));
     let user = projects.find(|parsed| parsed.users_of(name).next().is_some());
-    user.is_some_and(|parsed| !needs_owner(store, parsed, name, record))
+    user.is_some_and(|parsed| DataView::new(store, parsed).owner_reason(name).is_none())
         && store.host.runtime.is_up()
         && store.projects.awaiting_decode().next().is_none()
         && can_bind(store)
