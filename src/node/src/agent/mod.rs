@@ -38,7 +38,6 @@ mod teardown;
 mod undo_gate;
 mod update_gate;
 mod volume_gate;
-mod previous_volume_gate;
 mod waits;
 mod writer_gate;
 

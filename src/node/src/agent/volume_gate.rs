@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The holds on the services and the replicas that may not use their data on this node.
-pub(super) fn unusable_volumes(scope: &Scope<'_>, plan: &Plan) -> Vec<Hold> {
+pub(super) fn unusable_volumes(scope: &Scope<'_>, _: &Plan) -> Vec<Hold> {
     let store = scope.store;
     if store.state.volumes().next().is_none() {
         return vec![];
@@ -42,10 +42,6 @@ pub(super) fn unusable_volumes(scope: &Scope<'_>, plan: &Plan) -> Vec<Hold> {
             holds.push(Hold { replica: Some(slot), ..hold_for(scope, service, barrier) });
         }
     }
-    debug_assert_eq!(
-        format!("{holds:?}"),
-        format!("{:?}", super::previous_volume_gate::unusable_volumes(scope, plan))
-    );
     holds
 }
 
@@ -94,9 +90,7 @@ impl ContainerAgent {
 pub(super) fn has_moved_here(store: &Store, key: &ServiceKey) -> bool {
     let Some(parsed) = store.projects.get(&key.project) else { return false };
     let group = colocation_group_of(store, key, parsed);
-    let has_moved = DataView::new(store, parsed).owned_data(&group).has_moved_here();
-    debug_assert_eq!(has_moved, super::previous_volume_gate::has_moved_here(store, key));
-    has_moved
+    DataView::new(store, parsed).owned_data(&group).has_moved_here()
 }
 
 /// Records that a job or a migration has completed, if its container is removed because its data has moved away.

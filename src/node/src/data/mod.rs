@@ -4,18 +4,14 @@
 //! [`view`] answers which replica may use which data, and where. `docs/decisions/032-data-is-recorded.md` has the reasons.
 
 pub(super) mod anonymous;
-mod availability;
 pub(super) mod bindings;
 pub(super) mod content;
-mod directories;
 pub(super) mod empty_starts;
 pub(super) mod existing;
 pub(super) mod findings;
 pub(super) mod loss;
-mod owners;
 pub(super) mod plan;
 pub(super) mod planner;
-pub(super) mod previous;
 mod protection;
 pub(super) mod records;
 mod remounts;

@@ -225,15 +225,6 @@ pub(super) fn choose_nodes_for_new_volumes(
         let mut volumes = parsed.rules.get(service).into_iter().flat_map(PlacementRules::volumes);
         spec.is_some_and(|spec| !spec.deploy.mode.is_global()) && volumes.next().is_some()
     };
-    let has_data = |service: &ServiceName| {
-        let mut data =
-            parsed.rules.get(service).into_iter().flat_map(PlacementRules::local_volumes_and_paths);
-        store.containers.of_service(&key(service)).next().is_some()
-            || data.any(|resource| {
-                external_volumes.contains(resource)
-                    || store.node_cache.nodes_with_data_or_image(resource).next().is_some()
-            })
-    };
     // No node advertises an external volume before its first deployment.
     let may_have_data = |service: &ServiceName| {
         let mut data =
@@ -246,12 +237,6 @@ pub(super) fn choose_nodes_for_new_volumes(
             group.iter().any(|service| records.contains_key(service) && has_volumes(service))
                 && !group.iter().any(may_have_data)
                 && DataView::new(store, parsed).home(group) == Home::New;
-        debug_assert_eq!(
-            is_new,
-            group.iter().any(|service| records.contains_key(service) && has_volumes(service))
-                && !group.iter().any(has_data)
-                && !crate::data::previous::awaits_lost_data(store, parsed, group)
-        );
         if !is_new {
             continue;
         }

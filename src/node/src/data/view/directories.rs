@@ -42,7 +42,6 @@ pub(crate) struct Directories<'a> {
     replicas: u32,
     /// Whether a volume with `sharing: shared` keeps all replicas on one node.
     shares_volume: bool,
-    previous: Option<crate::data::directories::Directories>,
 }
 
 impl<'a> DataView<'a> {
@@ -52,30 +51,10 @@ impl<'a> DataView<'a> {
         service: &ServiceName,
         record: &ServiceRecord,
     ) -> Directories<'a> {
-        let new = self.new_directories(service, record);
-        let previous = cfg!(debug_assertions).then(|| {
-            crate::data::directories::Directories::of(
-                self.store,
-                self.parsed,
-                &self.key(service),
-                record,
-            )
-        });
-        if let Some(old) = &previous {
-            debug_assert_eq!(
-                (&new.data, &new.nodes, &new.bindings),
-                (&old.data, &old.nodes, &old.bindings)
-            );
-        }
-        Directories { previous, ..new }
-    }
-
-    fn new_directories(self, service: &ServiceName, record: &ServiceRecord) -> Directories<'a> {
         let Self { store, parsed } = self;
         let rules = parsed.rules.get(service);
         let mut directories = Directories {
             view: self,
-            previous: None,
             data: vec![],
             nodes: BTreeSet::new(),
             bindings: ReplicaBindings::default(),
@@ -119,17 +98,6 @@ impl<'a> DataView<'a> {
 impl Directories<'_> {
     /// How the replicas relate to the directories. `is_colocated`: whether other services must share their node.
     pub(crate) fn layout(&self, is_colocated: bool) -> Layout {
-        let layout = self.new_layout(is_colocated);
-        if let Some(old) = &self.previous {
-            let are_separate =
-                old.are_separate(self.view.store, is_colocated || self.shares_volume);
-            debug_assert_eq!(layout != Layout::Unbound, are_separate);
-            debug_assert_eq!(layout == Layout::Separate, are_separate && !old.is_one_for_all());
-        }
-        layout
-    }
-
-    fn new_layout(&self, is_colocated: bool) -> Layout {
         let store = self.view.store;
         if self.data.is_empty() || !store.cluster.is_joined() || !can_bind(store) {
             return Layout::Unbound;

@@ -19,20 +19,6 @@ pub(crate) enum Home {
 impl<'a> DataView<'a> {
     /// Where the data of a colocation group is.
     pub(crate) fn home(self, group: &[ServiceName]) -> Home {
-        use crate::data::previous::{awaits_lost_data, node_with_data};
-        let home = self.new_home(group);
-        debug_assert_eq!(
-            home,
-            match node_with_data(self.store, self.parsed, group) {
-                Some(node) => Home::On(node),
-                None if awaits_lost_data(self.store, self.parsed, group) => Home::Lost,
-                None => Home::New,
-            }
-        );
-        home
-    }
-
-    fn new_home(self, group: &[ServiceName]) -> Home {
         let names = group.iter().flat_map(|service| self.local_data(service));
         let mut nodes = names.flat_map(|name| self.store.node_cache.nodes_with_data_or_image(name));
         if let Some(node) = nodes.next().or_else(|| self.node_with_containers(group)) {

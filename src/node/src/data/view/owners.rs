@@ -81,12 +81,6 @@ impl<'a> DataView<'a> {
                 }
             }
         }
-        debug_assert!({
-            let old = crate::data::previous::node_bound_volumes(store, &parsed.spec.name, group);
-            let has_moved = old.iter().any(|it| crate::data::previous::has_moved_away(store, it));
-            old.iter().map(|it| &***it).eq(owned.records.iter().copied())
-                && has_moved == owned.has_any_moved_away()
-        });
         owned
     }
 
@@ -118,20 +112,6 @@ impl<'a> DataView<'a> {
 
     /// Why a volume or path of this project needs the record of its owner. `None` if it has none, or can do without.
     pub(crate) fn owner_reason(self, name: &str) -> Option<OwnerReason> {
-        let reason = self.new_owner_reason(name);
-        debug_assert_eq!(
-            reason.is_some(),
-            self.store.state.volume(name).is_some_and(|record| crate::data::owners::needs_owner(
-                self.store,
-                self.parsed,
-                name,
-                record
-            ))
-        );
-        reason
-    }
-
-    fn new_owner_reason(self, name: &str) -> Option<OwnerReason> {
         let record = self.store.state.volume(name)?;
         if record.previous_owner.is_some() || record.last_move.is_some() {
             return Some(OwnerReason::Moved);

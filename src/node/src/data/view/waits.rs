@@ -133,22 +133,6 @@ impl<'a> DataView<'a> {
 impl DataNeeds<'_> {
     /// Why a replica may not start on a node. Without a node: why it may start on none.
     pub(crate) fn wait(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
-        let wait = self.new_wait(slot, node);
-        debug_assert_eq!(
-            wait.as_ref().map(|wait| (wait.describe(self.store), wait.is_temporary())),
-            self.previous()
-                .and_then(|old| old.wait(slot, node))
-                .map(|old| (old.reason.to_string(), old.is_temporary))
-        );
-        wait
-    }
-
-    fn previous(&self) -> Option<crate::data::availability::DataNeeds<'_>> {
-        let old = crate::data::availability::DataNeeds::of(self.store, self.service)?;
-        Some(old.with_bindings(self.bindings))
-    }
-
-    fn new_wait(&self, slot: Option<Slot>, node: Option<NodeId>) -> Option<DataWait> {
         let own = self.replica_volumes.iter();
         let own = own.map(|volume| replica_volume_name(volume, slot.unwrap_or(Slot(1))));
         let mut names = self.names.iter().cloned().chain(own);
@@ -241,15 +225,6 @@ impl DataNeeds<'_> {
     /// Whether a replica must leave a node, as only other nodes have data that it needs. A replica of several that was
     /// created stays: it has data of its own.
     pub(crate) fn must_leave(&self, node: NodeId, is_created: bool) -> bool {
-        let must_leave = self.new_must_leave(node, is_created);
-        debug_assert_eq!(
-            Some(must_leave),
-            self.previous().map(|old| old.must_leave(node, is_created))
-        );
-        must_leave
-    }
-
-    fn new_must_leave(&self, node: NodeId, is_created: bool) -> bool {
         !self.may_start_empty
             && self.names.iter().any(|name| {
                 let has_own = is_created && has_data_on_each_node(self.store, self.service, name);
