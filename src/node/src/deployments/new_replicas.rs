@@ -335,6 +335,8 @@ impl Planner<'_> {
                 self.key.service
             )];
         }
+        let view = DataView::new(self.store, self.parsed);
+        texts.extend(view.explain_owner(&self.key.service, &data.name));
         let has_choices = data.kind != DataKind::Path && (self.is_first_placement() || is_shared);
         if has_choices && !parts.is_empty() {
             texts.push(CHOICES.to_owned());

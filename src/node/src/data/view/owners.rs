@@ -33,6 +33,27 @@ pub(crate) enum OwnerReason {
     OtherCopy(NodeId),
 }
 
+impl OwnerReason {
+    /// The reason as it follows "because".
+    fn describe(self, store: &Store) -> String {
+        match self {
+            Self::Moved => "it has been moved, or a move was attempted".to_owned(),
+            Self::StandbyNodeDied => {
+                "a standby node has died, and may have taken over with an outdated copy".to_owned()
+            }
+            Self::Copied => "it may get standby copies".to_owned(),
+            Self::Unconfirmed => "that node can't confirm that it has the data".to_owned(),
+            Self::DeadNode(node) => {
+                let node = store.state.node_name(node);
+                format!("{node} is dead and may have a copy; start or remove {node} first")
+            }
+            Self::OtherCopy(node) => {
+                format!("{} has not set its copy aside yet", store.state.node_name(node))
+            }
+        }
+    }
+}
+
 /// Why this node may not use data that has an owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
@@ -134,6 +155,19 @@ impl<'a> DataView<'a> {
             }
         }
         None
+    }
+
+    /// Why a volume or path keeps all replicas of a service on its owner, as text for users. `None` if it does not.
+    pub(crate) fn explain_owner(self, service: &ServiceName, name: &str) -> Option<String> {
+        let owner = self.store.state.volume(name)?.owner;
+        if !self.awaits(service, owner) {
+            return None;
+        }
+        let reason = self.owner_reason(name)?.describe(self.store);
+        Some(format!(
+            "it keeps all replicas on {}, because {reason}",
+            self.store.state.node_name(owner)
+        ))
     }
 
     /// Whether data may get standby copies, by this project or by another one.

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::{
     ClusterConfig, DataReport, DeployRequest, Effect, Event, Fetch, HealthCheckResult, Node,
-    NodeInventory, NodeView, Now, Request, RequestId, Underlay, tests::runtime,
+    NodeInventory, NodeView, Now, Request, RequestId, Response, Underlay, tests::runtime,
 };
 
 /// The latency of a datagram, in milliseconds.
@@ -44,6 +44,7 @@ pub(super) enum Traffic {
 
 pub(super) struct Cluster {
     last_refusal: Option<String>,
+    last_response: Option<Response>,
     /// The wall clock at the virtual time zero, in milliseconds.
     wall_start_ms: u64,
     machines: Vec<Machine>,
@@ -149,6 +150,7 @@ impl Cluster {
             running_max: 1,
             commit_delay: 0,
             last_refusal: None,
+            last_response: None,
             disturbance: None,
         };
         for index in 0..nodes {
@@ -181,6 +183,14 @@ impl Cluster {
 
     pub(super) fn request(&mut self, index: usize, request: Request) {
         self.handle_event(index, Event::Requested(RequestId(1), request));
+    }
+
+    /// Sends a request that the node must accept, and returns the response.
+    pub(super) fn response(&mut self, index: usize, request: Request) -> Response {
+        self.last_response = None;
+        self.request(index, request);
+        self.advance(100);
+        self.last_response.take().unwrap()
     }
 
     /// Sends a request that the node must refuse, and returns the reason.
@@ -627,7 +637,7 @@ impl Cluster {
             Effect::Reply(REFUSED_REQUEST, reply) => {
                 self.last_refusal = Some(reply.unwrap_err().to_string())
             }
-            Effect::Reply(_, reply) => drop(reply.unwrap()),
+            Effect::Reply(_, reply) => self.last_response = Some(reply.unwrap()),
             Effect::Notify(api_event) => {
                 let is_of_node = ["node.changed", "node.duplicate"].contains(&api_event.kind);
                 if api_event.kind.starts_with("deployment.") || is_of_node {

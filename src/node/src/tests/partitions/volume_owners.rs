@@ -4,7 +4,7 @@ use fizz_cluster::state::EncodingVersion;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::{DeployRequest, NodeInventory, Request, VolumeAction, VolumeRequest};
+use crate::{DeployRequest, NodeInventory, Request, Response, VolumeAction, VolumeRequest};
 
 fn service(volume: &str, network_mode: &str, replicas: u32) -> Value {
     json!({
@@ -16,13 +16,34 @@ fn service(volume: &str, network_mode: &str, replicas: u32) -> Value {
 
 /// Deploys a database on the first node, and a cache with a volume of its own.
 fn up(cluster: &mut Cluster, cache: Value, cache_settings: &Value) {
+    cluster.request(0, Request::Deploy(Box::new(deployment(cache, cache_settings))));
+}
+
+fn deployment(cache: Value, cache_settings: &Value) -> DeployRequest {
     let model = json!({"name": "shop",
         "services": {"db": service("data", "none", 1), "cache": cache},
         "volumes": {
             "data": {"name": "shop_data", "x-fizz": {"standby": {"every": "5m"}}},
             "cache": {"name": "shop_cache", "x-fizz": cache_settings}}});
-    let request = DeployRequest { model, ..DeployRequest::default() };
-    cluster.request(0, Request::Deploy(Box::new(request)));
+    DeployRequest { model, ..DeployRequest::default() }
+}
+
+/// What the plan says about the data if the cache gets three replicas, and no standby copies.
+fn plan_of_three_replicas(cluster: &mut Cluster) -> String {
+    let request =
+        DeployRequest { dry_run: true, ..deployment(service("cache", "none", 3), &json!({})) };
+    let Response::Planned(plan) = cluster.response(0, Request::Deploy(Box::new(request))) else {
+        panic!("there is no plan")
+    };
+    plan.data.iter().map(|change| change.message.as_str()).collect::<Vec<_>>().join("\n")
+}
+
+/// Reports that a node has done its task for the cache's volume.
+fn finish_task(cluster: &mut Cluster, node: usize, is_task: fn(&VolumeAction) -> bool) {
+    let mut tasks = cluster.view(node).volume_tasks.into_iter();
+    let task = tasks.find(|task| task.group == ["shop_cache"] && is_task(&task.action)).unwrap();
+    let finished = VolumeRequest::Finished(task, Ok(cluster.wall()));
+    cluster.request(node, Request::Volume(Box::new(finished)));
 }
 
 /// The two ways in which the cache's volume gets standby copies: along with that of the database, and by its own
@@ -96,4 +117,58 @@ fn data_that_another_copy_may_replace_keeps_its_owner() {
             assert!(is_on_owner, "doubt {index}: {}", cluster.describe());
         }
     }
+}
+
+/// A node that returns counts as alive before its last writes arrive, and any write wins against a removal.
+#[test]
+fn an_unseen_takeover_stays_overruled_after_the_copies_end() {
+    let [_, (mut cluster, holder)] = clusters_with_copies();
+    let owner_at = |cluster: &Cluster, node| {
+        cluster.view(node).state.volume("shop_cache").map(|record| record.owner)
+    };
+    let owner = cluster.view(0).me;
+    finish_task(&mut cluster, 0, |action| matches!(action, VolumeAction::Refresh { .. }));
+    cluster.advance(5_000);
+    cluster.power_off(0);
+    // The failover delay passes.
+    cluster.advance(60_000);
+    cluster.partition(&[holder]);
+    finish_task(&mut cluster, holder, |action| {
+        matches!(action, VolumeAction::CheckFailover { .. })
+    });
+    cluster.advance(2_000);
+    assert_eq!(owner_at(&cluster, holder), Some(cluster.view(holder).me));
+    cluster.power_off(holder);
+    cluster.heal();
+    cluster.boot(0);
+    // The owner continues with its data, and begins a new term.
+    cluster.advance(120_000);
+    up(&mut cluster, service("cache", "none", 3), &json!({}));
+    cluster.advance(10_000);
+
+    cluster.boot(holder);
+    cluster.advance(120_000);
+    for node in 0..3 {
+        assert_eq!(owner_at(&cluster, node), Some(owner), "on n{node}");
+    }
+    assert_eq!(cluster.running(), [0, 0], "{}", cluster.describe());
+}
+
+#[test]
+fn the_plan_says_why_new_replicas_cannot_use_other_nodes() {
+    const KEPT: &str = "it keeps all replicas on n0, because";
+    let plan_after = |fault: fn(&mut Cluster, usize)| {
+        let [_, (mut cluster, holder)] = clusters_with_copies();
+        fault(&mut cluster, holder);
+        cluster.advance(60_000);
+        (plan_of_three_replicas(&mut cluster), 3 - holder)
+    };
+    let (plan, _) = plan_after(|_, _| {});
+    assert!(plan.contains("starts empty") && !plan.contains(KEPT), "{plan}");
+    let (plan, other) = plan_after(|cluster, holder| cluster.power_off(3 - holder));
+    assert!(plan.contains(&format!("{KEPT} n{other} is dead")), "{plan}");
+    let (plan, other) = plan_after(|cluster, holder| cluster.add_volume(3 - holder, "shop_cache"));
+    assert!(plan.contains(&format!("{KEPT} n{other} has not set its copy aside")), "{plan}");
+    let (plan, _) = plan_after(|cluster, holder| cluster.power_off(holder));
+    assert!(plan.contains(&format!("{KEPT} a standby node has died")), "{plan}");
 }
