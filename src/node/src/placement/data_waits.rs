@@ -9,7 +9,10 @@ use fizz_scheduler::{NodeInfo, NodeTable, Placement, Schedulability};
 
 use super::inputs::PlacementInput;
 use crate::{
-    data::{anonymous::anonymous_volumes, view::DataView},
+    data::{
+        anonymous::anonymous_volumes,
+        view::{DataNeeds, DataView},
+    },
     store::Store,
 };
 
@@ -80,7 +83,8 @@ fn waiting_replica(
     }
     let is_global = store.projects.spec_of(key).is_some_and(|spec| spec.deploy.mode.is_global());
     let node = if is_global { node } else { None };
-    Some(Unplaced { slot, node, reason: wait.reason, is_temporary: wait.is_temporary })
+    let reason = wait.describe(store).into();
+    Some(Unplaced { slot, node, reason, is_temporary: wait.is_temporary() })
 }
 
 /// Whether a replica keeps its node although its data is lost, as its container may have to stop: the service is
