@@ -65,6 +65,17 @@ fn a_dry_run_changes_nothing_and_a_paused_service_can_be_resumed_or_restarted() 
 }
 
 #[test]
+fn a_dry_run_says_that_a_completed_job_runs_again_only_after_a_restart() {
+    let file = "services: {job: {image: busybox, command: 'true', deploy: {mode: replicated-job}}}";
+    let stack = Stack::new("plannedjob", file);
+    stack.up();
+    let plan = |command| stack.fizz(&["--dry-run", command]).expect_success().stdout;
+    assert_eq!(plan("start").trim(), "No container or data changes.");
+    assert!(plan("restart").contains("plannedjob-job-1  Would be started"));
+    stack.down();
+}
+
+#[test]
 fn a_dry_run_lists_the_dependents_and_is_refused_as_its_command_is() {
     let file = FILE.replace("service_healthy}", "service_healthy, restart: true}");
     let stack = Stack::new("planned", &file);

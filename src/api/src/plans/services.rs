@@ -5,6 +5,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::ServiceKey;
 use fizz_node::NodeView;
+use fizz_reconcile::is_finished;
 use fizz_wire::{ActionPlan, ContainerAction, PlannedContainer};
 
 use crate::render::spec_of;
@@ -59,10 +60,18 @@ fn service(
     plan: &mut ActionPlan,
 ) {
     let containers: Vec<_> = containers_of(view, key).collect();
-    let is_global = spec_of(view, key).is_some_and(|spec| spec.deploy.mode.is_global());
+    let spec = spec_of(view, key);
+    let is_global = spec.is_some_and(|spec| spec.deploy.mode.is_global());
     let rolls_out = old.rollout != new.rollout
         && matches!(new.rollout.stage, Stage::Progressing | Stage::RollingBack);
     for replica in &containers {
+        // A finished run of a job is neither started nor replaced.
+        if new.desired_state == DesiredState::Run
+            && new.replicas >= old.replicas
+            && spec.is_some_and(|spec| is_finished(replica, new, spec))
+        {
+            continue;
+        }
         // A replica whose successor exists is about to be removed anyway.
         let is_replaced = rolls_out
             && !containers.iter().any(|it| {
