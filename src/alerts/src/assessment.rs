@@ -131,18 +131,16 @@ impl Assessment {
     pub fn redact(&mut self, mut edit: impl FnMut(&str, &mut String)) {
         for Condition { alert, .. } in &mut self.conditions {
             // These quote no container. Their project may not be deployed, and then its secrets are unknown.
-            if ![
+            let has_no_quotes = [
                 AlertKind::WritesLost,
                 AlertKind::StartedEmpty,
                 AlertKind::SourceFailing,
                 AlertKind::RestoreFailed,
                 AlertKind::RepositoryDamaged,
             ]
-            .contains(&alert.kind)
-            {
-                if let Some(project) = &alert.project {
-                    edit(project, &mut alert.cause);
-                }
+            .contains(&alert.kind);
+            if !has_no_quotes && let Some(project) = &alert.project {
+                edit(project, &mut alert.cause);
             }
             shorten(&mut alert.cause);
         }

@@ -375,7 +375,7 @@ fn inactive_services<'a>(model: &Node, services: &'a [String]) -> BTreeSet<&'a s
     services
         .iter()
         .map(String::as_str)
-        .filter(|name| !known.is_some_and(|node| node.get(name).is_some()))
+        .filter(|name| known.is_none_or(|node| node.get(name).is_none()))
         .collect()
 }
 

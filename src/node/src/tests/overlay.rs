@@ -164,8 +164,8 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
 /// Passes events and then time to a node, until it creates or starts a container.
 fn first_launch(node: &mut Node, events: impl IntoIterator<Item = Event>, now: &mut Now) -> Launch {
     for event in events.into_iter().chain(std::iter::repeat_with(|| Event::Tick).take(2_000)) {
-        now.monotonic.0 = now.monotonic.0 + 10;
-        now.wall.0 = now.wall.0 + 10;
+        now.monotonic.0 += 10;
+        now.wall.0 += 10;
         for effect in node.handle(event, *now) {
             if let Effect::Launch(launch) | Effect::Start(launch) = effect {
                 return *launch;

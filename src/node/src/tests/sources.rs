@@ -58,7 +58,7 @@ fn another_origin_replaces_only_a_repository_that_could_never_be_read() {
     ] {
         let mut harness = Harness::new();
         follow(&mut harness, first).unwrap();
-        for heads in heads {
+        if let Some(heads) = heads {
             record_poll(&mut harness, heads);
         }
         follow(&mut harness, first).unwrap();

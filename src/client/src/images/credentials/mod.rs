@@ -20,6 +20,9 @@ use crate::{
     time::{human_duration, now},
 };
 
+/// Credentials, and warnings about those that are not available.
+type Collected = (Vec<RegistryCredentials>, Vec<String>);
+
 /// The configurations with registry logins, in order of precedence.
 #[derive(Default)]
 struct Logins {
@@ -34,9 +37,7 @@ pub async fn collect(images: &[&str]) -> Result<(Vec<RegistryCredentials>, Vec<S
 }
 
 #[inline(never)]
-fn collect_boxed<'a>(
-    images: &'a [&'a str],
-) -> BoxFuture<'a, Result<(Vec<RegistryCredentials>, Vec<String>), Error>> {
+fn collect_boxed<'a>(images: &'a [&'a str]) -> BoxFuture<'a, Result<Collected, Error>> {
     Box::pin(async move {
         let registries = images.iter().map(|image| registry::domain(image).to_owned()).collect();
         Ok(Logins::read()?.find_credentials(registries).await)
