@@ -1,7 +1,52 @@
-//! Fizz: a container orchestrator with no leader.
+//! Fizz is a container orchestrator with no leader. With this library, a program does what the command line does.
 //!
-//! The code is in the crates below `src/`, which `docs/ARCHITECTURE.md` describes. This crate re-exports them under
-//! stable paths, and has the entry point of the binary. On other systems than Linux, it has only the client.
+//! - [`client`] connects to a daemon, plans and deploys projects, and sends any other request of the API.
+//! - [`compose`] loads and checks Compose files. It needs no daemon.
+//!
+//! # Deploy a project
+//!
+//! This program deploys the Compose project in its working directory, as `fizz up` does:
+//!
+//! ```no_run
+//! use std::collections::BTreeMap;
+//!
+//! use fizz::client::{
+//!     Client, DeployOptions, Error, Project, ProjectOptions, context::choice::DaemonChoice, deploy, plan,
+//! };
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Error> {
+//!     let daemon = DaemonChoice::Host("unix:///run/fizz/fizz.sock".to_owned());
+//!     let client = Client::new(&daemon, None)?;
+//!     let project = Project::load(&ProjectOptions::default(), &[], BTreeMap::new())?;
+//!
+//!     let planned = plan(&client, &project, &DeployOptions::default()).await?;
+//!     if !planned.plan.data.is_empty() {
+//!         return Err(Error::Failed("the plan affects data; review it with `fizz up`".into()));
+//!     }
+//!
+//!     let deployed = deploy(&client, planned, &|_image, _progress| {}).await?;
+//!     println!("{} is at version {}", project.name, deployed.version);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! `src/client/examples/deploy.rs` also prints the plan, warnings and the progress of images. The API's documents are in
+//! [`client::wire`], and the names and specs that `client` and `compose` use are in [`model`].
+//!
+//! # The internals of a node
+//!
+//! The other modules are the parts of the `fizz` binary, which `docs/ARCHITECTURE.md` describes. You don't need them to use a
+//! cluster.
+//!
+//! | Part | Modules |
+//! |---|---|
+//! | Decisions, without input or output | `node`, `scheduler`, `reconcile`, `health`, `alerts`, `doctor` |
+//! | What nodes and clusters share | `state`, `gossip`, `swim`, `topology`, `secrets`, `access`, `federation` |
+//! | Input and output | `daemon`, `api`, `runtime`, `storage`, `network`, `proxy`, `relay`, `registry`, `certificates`, `history` |
+//! | The programs | `entrypoint`, `cli`, `console` |
+//!
+//! Of these, only `cli` and `console` exist on other systems than Linux.
 
 #[cfg(target_os = "linux")]
 pub mod entrypoint;
