@@ -25,6 +25,7 @@ from unix_http import UnixHttp
 NODES = ("a", "b", "c")
 OUTSIDE = "d"
 RUN_DIR = Path("/run/fizz-lab")
+KILL_ATTEMPTS_MAX = 3
 DATA_DIR = Path("/var/lib/fizz-lab")
 CLONE_NEWNS = 0x20000
 CLONE_NEWNET = 0x40000000
@@ -86,7 +87,10 @@ class Lab:
         """The last part of a clean shutdown, which keeps all that was written."""
         with self.power_switch:
             self.off |= set(nodes)
-            self.act("kill", *nodes)
+            # On a busy machine, the kernel can take longer to end a process than the lab waits.
+            for _ in range(KILL_ATTEMPTS_MAX):
+                if self.act("kill", *nodes):
+                    break
             self.refresh()
 
     def cut_power(self, *nodes: str) -> None:
