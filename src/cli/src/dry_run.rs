@@ -36,7 +36,7 @@ const REFUSING: [(&str, &str); 6] = [
     (
         "it changes a machine, and no daemon is there to plan that",
         "node add, daemon, reset, wireguard-device, lab up, lab down, lab exec, lab partition, lab heal, lab loss, \
-         lab connect, lab disconnect, lab kill, lab start, lab pause, lab resume",
+         lab connect, lab disconnect, lab kill, lab start, lab pause, lab resume, lab machine",
     ),
     (
         "it only prints or writes files on this machine",
