@@ -71,14 +71,12 @@ class Truth:
             raise Violation(3, f"{cause}, and `fizz status` has no problem after {REPORT_SECONDS} s")
 
     def expect_kind(self, kind: str, cause: str) -> None:
-        is_reported = lambda: any(problem["kind"] == kind for problem in self.problems())
-        if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
-            raise Violation(3, f"{cause}, and `fizz status` has no problem of the kind {kind} after {REPORT_SECONDS} s")
+        self.expect_problem_with("kind", kind, cause)
 
-    def expect_subject(self, subject: str, cause: str) -> None:
-        is_reported = lambda: any(problem["subject"] == subject for problem in self.problems())
+    def expect_problem_with(self, field: str, value: str, cause: str) -> None:
+        is_reported = lambda: any(problem[field] == value for problem in self.problems())
         if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
-            raise Violation(3, f"{cause}, and `fizz status` has no problem about {subject} after {REPORT_SECONDS} s")
+            raise Violation(3, f"{cause}, and `fizz status` has no problem of the {field} {value} after {REPORT_SECONDS} s")
 
     def expect_status_like_doctor(self, node: str) -> None:
         """What `fizz doctor` calls an error is either repaired, or a problem in the status."""

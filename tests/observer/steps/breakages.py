@@ -39,7 +39,7 @@ def crashing_service(shop: Installation) -> Iterator[None]:
     shop.excuse_restarts()
     write_marker("crash")
     shop.lab.act_on(node, "docker", "kill", container)
-    shop.truth.expect_subject(f"{shop.project}/web", f"a web server on {node} keeps crashing")
+    shop.truth.expect_problem_with("subject", f"{shop.project}/web", f"a web server on {node} keeps crashing")
     thread = shop.judge.spawn(mend)
     try:
         yield
