@@ -88,7 +88,7 @@ pub(super) fn reverts(scope: &Scope<'_>, _: &Plan) -> Vec<Hold> {
 
 /// Whether a revert removes a container. A rollback removes those of the versions that it abandons, and those of
 /// unfinished jobs, which run again with the earlier data. A volume that is emptied loses its containers, so that it is
-/// created anew.
+/// created again.
 fn is_obsolete(store: &Store, revert: &RevertRecord, container: &ContainerRecord) -> bool {
     let is_unfinished_job = container.one_off.is_none()
         && store.projects.is_job_container(container)
