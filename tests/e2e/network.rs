@@ -13,7 +13,7 @@ use std::{
 };
 
 use fizz::network::{
-    Gateway, Namespace, NetworkError, VethPair, firewall::Forwarding, host, udp_flows,
+    Gateway, Namespace, NetworkError, VethPair, firewall::Forwarding, floating, host, udp_flows,
 };
 use nix::sched::{CloneFlags, setns};
 
@@ -400,4 +400,24 @@ fn a_host_routes_between_its_networks_only_if_it_did_so_before() {
         assert_eq!(host.run(&["nft", "list", "tables"]), "");
     }
     std::fs::remove_dir(run_dir).unwrap();
+}
+
+#[tokio::test]
+async fn a_renewal_never_takes_a_floating_address_back_from_the_administrator() {
+    let netns = Netns::new("floating");
+    netns.run(&["ip", "link", "set", "lo", "up"]);
+    let host = netns.open();
+    let link = floating::LOOPBACK_INDEX;
+    let lifetime = Duration::from_secs(600);
+    for text in ["192.0.2.7", "2001:db8::7"].repeat(20) {
+        let address = text.parse().unwrap();
+        floating::add(&host, address, link, lifetime).await.unwrap();
+        let replace = ["ip", "-n", &netns.0, "address", "replace", text, "dev", "lo"];
+        let mut administrator = command(&replace).spawn().unwrap();
+        while administrator.try_wait().unwrap().is_none() {
+            floating::renew(&host, address, link, lifetime).await.unwrap();
+        }
+        assert!(floating::survey(&host, address).await.unwrap().is_hosts_own, "{text}");
+        netns.run(&["ip", "address", "flush", "dev", "lo", "scope", "global"]);
+    }
 }

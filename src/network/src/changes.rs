@@ -108,7 +108,7 @@ impl RulesetChanges {
     }
 }
 
-fn subscribe(protocol: isize, groups: i32) -> io::Result<Socket> {
+pub(crate) fn subscribe(protocol: isize, groups: i32) -> io::Result<Socket> {
     let mut socket = Socket::new(protocol)?;
     socket.bind(&SocketAddr::new(0, groups.cast_unsigned()))?;
     Ok(socket)

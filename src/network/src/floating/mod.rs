@@ -4,6 +4,7 @@
 //! source address: no route has an IPv4 one as its source, and an IPv6 one is deprecated (RFC 6724, rule 3).
 
 mod frames;
+mod renewal;
 mod socket;
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
@@ -22,6 +23,7 @@ use crate::{
     address_marks::{MARK, is_marked},
     host, links,
 };
+pub use renewal::renew;
 pub use socket::FrameSocket;
 
 /// The index of the loopback link in every network namespace.
@@ -117,16 +119,6 @@ pub async fn add(
     lifetime: Duration,
 ) -> Result<(), NetworkError> {
     set(host, address, link, lifetime, false).await
-}
-
-/// Gives an address a new lifetime. The caller must just have seen that it is marked.
-pub async fn renew(
-    host: &Namespace,
-    address: IpAddr,
-    link: u32,
-    lifetime: Duration,
-) -> Result<(), NetworkError> {
-    set(host, address, link, lifetime, true).await
 }
 
 async fn set(
