@@ -9,6 +9,7 @@
 //! - A [`Destination`] converts a message to the HTTP request that its service expects, or to an [`Email`].
 
 mod assessment;
+mod blackout;
 mod condition;
 mod conditions;
 mod destination;
@@ -22,6 +23,7 @@ mod text;
 mod tracker;
 
 pub use assessment::{Assessment, Deadlines, Report};
+pub use blackout::BlackoutWatch;
 pub use condition::{Condition, LocalFacts};
 pub use conditions::{assess, conditions, id_with_kind, missing_port, notices, sort_by_urgency};
 pub use destination::{Destination, Rejection};

@@ -316,6 +316,7 @@ impl Outbox {
         let own_death = log.values().find(|entry| {
             Some(&entry.subject) == own_subject.as_ref()
                 && entry.kind == AlertKind::NodeDown.to_string()
+                && entry.observer.is_none()
         });
         self.untold.retain(|id, item| {
             let was_seen_while_cut_off = item.entry.observer.is_none()

@@ -7,7 +7,7 @@ use fizz_cluster::state::{ClusterState, DesiredState};
 use fizz_model::{Millis, MonotonicTime, Now};
 use fizz_wire::{Alert, AlertKind, AlertSeverity};
 
-use crate::{Condition, silence::silenced_until, sort_by_urgency};
+use crate::{Condition, blackout::is_blackout, silence::silenced_until, sort_by_urgency};
 
 /// How long a condition must be absent before it counts as resolved.
 pub(crate) const RESOLVE_TIME: Millis = Millis::from_secs(30);
@@ -89,6 +89,7 @@ impl Tracker {
     #[must_use]
     pub fn alerts(&self, state: &ClusterState, now: Now) -> Vec<Alert> {
         let mut alerts: Vec<_> = self.current().map(|episode| episode.alert(state, now)).collect();
+        alerts.retain(|alert| !is_blackout(alert));
         sort_by_urgency(&mut alerts);
         alerts
     }

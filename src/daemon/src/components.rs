@@ -57,7 +57,7 @@ pub(super) async fn assemble(
     tasks: &Tasks,
 ) -> Result<(EventLoop, Services, Background), DaemonError> {
     let mesh = open_mesh(config, data, &state).await?;
-    let node = create_node(config, data, state, mesh.as_ref(), clock.now())?;
+    let node = create_node(config, data, state, mesh.as_ref(), &alert_memory, clock.now())?;
     let (view_sender, views) = watch::channel(Arc::new(node.view()));
     let (missing_sender, missing_replicas) = watch::channel(node.missing_replicas());
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
@@ -241,6 +241,7 @@ fn create_node(
     data: &DataDirectory,
     state: ClusterState,
     mesh_controller: Option<&MeshController>,
+    alert_memory: &AlertMemory,
     now: Now,
 ) -> Result<Node, DaemonError> {
     let me = data.identity.id();
@@ -251,13 +252,16 @@ fn create_node(
     let encoding_version_max = upgrade::encoding_version();
     startup_record.version = encoding_version_max.advertised_version(env!("CARGO_PKG_VERSION"));
     let advertised = startup_record.address;
-    let node = Node::new(
+    let mut node = Node::new(
         me,
         startup_record,
         state.with_encoding_version_max(encoding_version_max),
         OsRng.next_u64(),
     );
-    let node = if has_rebooted(config) { node.after_reboot() } else { node };
+    if has_rebooted(config) {
+        node = node.after_reboot();
+        alert_memory.note_reboot(now.wall);
+    }
     let Some(credentials) = &data.credentials else { return Ok(node) };
     let incarnation = data.store.next_incarnation(now.wall)?;
     let mesh = mesh_controller.map(|controller| controller.config(advertised));

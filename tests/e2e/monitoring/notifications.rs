@@ -82,6 +82,33 @@ mod smoke {
     }
 }
 
+#[test]
+fn a_short_power_cut_of_all_nodes_is_reported_once_and_is_no_problem_afterwards() {
+    let nodes = Nodes::cluster(2, "none");
+    nodes.run_with_input(
+        "a",
+        &["notify", "add", "ops", "--type", "webhook"],
+        &format!("{URL}/ops"),
+    );
+    nodes.wait_until("b has the channel", || nodes.run_json("b", &["notify", "ls"])[0].is_object());
+    nodes.lab("kill", &["a"]);
+    nodes.lab("kill", &["b"]);
+    nodes.lab("start", &["a"]);
+    nodes.lab("start", &["b"]);
+    let receiver = Receiver::start(&nodes, &["a", "b"]);
+    let outages = |list: &str| {
+        let messages = receiver.requests("/ops").into_iter();
+        let messages = messages.map(|it| serde_json::from_str::<Value>(&it.body).unwrap());
+        let alerts = messages.flat_map(|it| it["data"][list].as_array().unwrap().clone());
+        alerts.filter(|alert| alert["title"] == "all nodes were down").count()
+    };
+    nodes.wait_until("the outage is reported", || outages("firing") > 0);
+    let (_, text) = status(&nodes, "a");
+    assert!(!text.contains("were down"), "{text}");
+    nodes.wait_until("it is resolved", || outages("resolved") > 0);
+    assert_eq!(outages("firing"), 1);
+}
+
 mod deep {
     use super::*;
 

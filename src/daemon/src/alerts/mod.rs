@@ -14,7 +14,8 @@ use std::{
 };
 
 use fizz_alerts::{
-    Assessment, Deadlines, LocalFacts, Outbox, PROXY_LISTENER, Report, Tracker, Transition, assess,
+    Assessment, BlackoutWatch, Deadlines, LocalFacts, Outbox, PROXY_LISTENER, Report, Tracker,
+    Transition, assess,
 };
 use fizz_api::{self as api, EventLog, Federation};
 use fizz_history::History;
@@ -58,8 +59,16 @@ const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Default)]
 pub(crate) struct AlertMemory(Arc<Mutex<Memory>>);
 
+impl AlertMemory {
+    /// Notes that the machine has rebooted since the daemon last ran.
+    pub(crate) fn note_reboot(&self, now: WallTime) {
+        lock(&self.0).blackout = Some(BlackoutWatch::new(now));
+    }
+}
+
 #[derive(Default)]
 struct Memory {
+    blackout: Option<BlackoutWatch>,
     tracker: Tracker,
     deadlines: Deadlines,
     facts: LocalFacts,
@@ -198,7 +207,8 @@ impl AlertManager {
                 redactor.redact(text);
             }
         });
-        let found = assessment.take_conditions();
+        let mut found = assessment.take_conditions();
+        found.extend(memory.blackout.as_mut().and_then(|watch| watch.observe(view, now)));
         for transition in memory.tracker.observe(found, &view.state, now) {
             let (state, alert) = match transition {
                 Transition::Firing(alert) => ("firing", alert),
