@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fizz_model::{ContainerId, Millis, ProjectName, ScheduledTime, ServiceKey, ServiceName, Slot};
 
 use super::{ContainerAgent, local_container::LocalContainer};
-use crate::{Now, placement::completed::is_completed_migration, store::Store};
+use crate::{Now, placement::completed::completed_migrations, store::Store};
 
 impl ContainerAgent {
     /// Sets the deadline of a job's run from the job's timeout. `run_time` is the time since the run started.
@@ -65,12 +65,17 @@ fn must_stop(local_container: &LocalContainer, now: Now) -> bool {
 /// For a service with a cron schedule, the slot is the time of the run.
 pub(super) fn save_completed_job_slots(store: &mut Store, containers: &[ContainerId], now: Now) {
     let mut completed: BTreeMap<ServiceKey, BTreeSet<Slot>> = BTreeMap::new();
+    let mut migrations: BTreeMap<&ServiceKey, BTreeSet<ContainerId>> = BTreeMap::new();
     let records = containers.iter().filter_map(|container| store.state.container(*container));
     for container in records {
-        if store.projects.is_job_finished(container, &store.state)
-            || is_completed_migration(store, container)
-        {
-            completed.entry(container.service.clone()).or_default().insert(container.slot);
+        let key = &container.service;
+        let is_completed_migration = container.has_completed()
+            && migrations
+                .entry(key)
+                .or_insert_with(|| completed_migrations(store, key))
+                .contains(&container.id);
+        if is_completed_migration || store.projects.is_job_finished(container, &store.state) {
+            completed.entry(key.clone()).or_default().insert(container.slot);
         }
     }
     for (key, slots) in completed {

@@ -3,8 +3,10 @@
 //! A plan has only this node's steps. Most holds follow from the replicated state, so every node also reports them for
 //! the replicas of other nodes.
 
+use std::collections::BTreeMap;
+
 use fizz_cluster::state::{ContainerRecord, DesiredState};
-use fizz_model::ServiceKey;
+use fizz_model::{NodeId, ServiceKey, Slot};
 use fizz_reconcile::{Assignment, runs_or_will_run};
 
 use super::hold::{Forbidden, Hold, is_being_replaced};
@@ -12,6 +14,9 @@ use crate::{
     deployments::replica_requests::is_stopped_replica,
     store::{Store, change_events::ServiceWaits},
 };
+
+/// The node and the replica to which a hold is limited, if any.
+type HoldLimits = (Option<NodeId>, Option<Slot>);
 
 /// What the replicas of a service wait for. Of several holds, the last one gives the reason.
 pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> ServiceWaits {
@@ -28,25 +33,57 @@ pub(super) fn waits_of(store: &Store, key: &ServiceKey, holds: &[Hold]) -> Servi
         let text = format!("{name}-{} can't be placed yet: {}", replica.slot, replica.reason);
         waits.missing_replica = Some(text.into());
     }
-    for hold in holds.iter().filter(|hold| hold.service == *name) {
-        for &Assignment { slot, node } in placements.assignments(name) {
-            if !hold.covers_replica(slot, node) || !is_wanted(slot) {
+    let holds: Vec<&Hold> = holds.iter().filter(|hold| hold.service == *name).collect();
+    if holds.is_empty() {
+        return waits;
+    }
+    let assignments = assignments_by_limits(placements.assignments(name));
+    let by_replica = containers_by_replica(store, key);
+    for hold in holds {
+        let Some(covered) = assignments.get(&(hold.node, hold.replica)) else { continue };
+        for &Assignment { slot, node } in covered {
+            if !is_wanted(slot) {
                 continue;
             }
-            let containers = store.containers.of_service(key);
-            let mut containers = containers
-                .filter(|it| it.slot == slot && it.node == node && it.one_off.is_none())
-                .peekable();
-            if containers.peek().is_none() && forbids_records(hold) {
+            if let Some(containers) = by_replica.get(&(slot, node)) {
+                for container in containers {
+                    if delays(store, hold, container) {
+                        waits.containers.insert(container.id, hold.awaited.clone());
+                    }
+                }
+            } else if forbids_records(hold) {
                 let text = format!("{name}-{slot} waits for {}", hold.awaited);
                 waits.missing_replica = Some(text.into());
-            }
-            for container in containers.filter(|container| delays(store, hold, container)) {
-                waits.containers.insert(container.id, hold.awaited.clone());
             }
         }
     }
     waits
+}
+
+/// Lists each assignment under all the limits with which [`Hold::covers_replica`] accepts it, in the given order.
+/// A service can have a hold for each of its replicas, so a hold must find its own without a scan.
+fn assignments_by_limits(assignments: &[Assignment]) -> BTreeMap<HoldLimits, Vec<Assignment>> {
+    let mut by_limits: BTreeMap<HoldLimits, Vec<Assignment>> = BTreeMap::new();
+    for &assignment in assignments {
+        let node = Some(assignment.node);
+        let replica = Some(assignment.slot.max(Slot(1)));
+        for limits in [(None, None), (node, None), (None, replica), (node, replica)] {
+            by_limits.entry(limits).or_default().push(assignment);
+        }
+    }
+    by_limits
+}
+
+/// The containers of a service by slot and node, without those of `fizz run`.
+fn containers_by_replica<'a>(
+    store: &'a Store,
+    key: &ServiceKey,
+) -> BTreeMap<(Slot, NodeId), Vec<&'a ContainerRecord>> {
+    let mut by_replica: BTreeMap<(Slot, NodeId), Vec<&ContainerRecord>> = BTreeMap::new();
+    for container in store.containers.of_service(key).filter(|it| it.one_off.is_none()) {
+        by_replica.entry((container.slot, container.node)).or_default().push(container.as_ref());
+    }
+    by_replica
 }
 
 /// Whether a hold keeps a replica from getting a container.

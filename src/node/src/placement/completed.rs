@@ -9,7 +9,7 @@ use std::{
 };
 
 use fizz_cluster::state::{ContainerRecord, DesiredState, EncodingVersion, Feature, ServiceRecord};
-use fizz_model::{ServiceKey, Slot};
+use fizz_model::{ContainerId, ServiceKey, Slot};
 use fizz_reconcile::{self as reconcile, Assignment, JobRuns};
 
 use crate::{projects::parsed_project::ParsedProject, store::Store};
@@ -40,12 +40,15 @@ pub(super) fn completed_runs(
     Some(JobRuns { pending: slots.filter(|slot| !completed.contains(slot)).collect(), finished })
 }
 
-/// Whether a container is a completed migration, whose slot must be saved before its record is deleted.
-pub(crate) fn is_completed_migration(store: &Store, container: &ContainerRecord) -> bool {
-    container.has_completed()
-        && store.state.supports(SAVED_MIGRATIONS).is_ok()
-        && store.projects.is_awaited_to_complete(&container.service)
-        && completed_containers(store, &container.service).iter().any(|it| it.id == container.id)
+/// The containers of a service that are completed migrations, whose slots must be saved before their records are
+/// deleted.
+pub(crate) fn completed_migrations(store: &Store, key: &ServiceKey) -> BTreeSet<ContainerId> {
+    if store.state.supports(SAVED_MIGRATIONS).is_err()
+        || !store.projects.is_awaited_to_complete(key)
+    {
+        return BTreeSet::new();
+    }
+    completed_containers(store, key).iter().map(|container| container.id).collect()
 }
 
 /// The slots of a migration that have completed, and whose containers are gone.
