@@ -301,7 +301,7 @@ impl Node {
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
-        volumes::unneeded_owners::remove_unneeded_owners(store, now);
+        volumes::unneeded_owners::remove_unneeded_owners(store, agent, now);
         // Standby copies are copies of local volumes on other nodes, for failover.
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);

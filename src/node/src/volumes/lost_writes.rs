@@ -3,25 +3,42 @@
 use fizz_cluster::state::{DataCondition, NoticeKind, NoticeRecord, VolumeRecord};
 use fizz_model::{NodeId, WallTime};
 
-use super::group::{advertises, own_containers_of, volume_group};
+use super::{
+    group::{advertises, own_containers_of, volume_group},
+    standby_specs::{standby_spec_of, standby_specs},
+};
 use crate::{
     Now,
     notices::{self, ACKNOWLEDGED_KEPT},
     store::Store,
 };
 
-/// Raises the notice of a failover to this node that lost writes. The previous owner's record may show that only when
+/// Raises the notices of failovers to this node that lost writes. The previous owner's record may show that only when
 /// that node returns. Without such a record, it ran a release that had no notices.
-pub(super) fn report_lost_writes(store: &mut Store, volume: &str, now: Now) {
-    let is_due = store.state.volume(volume).is_some_and(|record| {
+pub(super) fn report_lost_writes(store: &mut Store, now: Now) {
+    let due = store.state.volumes().filter(|(volume, record)| {
         let previous = record.previous_owner;
         record.is_usable_on(store.me)
+            && record.failover_copy_time.is_some()
             && now.wall < record.since + ACKNOWLEDGED_KEPT
             && previous.is_some_and(|node| store.state.standby_record(volume, node).is_some())
     });
-    if is_due {
-        raise_lost_writes(store, volume, now);
+    let due: Vec<String> = due.map(|(volume, _)| volume.clone()).collect();
+    for volume in due {
+        if stands_for_failover(store, &volume) {
+            raise_lost_writes(store, &volume, now);
+        }
     }
+}
+
+/// Each volume that asks for copies gets a notice. If no volume of the group does any longer, the group gets one.
+fn stands_for_failover(store: &Store, volume: &str) -> bool {
+    let Some(record) = store.state.volume(volume) else { return false };
+    if standby_spec_of(store, &record.group).is_some() {
+        return standby_specs(store).any(|(name, _)| name == volume);
+    }
+    let mut notices = store.state.notices().iter().map(|(_, notice)| notice);
+    !notices.any(|notice| notice.at == record.since && record.group.contains(&notice.data))
 }
 
 /// Reports the writes of this node that no other node knows to be lost. A move reached it while it was cut off, and the

@@ -3,6 +3,7 @@
 
 pub(super) mod backups;
 mod drain;
+mod dropped_holders;
 mod failover;
 pub(super) mod group;
 mod group_backups;

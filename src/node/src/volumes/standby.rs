@@ -8,10 +8,11 @@ use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
 
 use super::{
     VolumeController,
+    dropped_holders::{may_drop_holders, write_holders},
     failover::fail_over_lost_data,
     group::{
         VolumeGroup, advertises, check_destination, global_user_of, is_any_lost, is_any_reverting,
-        next_term, records_for, update_volumes, volume_group, volumes_with_files, write_volumes,
+        records_for, update_volumes, volume_group, volumes_with_files, write_volumes,
     },
     lost_writes::{report_lost_writes, report_overruled_move},
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
@@ -35,7 +36,12 @@ impl VolumeController {
         let is_ready = store.cluster.is_joined()
             && store.host.runtime.is_up()
             && store.projects.awaiting_decode().next().is_none();
-        if !is_needed || !is_ready {
+        if !is_ready {
+            return;
+        }
+        // A failover may become known only after the copies have ended.
+        report_lost_writes(store, now);
+        if !is_needed {
             return;
         }
         store.refresh_node_cache();
@@ -43,7 +49,6 @@ impl VolumeController {
         // A node may lose power right after a stop, so this waits for no interval.
         for volume in &volumes {
             record_stops(store, agent, volume, now);
-            report_lost_writes(store, volume, now);
             report_overruled_move(store, volume, now);
         }
         if !self.tasks.take_due_standby_check(now.monotonic) {
@@ -82,11 +87,28 @@ impl VolumeController {
                 && !is_any_lost(store, &record.group)
         });
         let unwanted: Vec<String> = unwanted.map(|(name, _)| name.clone()).collect();
-        update_volumes(store, &unwanted, now, |record| {
-            record.standby.clear();
-            record.standby_copy_failure = None;
-        });
+        for volume in unwanted {
+            end_copies(store, agent, &volume, None, now);
+        }
     }
+}
+
+/// Drops the holders of a volume, if this node owns it. `failure` says why it can't have the copies that it asks for.
+fn end_copies(
+    store: &mut Store,
+    agent: &ContainerAgent,
+    volume: &str,
+    failure: Option<&str>,
+    now: Now,
+) {
+    let own = store.state.volume(volume).filter(|record| record.owner == store.me);
+    let Some(current) = own else { return };
+    let record = VolumeRecord {
+        standby: Holders::new(),
+        standby_copy_failure: failure.map(Into::into),
+        ..VolumeRecord::clone(current)
+    };
+    write_holders(store, agent, vec![(volume.to_owned(), record)], now);
 }
 
 /// Writes the first record of a volume, once a container runs with it here. The volume's existence is not enough: a
@@ -133,27 +155,16 @@ fn choose_holders(
     let mut records = match records {
         Ok(records) if records.iter().all(|(_, record)| record.has_stable_owner()) => records,
         Ok(_) => return,
-        Err(reason) => {
-            return update_volumes(store, &[volume.to_owned()], now, |record| {
-                record.standby.clear();
-                record.standby_copy_failure = Some(reason.as_str().into());
-            });
-        }
+        Err(reason) => return end_copies(store, agent, volume, Some(reason.as_str()), now),
     };
     let mut holders = common_holders(records.iter().map(|(_, record)| record));
-    // A dead holder may have taken over just before it died, without any other node receiving that write. A new term
-    // overrules that.
-    let has_lost_holder = holders.keys().any(|node| !store.cluster.is_alive(*node))
-        && agent.is_minority_fenced(store, now);
-    let term = has_lost_holder.then(|| next_term(records.iter().map(|(_, record)| record), now));
-    if has_lost_holder {
+    if may_drop_holders(store, agent, now) {
         holders.retain(|node, _| store.cluster.is_alive(*node));
     }
     let had_none = holders.is_empty();
     let mut rejections = adjust_holders(store, &mut holders, group, spec, unsuitable, now);
     for (_, record) in &mut records {
         record.standby = holders.clone();
-        record.term = term.unwrap_or(record.term);
         if had_none {
             let last_rejection =
                 rejections.values().last().map_or("there is no other node", String::as_str);
@@ -162,7 +173,7 @@ fn choose_holders(
                 .then(|| format!("no node can keep a standby copy: {last_rejection}").into());
         }
     }
-    write_volumes(store, records, now);
+    write_holders(store, agent, records, now);
     rejections.retain(|node, _| holders.contains_key(node));
     record_unready_holders(store, &group.volumes, rejections, now);
 }

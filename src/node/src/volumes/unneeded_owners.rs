@@ -2,19 +2,23 @@
 
 use fizz_cluster::state::Change;
 
-use super::group::update_volumes;
+use super::{dropped_holders::may_drop_holders, group::update_volumes};
 use crate::{
     Now,
+    agent::ContainerAgent,
     data::{bindings::can_bind, requests::release_standby_copies, view::DataView},
     store::Store,
 };
 
 /// Removes the unneeded records of this node's data. It must precede any step that makes them forget their holders.
-pub(crate) fn remove_unneeded_owners(store: &mut Store, now: Now) {
+pub(crate) fn remove_unneeded_owners(store: &mut Store, agent: &ContainerAgent, now: Now) {
     let own = store.state.volumes().filter(|(_, record)| record.owner == store.me);
     let mut names = vec![];
     let mut changes = vec![];
     for (name, record) in own.filter(|(name, _)| is_unneeded(store, name)) {
+        if !record.standby.is_empty() && !may_drop_holders(store, agent, now) {
+            continue;
+        }
         let Some(data) = store.state.data(name, store.me) else { continue };
         changes.extend(release_standby_copies(store, &data.project, name, record, now));
         changes.push(Change::Volume(name.clone(), None));

@@ -1,6 +1,7 @@
 //! Data that has an owner only for its standby copies is like any other once it gets no more.
 
-use fizz_cluster::state::EncodingVersion;
+use fizz_cluster::state::{EncodingVersion, NoticeKind};
+use fizz_model::NodeId;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
@@ -119,39 +120,108 @@ fn data_that_another_copy_may_replace_keeps_its_owner() {
     }
 }
 
-/// A node that returns counts as alive before its last writes arrive, and any write wins against a removal.
-#[test]
-fn an_unseen_takeover_stays_overruled_after_the_copies_end() {
-    let [_, (mut cluster, holder)] = clusters_with_copies();
-    let owner_at = |cluster: &Cluster, node| {
-        cluster.view(node).state.volume("shop_cache").map(|record| record.owner)
-    };
-    let owner = cluster.view(0).me;
-    finish_task(&mut cluster, 0, |action| matches!(action, VolumeAction::Refresh { .. }));
+fn owner_of_cache(cluster: &Cluster, node: usize) -> Option<NodeId> {
+    cluster.view(node).state.volume("shop_cache").map(|record| record.owner)
+}
+
+/// Completes the copies of the cache's volume, and lets a holder take over without any other node learning of it. The
+/// owner and that holder are then off.
+fn take_over_unseen(cluster: &mut Cluster, holder: usize) {
+    for task in cluster.view(0).volume_tasks {
+        if task.group == ["shop_cache"] && matches!(task.action, VolumeAction::Refresh { .. }) {
+            let finished = VolumeRequest::Finished(task, Ok(cluster.wall()));
+            cluster.request(0, Request::Volume(Box::new(finished)));
+        }
+    }
     cluster.advance(5_000);
     cluster.power_off(0);
     // The failover delay passes.
     cluster.advance(60_000);
     cluster.partition(&[holder]);
-    finish_task(&mut cluster, holder, |action| {
-        matches!(action, VolumeAction::CheckFailover { .. })
-    });
+    finish_task(cluster, holder, |action| matches!(action, VolumeAction::CheckFailover { .. }));
     cluster.advance(2_000);
-    assert_eq!(owner_at(&cluster, holder), Some(cluster.view(holder).me));
+    assert_eq!(owner_of_cache(cluster, holder), Some(cluster.view(holder).me));
     cluster.power_off(holder);
     cluster.heal();
+}
+
+/// Boots the holder that has taken over, and checks that the first node keeps the data that it has been writing to.
+fn assert_takeover_is_overruled(cluster: &mut Cluster, holder: usize) {
+    cluster.boot(holder);
+    cluster.advance(120_000);
+    for node in 0..3 {
+        assert_eq!(owner_of_cache(cluster, node), Some(cluster.view(0).me), "on n{node}");
+    }
+    assert_eq!(cluster.running(), [0, 0], "{}", cluster.describe());
+}
+
+/// A node that returns counts as alive before its last writes arrive, and any write wins against a removal.
+#[test]
+fn an_unseen_takeover_stays_overruled_after_the_copies_end() {
+    let [_, (mut cluster, holder)] = clusters_with_copies();
+    take_over_unseen(&mut cluster, holder);
     cluster.boot(0);
     // The owner continues with its data, and begins a new term.
     cluster.advance(120_000);
     up(&mut cluster, service("cache", "none", 3), &json!({}));
     cluster.advance(10_000);
+    assert_takeover_is_overruled(&mut cluster, holder);
+}
 
+#[test]
+fn an_unseen_takeover_is_overruled_if_the_copies_end_within_the_failover_delay() {
+    let [_, (mut cluster, holder)] = clusters_with_copies();
+    take_over_unseen(&mut cluster, holder);
+    cluster.boot(0);
+    // The owner finds the holder dead, but may not begin a new term yet.
+    cluster.advance(20_000);
+    assert_eq!(cluster.view(0).state.volume("shop_cache").unwrap().term.number, 0);
+    up(&mut cluster, service("cache", "none", 1), &json!({}));
+    // The failover delay passes.
+    cluster.advance(120_000);
+    assert!(cluster.view(0).state.volume("shop_cache").unwrap().standby.is_empty());
+    assert_takeover_is_overruled(&mut cluster, holder);
+}
+
+#[test]
+fn an_unseen_takeover_that_returns_before_it_is_overruled_has_a_notice() {
+    let [_, (mut cluster, holder)] = clusters_with_copies();
+    take_over_unseen(&mut cluster, holder);
+    cluster.boot(0);
+    cluster.advance(20_000);
+    up(&mut cluster, service("cache", "none", 1), &json!({}));
     cluster.boot(holder);
     cluster.advance(120_000);
-    for node in 0..3 {
-        assert_eq!(owner_at(&cluster, node), Some(owner), "on n{node}");
+    finish_task(&mut cluster, holder, |action| matches!(action, VolumeAction::Install { .. }));
+    cluster.advance(5_000);
+    assert_eq!(owner_of_cache(&cluster, 0), Some(cluster.view(holder).me));
+    let view = cluster.view(0);
+    let mut notices = view.state.notices().iter().map(|(_, notice)| notice);
+    assert!(notices.any(|it| {
+        it.data == "shop_cache"
+            && it.node == view.me
+            && matches!(it.kind, NoticeKind::WritesLost { .. })
+    }));
+}
+
+/// The owner may learn of the deployment before it learns that the holder is dead.
+#[test]
+fn an_unseen_takeover_is_overruled_if_copies_are_reduced_while_the_owner_is_off() {
+    for settings in [json!({}), json!({"standby": {"every": "5m", "copies": 1}})] {
+        let [_, (mut cluster, _)] = clusters_with_copies();
+        let two_copies = json!({"standby": {"every": "5m", "copies": 2}});
+        up(&mut cluster, service("cache", "none", 1), &two_copies);
+        // The owner chooses the second holder.
+        cluster.advance(60_000);
+        // Of two holders with equal copies, the one with the greater id takes over, and is the first to be dropped.
+        take_over_unseen(&mut cluster, 2);
+        let request = deployment(service("cache", "none", 1), &settings);
+        cluster.request(1, Request::Deploy(Box::new(request)));
+        cluster.boot(0);
+        // The owner finds the holder dead, and the failover delay passes.
+        cluster.advance(120_000);
+        assert_takeover_is_overruled(&mut cluster, 2);
     }
-    assert_eq!(cluster.running(), [0, 0], "{}", cluster.describe());
 }
 
 #[test]
