@@ -4,9 +4,11 @@
 //! Only a new term overrules it, and only the record tells the owner that one is needed. So a holder stays in the record
 //! until the owner knows whether it is alive, and a dead one is dropped only in a new term.
 
+use std::collections::BTreeSet;
+
 use fizz_cluster::state::VolumeRecord;
 
-use super::group::{next_term, records_of, write_volumes};
+use super::group::{next_term, write_volumes};
 use crate::{Now, agent::ContainerAgent, store::Store};
 
 /// Whether this node may drop holders now. A node that has just started takes dead nodes for alive, and a new term of a
@@ -25,11 +27,10 @@ pub(super) fn write_holders(
 ) {
     let may_drop = may_drop_holders(store, agent, now);
     let mut drops_dead_holder = false;
-    // A takeover begins its term after those of the group as it was recorded, which may have had other volumes.
-    let mut overruled = vec![];
+    let mut group: BTreeSet<&String> = BTreeSet::new();
     for (name, record) in &mut records {
         let Some(current) = store.state.volume(name) else { continue };
-        overruled.extend(records_of(store, current));
+        group.extend(&current.group);
         for (holder, copy) in &current.standby {
             if !may_drop {
                 record.standby.entry(*holder).or_insert(*copy);
@@ -39,8 +40,13 @@ pub(super) fn write_holders(
         }
     }
     if drops_dead_holder {
-        let written = records.iter().map(|(_, record)| record);
-        let term = next_term(written.chain(overruled), now);
+        // A takeover has the whole group as it was recorded. To overrule only a part of it would split the data.
+        group.retain(|name| records.iter().all(|(written, _)| written != *name));
+        for name in group {
+            let own = store.state.volume(name).filter(|record| record.owner == store.me);
+            records.extend(own.map(|record| (name.clone(), VolumeRecord::clone(record))));
+        }
+        let term = next_term(records.iter().map(|(_, record)| record), now);
         for (_, record) in &mut records {
             record.term = term;
         }

@@ -4,7 +4,7 @@ use fizz_cluster::state::{DataCondition, NoticeKind, NoticeRecord, VolumeRecord}
 use fizz_model::{NodeId, WallTime};
 
 use super::{
-    group::{advertises, own_containers_of, volume_group},
+    group::{advertises, own_containers_of, records_of, volume_group},
     standby_specs::{standby_spec_of, standby_specs},
 };
 use crate::{
@@ -36,6 +36,10 @@ fn stands_for_failover(store: &Store, volume: &str) -> bool {
     let Some(record) = store.state.volume(volume) else { return false };
     if standby_spec_of(store, &record.group).is_some() {
         return standby_specs(store).any(|(name, _)| name == volume);
+    }
+    // Once a volume of the group is removed, nothing tells whether it was idle.
+    if records_of(store, record).count() < record.group.len() {
+        return false;
     }
     let mut notices = store.state.notices().iter().map(|(_, notice)| notice);
     !notices.any(|notice| notice.at == record.since && record.group.contains(&notice.data))

@@ -174,7 +174,8 @@ fn choose_holders(
         }
     }
     write_holders(store, agent, records, now);
-    rejections.retain(|node, _| holders.contains_key(node));
+    let written = store.state.volume(volume);
+    rejections.retain(|node, _| written.is_some_and(|record| record.standby.contains_key(node)));
     record_unready_holders(store, &group.volumes, rejections, now);
 }
 

@@ -204,6 +204,23 @@ fn an_unseen_takeover_that_returns_before_it_is_overruled_has_a_notice() {
     }));
 }
 
+#[test]
+fn a_dead_holder_is_dropped_in_one_term_for_the_whole_group() {
+    let [(mut cluster, holder), _] = clusters_with_copies();
+    cluster.power_off(holder);
+    cluster.advance(20_000);
+    // The group can no longer be copied once one of its volumes mounts a device.
+    let mut request = deployment(service("cache", "service:db", 1), &json!({}));
+    request.model["volumes"]["cache"]["driver_opts"] =
+        json!({"type": "ext4", "device": "/dev/sdb"});
+    cluster.request(0, Request::Deploy(Box::new(request)));
+    cluster.advance(120_000);
+    let state = cluster.view(0).state;
+    let data = state.volume("shop_data").unwrap();
+    assert!(data.standby.is_empty() && data.term.number > 0, "{data:?}");
+    assert_eq!(state.volume("shop_cache").unwrap().term, data.term);
+}
+
 /// The owner may learn of the deployment before it learns that the holder is dead.
 #[test]
 fn an_unseen_takeover_is_overruled_if_copies_are_reduced_while_the_owner_is_off() {
