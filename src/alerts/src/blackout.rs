@@ -4,17 +4,18 @@
 //! daemon never fires. So a node whose machine has rebooted looks for a *witness*: a member that it reaches, and whose daemon
 //! started before its own. Only the first node to come back finds none, and it sends the message.
 
-use fizz_model::{Millis, MonotonicTime, Now, WallTime};
+use fizz_model::{Millis, MonotonicTime, NodeId, Now, WallTime};
 use fizz_node::NodeView;
 use fizz_wire::{Alert, AlertKind};
 
 use crate::Condition;
 
-/// How long a node must have a witness, or none, until that counts. At first it takes every member for alive.
+/// How long a node must have a witness, or none, until that counts. The others' records take time to arrive.
 const SETTLING_TIME: Millis = Millis::from_secs(10);
 
-/// How long the condition exists. The outboxes keep it from then on, until it is delivered.
-const REPORT_TIME: Millis = Millis::from_secs(10);
+/// How long the condition exists: long enough for a channel whose last message times out. Its outbox then keeps the alert
+/// until it is delivered.
+const REPORT_TIME: Millis = Millis::from_secs(30);
 
 /// The beginning of the alert's topic. The time of the start follows, so that each outage is an alert of its own.
 const TOPIC: &str = "blackout";
@@ -86,14 +87,15 @@ impl BlackoutWatch {
     fn condition(&self, view: &NodeView) -> Condition {
         let name = view.name_of(view.me);
         let started = self.started.utc();
-        let (title, cause) = if view.state.members().count() > 1 {
-            let cause = format!(
-                "the machine of node {name} was down until {started}, and it reaches no node that was running at that time"
-            );
-            ("all nodes were down".to_owned(), cause)
+        let others = view.state.members().count().saturating_sub(1);
+        let title = if others == 0 {
+            format!("node {name} was down")
+        } else if reached_members(view).count() == others {
+            "all nodes were down".to_owned()
         } else {
-            (format!("node {name} was down"), format!("its machine was down until {started}"))
+            format!("node {name} was down, and finds no node that stayed up")
         };
+        let cause = format!("the machine of node {name} was down until {started}");
         let topic = format!("{TOPIC} {}", self.started.0);
         let hint = "check with `fizz status` that everything is back";
         let condition = Condition::new(AlertKind::NodeDown, format!("node:{name}"), &topic, title)
@@ -106,7 +108,15 @@ impl BlackoutWatch {
 fn has_witness(view: &NodeView) -> bool {
     let start_of = |node| view.state.nodes().get(&node).map(|record| (record.incarnation, node));
     let own = start_of(view.me);
-    view.alive_peers().into_iter().filter_map(start_of).any(|start| Some(start) < own)
+    reached_members(view).filter_map(start_of).any(|start| Some(start) < own)
+}
+
+/// The living members from which this daemon has heard. At its start, it takes all of them for alive.
+fn reached_members(view: &NodeView) -> impl Iterator<Item = NodeId> {
+    view.alive_peers().into_iter().filter(|node| {
+        let contact = view.cluster.as_ref().and_then(|cluster| cluster.contacts.get(node));
+        contact.is_some_and(|contact| contact.last_datagram.is_some())
+    })
 }
 
 /// Whether an alert reports such an outage. It is sent, but is no problem that exists now.
@@ -133,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_only_seemed_alive_at_the_start_is_no_witness() {
-        assert_eq!(reported(|second| second < 4), [14, 16, 18, 20, 22]);
+    fn a_member_whose_restart_becomes_known_late_is_no_witness() {
+        assert_eq!(reported(|second| second < 4), Vec::from_iter((14..44).step_by(2)));
     }
 
     #[test]

@@ -13,7 +13,10 @@ use fizz_wire::{Alert, AlertKind, AlertSeverity};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
-use crate::{Rejection, Tracker, silence::silenced_until, sort_by_urgency, tracker::RESOLVE_TIME};
+use crate::{
+    Rejection, Tracker, blackout::is_blackout, silence::silenced_until, sort_by_urgency,
+    tracker::RESOLVE_TIME,
+};
 
 /// How long each node has to deliver a message before the next one tries.
 const TURN_TIME: Millis = Millis::from_secs(15);
@@ -345,11 +348,14 @@ impl Outbox {
             // An entry has the time at which it was last due, which the tracker may have forgotten.
             let ended = untold.entry.at.max(WallTime(now.wall.0.saturating_sub(absent_for.0)));
             let mut item = untold.clone();
-            item.alert.cause.push_str(&format!(
-                "; it lasted from {} to {}, and could not be reported in that time",
-                item.entry.since.utc(),
-                ended.utc()
-            ));
+            // A blackout was over before its alert began.
+            if !is_blackout(&item.alert) {
+                item.alert.cause.push_str(&format!(
+                    "; it lasted from {} to {}, and could not be reported in that time",
+                    item.entry.since.utc(),
+                    ended.utc()
+                ));
+            }
             item.entry.at = item.entry.at.max(now.wall);
             item.entry.news = AlertNews::Resolved;
             Some(Item { is_late: true, ..item })

@@ -100,11 +100,11 @@ fn a_short_power_cut_of_all_nodes_is_reported_once_and_is_no_problem_afterwards(
         let messages = receiver.requests("/ops").into_iter();
         let messages = messages.map(|it| serde_json::from_str::<Value>(&it.body).unwrap());
         let alerts = messages.flat_map(|it| it["data"][list].as_array().unwrap().clone());
-        alerts.filter(|alert| alert["title"] == "all nodes were down").count()
+        alerts.filter(|alert| alert["id"].as_str().unwrap().contains("blackout")).count()
     };
     nodes.wait_until("the outage is reported", || outages("firing") > 0);
     let (_, text) = status(&nodes, "a");
-    assert!(!text.contains("were down"), "{text}");
+    assert!(!text.contains("was down"), "{text}");
     nodes.wait_until("it is resolved", || outages("resolved") > 0);
     assert_eq!(outages("firing"), 1);
 }
