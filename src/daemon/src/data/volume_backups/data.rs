@@ -59,9 +59,11 @@ impl Data {
         runtime: &dyn Runtime,
         source: &BackupSource,
     ) -> Result<Self, BackupError> {
-        Self::find(runtime, source)
-            .await?
-            .ok_or_else(|| BackupError::Other("the node has no such volume or path".to_owned()))
+        Self::find(runtime, source).await?.ok_or_else(|| {
+            BackupError::Other(
+                "the node has no such volume or path; `fizz volume ls` lists them".to_owned(),
+            )
+        })
     }
 
     /// Whether it has no content, by the same rule as for the records of data.

@@ -102,7 +102,8 @@ impl<'a> GroupRestore<'a> {
                 .to_owned(),
         );
         for revert in self.reverts.iter().filter(|revert| revert.suffix.is_none()) {
-            plan.steps.push(format!("{} is set aside, and starts empty", revert.group.join(", ")));
+            let names = revert.group.join(", ");
+            plan.steps.push(format!("Fizz sets {names} aside, so that it starts empty"));
         }
         plan.warnings = self.warnings;
         plan.warnings.push(format!("`{}` loses all writes since that backup", self.order.target));
