@@ -104,7 +104,7 @@ const SEEDS: &[u64] = &[
 ];
 
 /// The same for scenarios with deployments. Each takes as long as ten of the others. They cover every fault twice.
-const WORKLOAD_SEEDS: &[u64] = &[7, 10, 14, 18, 19, 21, 23, 26, 27, 29];
+const WORKLOAD_SEEDS: &[u64] = &[7, 10, 14, 18, 19, 21, 23, 26, 27, 29, 77];
 
 /// Any set of this number of seeds covers every fault.
 const SEEDS_FOR_ALL_FAULTS: usize = 100;

@@ -35,6 +35,10 @@ pub(crate) const REGRESSIONS: &[(u64, &str)] = &[
     (325, "a secret kept an old key that the first member in the ring did not have"),
     (148, "the record of the lock was wrapped again with a key that only a removed member had"),
     (380, "old keys were never forgotten after another member had written a node's record"),
+    (
+        545,
+        "a stopped replica gave no reason while its successor waited for a node that had returned",
+    ),
 ];
 
 /// The seeds of scenarios with deployments, with the fault that they found.
@@ -53,4 +57,8 @@ pub(crate) const WORKLOAD_REGRESSIONS: &[(u64, &str)] = &[
     ),
     (1691, "a start that was reported after the exit counted as another run, which never ended"),
     (2335, "the last write of a removed member stayed for ever"),
+    (
+        77,
+        "a pending replica gave no reason while its successor waited for a node that had returned",
+    ),
 ];

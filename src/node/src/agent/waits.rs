@@ -97,7 +97,8 @@ fn delays(store: &Store, hold: &Hold, container: &ContainerRecord) -> bool {
         return false;
     }
     match hold.forbidden {
-        Forbidden::WantedStart
+        Forbidden::Record
+        | Forbidden::WantedStart
         | Forbidden::Start
         | Forbidden::Launch
         | Forbidden::Running { .. } => is_to_start(store, container),
@@ -107,7 +108,7 @@ fn delays(store: &Store, hold: &Hold, container: &ContainerRecord) -> bool {
         }
         Forbidden::Nothing => hold.container.is_some() && container.state.has_ended(),
         // Only its own node knows whether a container is to stop.
-        Forbidden::Record | Forbidden::Stop => false,
+        Forbidden::Stop => false,
     }
 }
 
