@@ -1,0 +1,113 @@
+"""Decides whether a difference from Compose is listed in `differences.tsv`, or was announced by the step that made it."""
+
+import csv
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from facts import NO_ANSWER, Key
+from machines import BRIDGE_PORT, FIRST, OUTSIDE, SECOND
+from probes import HOST_GATEWAY, Survey
+from scenario import Service
+
+ROWS = Path(__file__).with_suffix(".tsv").read_text().splitlines()
+LISTED = {row["kind"] for row in csv.DictReader(ROWS, delimiter="\t", quoting=csv.QUOTE_NONE)}
+
+
+@dataclass(frozen=True)
+class Difference:
+    viewpoint: str
+    key: Key
+    # `None` if the fact does not exist, such as a variable that is not set.
+    compose: str | None
+    fizz: str | None
+
+    def __str__(self) -> str:
+        return f"from {self.viewpoint}: {' '.join(self.key).strip()}: Compose {self.compose!r}, Fizz {self.fizz!r}"
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The state after a step."""
+
+    survey: Survey
+    output: str
+    is_in_mesh: bool
+    # The node of each container that runs.
+    nodes: dict[str, str]
+
+    def warns_of(self, key_path: str) -> bool:
+        return bool(re.search(rf"^warning: .*(?<!\w){re.escape(key_path)}(?!\w)", self.output, re.M))
+
+    def service_of(self, container: str) -> Service | None:
+        return next((it for it in self.survey.scenario.services() if container in it.containers()), None)
+
+    def host_network_service(self, target: str) -> Service | None:
+        """The service with `network_mode: host` that has the port of a request."""
+        return next((it for it in self.survey.on_host_network() if target.endswith(f":{it.port}")), None)
+
+
+def port_on_every_node(difference: Difference, outcome: Outcome) -> bool:
+    if not outcome.is_in_mesh or difference.viewpoint != OUTSIDE:
+        return False
+    address = outcome.survey.addresses[SECOND]
+    return any(
+        difference.key == Key("request", f"{address}:{it.port} {it.host}".strip()) and difference.fizz == it.service.identity
+        for it in outcome.survey.scenario.published
+        if not it.is_loopback_only
+    )
+
+
+def new_hostname(difference: Difference, outcome: Outcome) -> bool:
+    service = outcome.service_of(difference.viewpoint)
+    return difference.key == Key("variable", "HOSTNAME") and bool(difference.fizz) and "hostname" not in service.definition
+
+
+def replica_variable(difference: Difference, outcome: Outcome) -> bool:
+    return difference.key == Key("variable", "FIZZ_REPLICA") and difference.compose is None
+
+
+def gateway_of_replica(difference: Difference, outcome: Outcome) -> bool:
+    """The warning excuses only that the name leads to the replica's own node, and not that it leads nowhere."""
+    kind, target = difference.key
+    if kind != "request" or not target.startswith(HOST_GATEWAY) or not outcome.warns_of("extra_hosts"):
+        return False
+    node = outcome.nodes.get(difference.viewpoint)
+    if service := outcome.host_network_service(target):
+        return difference.fizz == NO_ANSWER and outcome.nodes.get(service.containers()[0], node) != node
+    return target == f"{HOST_GATEWAY}:{BRIDGE_PORT}" and difference.fizz == f"node-{node}"
+
+
+def host_network_of_another_node(difference: Difference, outcome: Outcome) -> bool:
+    service = outcome.host_network_service(difference.key.subject)
+    if service is None or difference.viewpoint != OUTSIDE:
+        return False
+    has_moved = outcome.nodes.get(service.containers()[0]) == SECOND
+    return has_moved and outcome.warns_of(f"services.{service.name}.network_mode")
+
+
+def path_of_another_node(difference: Difference, outcome: Outcome) -> bool:
+    if not difference.key.kind.startswith("mount_") or outcome.nodes.get(difference.viewpoint, FIRST) == FIRST:
+        return False
+    mount = next(it for it in outcome.service_of(difference.viewpoint).mounts if it.target == difference.key.subject)
+    return mount.key_path is not None and outcome.warns_of(mount.key_path)
+
+
+LISTED_RULES = {"hostname": new_hostname, "variables": replica_variable, "published-ports": port_on_every_node}
+ANNOUNCED_RULES = {
+    "announced extra_hosts": gateway_of_replica,
+    "announced network_mode": host_network_of_another_node,
+    "announced volumes": path_of_another_node,
+}
+
+
+def explain(difference: Difference, outcome: Outcome) -> str | None:
+    """Returns the name of the rule that allows the difference."""
+    rules = {kind: rule for kind, rule in LISTED_RULES.items() if kind in LISTED} | ANNOUNCED_RULES
+    return next((name for name, applies in rules.items() if applies(difference, outcome)), None)
+
+
+def names_a_refusal(output: str, refusals: list[tuple[str, ...]]) -> bool:
+    """Only the errors count, as a warning may have the same words."""
+    errors = " ".join(" ".join(re.findall(r"^error.*(?:\n(?!warning).+)*", output, re.M)).split())
+    return any(all(word in errors for word in words) for words in refusals)

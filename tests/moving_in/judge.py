@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""Runs generated projects under Docker Compose 5, moves them to Fizz, and compares what they have after each step.
+
+    sudo tests/moving_in/judge.py target/debug/fizz PATH/docker-compose --traefik PATH/traefik --seeds 0 20
+
+Even seeds take the steps `up --adopt`, `init`, and `up` or `network migrate`. Odd seeds take `init` and `up --adopt`. After
+`init`, a second node joins, which has neither the checkout nor Docker's networks.
+
+A difference fails the test unless `differences.tsv` lists it, or the step has warned of its key. A step may be refused if
+it names the reason and changes nothing. The last line counts the projects: `N passed, N failed`.
+"""
+
+import argparse
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parent.parent / "lab"))
+from images import Images
+from machines import Machines, start_machines
+from programs import LabError
+from traits import PROXIES, TRAITS, draw_scenario
+from trial import Failure, Trial
+
+# A project takes up to three of the 30 subnets that Docker can assign.
+BATCH_MAX = 10
+LABS_MAX = 2
+ERRORS = (Failure, LabError, OSError, subprocess.TimeoutExpired)
+
+
+def remaining(trials: list[Trial]) -> list[Trial]:
+    return [trial for trial in trials if not trial.failure and not trial.was_refused]
+
+
+def take_step(trials: list[Trial], step: Callable[[Trial], None], jobs: int) -> None:
+    def attempt(trial: Trial) -> None:
+        try:
+            step(trial)
+        except ERRORS as error:
+            trial.failure = f"{type(error).__name__}: {error}"
+
+    with ThreadPoolExecutor(jobs) as threads:
+        list(threads.map(attempt, remaining(trials)))
+
+
+def take_steps(machines: Machines, trials: list[Trial], adopts_first: bool, jobs: int) -> None:
+    """All projects of a lab take each step together, as `init` is a step of all of them."""
+    take_step(trials, Trial.start_under_compose, jobs)
+    if adopts_first:
+        take_step(trials, Trial.adopt, jobs)
+        take_step(trials, Trial.stop_and_start, len(trials))
+    if not remaining(trials):
+        return
+    output = machines.form_cluster()
+    take_step(trials, lambda trial: trial.compare_after_init(output), jobs)
+    take_step(trials, Trial.move_to_mesh if adopts_first else Trial.adopt, jobs)
+    take_step(trials, Trial.stop_and_start, len(trials))
+
+
+def judge_batch(args: argparse.Namespace, images: Images, seeds: range) -> list[Trial]:
+    with start_machines(args.fizz) as machines:
+        trials = [Trial(machines, draw_scenario(seed, machines.lan, args.trait), args.compose) for seed in seeds]
+        try:
+            machines.prepare(images, {it.definition["image"] for trial in trials for it in trial.scenario.services()})
+            take_steps(machines, trials, seeds[0] % 2 == 0, args.jobs)
+        except ERRORS as error:
+            for trial in remaining(trials):
+                trial.failure = f"a step of the whole lab has failed: {error}"
+        print("\n".join(it.report() if it.failure or args.verbose else it.summary() for it in trials), flush=True)
+        if args.logs and any(trial.failure for trial in trials):
+            folder = args.logs / f"from-seed-{seeds[0]}"
+            folder.mkdir(parents=True, exist_ok=True)
+            machines.lab.keep_logs(folder)
+    return trials
+
+
+def batches(first: int, end: int) -> list[range]:
+    """The seeds of a batch have the same order of steps."""
+    starts = [start + offset for start in range(first, end, 2 * BATCH_MAX) for offset in (0, 1)]
+    return [range(start, end, 2)[:BATCH_MAX] for start in starts if start < end]
+
+
+def parse_arguments() -> argparse.Namespace:
+    absolute = lambda text: Path(text).resolve()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("fizz", type=absolute)
+    parser.add_argument("compose", type=absolute)
+    parser.add_argument("--traefik", type=absolute, required=True, metavar="PATH", help="the binary of Traefik 3")
+    parser.add_argument("--seeds", type=int, nargs=2, default=[0, 20], metavar=("FIRST", "END"))
+    parser.add_argument(
+        "--trait",
+        action="append",
+        default=[],
+        choices=TRAITS,
+        metavar="NAME",
+        help=f"give every project exactly the named traits; can be repeated: {', '.join(TRAITS)}",
+    )
+    parser.add_argument("--jobs", type=int, default=3, help="how many projects of a lab take a step at once")
+    parser.add_argument("--logs", type=absolute, metavar="FOLDER", help="keep the nodes' logs of each lab with a failure")
+    parser.add_argument("--verbose", action="store_true", help="also print the details of the projects that pass")
+    args = parser.parse_args()
+    if len(set(args.trait) & set(PROXIES)) > 1:
+        parser.error(f"choose only one of {', '.join(PROXIES)}")
+    return args
+
+
+def main() -> int:
+    args = parse_arguments()
+    with tempfile.TemporaryDirectory(prefix="fizz-moving-in-") as folder, ThreadPoolExecutor(LABS_MAX) as threads:
+        images = Images(Path(folder), args.traefik)
+        trials = sum(threads.map(lambda seeds: judge_batch(args, images, seeds), batches(*args.seeds)), [])
+    allowed = Counter(rule for trial in trials for rule in set(trial.allowed.values()))
+    print(f"projects with allowed differences: {dict(allowed)}; refused: {sum(it.was_refused for it in trials)}")
+    failed = sum(trial.failure is not None for trial in trials)
+    print(f"{len(trials) - failed} passed, {failed} failed")
+    return bool(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

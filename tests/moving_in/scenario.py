@@ -1,0 +1,146 @@
+"""What runs on a machine before Fizz arrives: a project, a neighbour that stays with Compose, and Docker's networks."""
+
+import json
+import random
+from dataclasses import dataclass, field
+
+BUSYBOX_IMAGE = "busybox:1"
+TRAEFIK_IMAGE = "traefik:3"
+# Seeds that are closer together than this get different ports and subnets, so their projects can share a lab.
+SLOTS = 60
+
+
+@dataclass(frozen=True)
+class Mount:
+    target: str
+    # A text that is in one of its files.
+    content: str = ""
+    # Whether the application writes that text, once it runs under Compose.
+    is_data: bool = False
+    # The path of its key in the Compose file, if it is an item of `volumes`.
+    key_path: str | None = None
+
+
+@dataclass
+class Service:
+    project: str
+    name: str
+    definition: dict
+    # The port on which it answers with its identity.
+    port: int | None = 80
+    # Whether its default route leads to its node.
+    has_gateway: bool = True
+    mounts: list[Mount] = field(default_factory=list)
+
+    @property
+    def identity(self) -> str:
+        return f"{self.project}/{self.name}"
+
+    @property
+    def networks(self) -> dict[str, dict]:
+        return self.definition.get("networks", {})
+
+    def containers(self) -> list[str]:
+        if "container_name" in self.definition:
+            return [self.definition["container_name"]]
+        return [f"{self.project}-{self.name}-{number + 1}" for number in range(self.definition.get("scale", 1))]
+
+    def fixed_addresses(self, network: str) -> list[str]:
+        return [value for key, value in self.networks[network].items() if key in ("ipv4_address", "ipv6_address")]
+
+    def mount(self, volume: str, content: str, is_data: bool = False) -> None:
+        """`volume` is in the short syntax."""
+        volumes = self.definition.setdefault("volumes", [])
+        target = volume.split(":")[1] if ":" in volume else volume
+        self.mounts.append(Mount(target, content, is_data, f"services.{self.name}.volumes[{len(volumes)}]"))
+        volumes.append(volume)
+
+
+@dataclass
+class Project:
+    name: str
+    services: dict[str, Service] = field(default_factory=dict)
+    # The other top-level keys of the Compose file.
+    sections: dict[str, dict] = field(default_factory=dict)
+    # The other files of the checkout, each with its text and its mode.
+    files: dict[str, tuple[str, int]] = field(default_factory=dict)
+
+    def add_server(self, name: str, port: int = 80, **keys: object) -> Service:
+        """Adds a service that answers HTTP requests with its identity."""
+        definition = {"image": BUSYBOX_IMAGE, "command": f"serve {self.name}/{name} {port}", **keys}
+        if "network_mode" not in definition:
+            definition.setdefault("networks", {"default": {}})
+        self.services[name] = Service(self.name, name, definition, port)
+        return self.services[name]
+
+    def declare(self, section: str, name: str, /, **keys: object) -> None:
+        self.sections.setdefault(section, {})[name] = keys
+
+    def add_file(self, path: str, text: str, mode: int = 0o644) -> None:
+        self.files[path] = (text + "\n", mode)
+
+    def network_name(self, key: str) -> str:
+        """The name of one of its networks in Docker."""
+        return self.sections.get("networks", {}).get(key, {}).get("name", f"{self.name}_{key}")
+
+    def compose_file(self) -> str:
+        sections = {"services": {name: service.definition for name, service in self.services.items()}, **self.sections}
+        lines = [f"name: {self.name}"]
+        for section, entries in sections.items():
+            lines.append(f"{section}:")
+            lines += [f"  {name}: {json.dumps(entry)}" for name, entry in entries.items()]
+        return "\n".join(lines) + "\n"
+
+
+@dataclass(frozen=True)
+class PublishedPort:
+    port: int
+    service: Service
+    is_loopback_only: bool = False
+    # The `Host` header, if a proxy has the port.
+    host: str = ""
+
+
+class Scenario:
+    def __init__(self, seed: int, lan: str) -> None:
+        """`lan` is the first three bytes of the addresses on the local network."""
+        self.seed = seed
+        self.slot = seed % SLOTS
+        self.lan = lan
+        self.random = random.Random(seed)
+        self.traits: list[str] = []
+        self.project = Project(f"shop{seed}")
+        self.neighbour = Project(f"other{seed}")
+        # The commands that prepare the machines, each after the name of its machine.
+        self.preparations: list[tuple[str, str]] = []
+        self.published: list[PublishedPort] = []
+        # The services that other machines reach by an address of their own.
+        self.lan_addresses: dict[str, Service] = {}
+        # The reasons for which Fizz may refuse to move the project to the mesh, each as the words of its message.
+        self.refusals: list[tuple[str, ...]] = []
+        # The service that a backup tool stops for a while.
+        self.backed_up: Service | None = None
+        self.migrates_by_command = False
+
+    def projects(self) -> list[Project]:
+        return [project for project in (self.project, self.neighbour) if project.services]
+
+    def services(self) -> list[Service]:
+        return [service for project in self.projects() for service in project.services.values()]
+
+    def project_of(self, service: Service) -> Project:
+        return self.project if service.project == self.project.name else self.neighbour
+
+    def host_port(self, number: int) -> int:
+        """One of the scenario's ten ports."""
+        return 10000 + 10 * self.slot + number
+
+    def subnet(self, number: int) -> str:
+        """The first three bytes of one of the scenario's private subnets."""
+        return f"10.{200 + number}.{self.slot}"
+
+    def publish(self, service: Service, number: int, is_loopback_only: bool = False) -> None:
+        port = self.host_port(number)
+        address = "127.0.0.1:" if is_loopback_only else ""
+        service.definition.setdefault("ports", []).append(f"{address}{port}:{service.port}")
+        self.published.append(PublishedPort(port, service, is_loopback_only))

@@ -1,0 +1,211 @@
+"""Takes one scenario through the steps, and compares its facts with those under Compose after each."""
+
+import shlex
+import textwrap
+import time
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from differences import Difference, Outcome, explain, names_a_refusal
+from facts import ERROR, Facts, Results, gather_in_container, gather_on_machine, key_of
+from machines import FIRST, NODES, POLL_SECONDS, Container, Machines
+from probes import Probe, Survey
+from programs import LabError
+from scenario import Scenario
+
+# How long a request may take. A blocked one takes all of that time, and an answer may be slow on a busy machine, so only
+# the probes with a wrong result are repeated with a longer limit.
+SHORT_PROBE_SECONDS = 1
+PROBE_SECONDS = 3
+LONG_PROBE_SECONDS = 10
+# How long Compose's containers may take to answer, and Fizz's to do the same as those.
+START_SECONDS_MAX = 60
+SETTLE_SECONDS_MAX = 20
+WAIT = ("--wait-timeout", "240")
+# No state shows that a container will stay stopped, so it is watched for longer than a restart takes.
+STOPPED_SECONDS = 10
+DIFFERENCES_PRINTED_MAX = 50
+
+
+class Failure(Exception):
+    """Fizz has broken the rule."""
+
+
+class Trial:
+    def __init__(self, machines: Machines, scenario: Scenario, compose: Path) -> None:
+        self.machines = machines
+        self.scenario = scenario
+        self.compose = compose
+        self.survey = Survey(scenario, {node: machines.lab.address(node) for node in NODES})
+        self.under_compose: dict[tuple[str, Probe], Facts] = {}
+        # A difference that one step has announced may stay during the later ones.
+        self.allowed: dict[Difference, str] = {}
+        self.containers: dict[str, Container] = {}
+        self.steps: list[str] = []
+        # What the last step has printed.
+        self.output = ""
+        self.is_in_cluster = False
+        self.is_in_mesh = False
+        self.was_refused = False
+        self.failure: str | None = None
+
+    def start_under_compose(self) -> None:
+        self.steps.append("docker compose up")
+        for machine, command in self.scenario.preparations:
+            self.machines.lab.on(machine, *shlex.split(command))
+        for project in self.scenario.projects():
+            self.machines.check_out(project)
+            self.machines.run_in(project, self.compose, "up", "--detach")
+        self.write_data()
+        self.under_compose = self.gather(self.survey.probes, PROBE_SECONDS)
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while unmet := [it for it, facts in self.under_compose.items() if not is_as_expected(it[1], facts)]:
+            if time.monotonic() > deadline:
+                lines = [f"from {it[0]}: {self.under_compose[it]}, not {it[1].expected!r}" for it in unmet]
+                raise LabError("\n".join(["the project does not work under Compose:", *lines]))
+            time.sleep(POLL_SECONDS)
+            self.under_compose |= self.gather(by_viewpoint(unmet), LONG_PROBE_SECONDS)
+
+    def write_data(self) -> None:
+        self.find_containers()
+        for service in self.scenario.services():
+            commands = [f"echo {mount.content} >{mount.target}/written" for mount in service.mounts if mount.is_data]
+            if commands and (container := self.containers.get(service.containers()[0])):
+                self.machines.run_script(container, "\n".join(commands))
+
+    def adopt(self) -> None:
+        self.deploy("up", "--adopt", *WAIT)
+
+    def compare_after_init(self, output: str) -> None:
+        self.steps.append("fizz init, fizz join")
+        self.output = output
+        self.is_in_cluster = True
+        self.compare()
+
+    def move_to_mesh(self) -> None:
+        if self.scenario.migrates_by_command:
+            self.deploy("network", "migrate")
+        else:
+            self.deploy("up", "--wait", *WAIT)
+
+    def deploy(self, *words: str) -> None:
+        self.steps.append(shlex.join(["fizz", *words]))
+        before = self.runs()
+        done = self.machines.run_in(self.scenario.project, self.machines.fizz, *words, check=False)
+        self.output = done.stdout + done.stderr
+        if done.returncode == 0:
+            self.is_in_mesh = self.is_in_cluster
+            self.compare()
+            return
+        after = self.runs()
+        changed = sorted(name for name in before | after if before.get(name) != after.get(name))
+        if changed:
+            raise Failure(f"it exited with {done.returncode}, and has stopped, restarted or replaced {', '.join(changed)}")
+        if not (self.is_in_cluster and names_a_refusal(self.output, self.scenario.refusals)):
+            raise Failure(f"it exited with {done.returncode}, and its error names none of {self.scenario.refusals}")
+        self.was_refused = True
+        self.compare()
+
+    def stop_and_start(self) -> None:
+        """Does what a backup tool does around the copy of a volume."""
+        service = self.scenario.backed_up
+        if service is None:
+            return
+        name = service.containers()[0]
+        node = self.containers[name].node
+        self.steps.append(f"docker stop {name}")
+        self.output = ""
+        self.machines.lab.on(node, "docker", "stop", name)
+        stopped = time.monotonic()
+        while True:
+            seconds = time.monotonic() - stopped
+            if name in self.machines.running_containers():
+                raise Failure(f"{name} runs again after {seconds:.0f} s")
+            if seconds > STOPPED_SECONDS:
+                self.output = self.machines.lab.on(FIRST, self.machines.fizz, "status", check=False).stdout
+                if service.identity in self.output or name in self.output:
+                    break
+            if seconds > STOPPED_SECONDS + SETTLE_SECONDS_MAX:
+                raise Failure(f"`fizz status` does not name {name}")
+            time.sleep(POLL_SECONDS)
+        self.steps.append(f"docker start {name}")
+        self.output = ""
+        self.machines.lab.on(node, "docker", "start", name)
+        self.compare()
+
+    def compare(self) -> None:
+        """Repeats the probes that differ, as names and routes take a moment to reach all nodes."""
+        differing = self.unexplained(self.survey.probes, SHORT_PROBE_SECONDS)
+        deadline = time.monotonic() + SETTLE_SECONDS_MAX
+        while differing and time.monotonic() < deadline:
+            time.sleep(POLL_SECONDS)
+            differing = self.unexplained(by_viewpoint(differing), PROBE_SECONDS)
+        if differing:
+            differing = self.unexplained(by_viewpoint(differing), LONG_PROBE_SECONDS)
+        if differing:
+            lines = sorted({str(it) for differences in differing.values() for it in differences})
+            heading = f"differences that are neither listed nor announced: {len(lines)}"
+            raise Failure("\n".join([heading, *lines[:DIFFERENCES_PRINTED_MAX]]))
+
+    def unexplained(self, probes: dict[str, list[Probe]], seconds: int) -> dict[tuple[str, Probe], list[Difference]]:
+        gathered = self.gather(probes, seconds)
+        nodes = {name: container.node for name, container in self.containers.items()}
+        outcome = Outcome(self.survey, self.output, self.is_in_mesh, nodes)
+        differing = {}
+        for (viewpoint, probe), facts in gathered.items():
+            before = self.under_compose[viewpoint, probe]
+            keys = [ERROR] if ERROR in facts else [key for key in before | facts if before.get(key) != facts.get(key)]
+            for difference in (Difference(viewpoint, key, before.get(key), facts.get(key)) for key in keys):
+                # A refused step must change nothing, whatever it has printed.
+                if not self.was_refused and (rule := explain(difference, outcome)):
+                    self.allowed[difference] = rule
+                if difference not in self.allowed:
+                    differing.setdefault((viewpoint, probe), []).append(difference)
+        return differing
+
+    def gather(self, probes: dict[str, list[Probe]], seconds: int) -> dict[tuple[str, Probe], Facts]:
+        self.find_containers()
+        with ThreadPoolExecutor(len(probes)) as threads:
+            results = threads.map(lambda viewpoint: self.gather_from(viewpoint, probes[viewpoint], seconds), probes)
+            return {(viewpoint, probe): facts for viewpoint, it in zip(probes, results) for probe, facts in it.items()}
+
+    def gather_from(self, viewpoint: str, probes: list[Probe], seconds: int) -> Results:
+        if viewpoint in self.survey.on_machines:
+            return gather_on_machine(self.machines, viewpoint, probes, seconds)
+        return gather_in_container(self.machines, self.containers.get(viewpoint), probes, seconds)
+
+    def find_containers(self) -> None:
+        running = self.machines.running_containers()
+        self.containers = {name: running[name] for name in self.survey.in_containers if name in running}
+
+    def runs(self) -> dict[str, tuple[Container, str]]:
+        """Each running container with the time of its start."""
+        self.find_containers()
+        return {name: (container, self.machines.start_time(container)) for name, container in self.containers.items()}
+
+    def summary(self) -> str:
+        verdict = "FAILED" if self.failure else "refused" if self.was_refused else "passed"
+        return f"seed {self.scenario.seed} {verdict}: {', '.join(self.scenario.traits) or 'plain'}"
+
+    def report(self) -> str:
+        parts = {f"{project.name}/compose.yaml": project.compose_file() for project in self.scenario.projects()}
+        parts["preparations"] = "\n".join(f"on {machine}: {command}" for machine, command in self.scenario.preparations)
+        parts["steps"] = "\n".join(self.steps)
+        parts["output of the last step"] = self.output
+        parts["nodes"] = ", ".join(f"{name} on {container.node}" for name, container in self.containers.items())
+        parts["allowed differences"] = "\n".join(f"{it} ({rule})" for it, rule in self.allowed.items())
+        parts["failure"] = self.failure
+        sections = [f"  {title}:\n{textwrap.indent(text.strip(), '    ')}" for title, text in parts.items() if text]
+        return "\n".join([self.summary(), *sections])
+
+
+def is_as_expected(probe: Probe, facts: Facts) -> bool:
+    return ERROR not in facts and probe.expected in facts.get(key_of(probe), "")
+
+
+def by_viewpoint(probes: Iterable[tuple[str, Probe]]) -> dict[str, list[Probe]]:
+    grouped: dict[str, list[Probe]] = {}
+    for viewpoint, probe in probes:
+        grouped.setdefault(viewpoint, []).append(probe)
+    return grouped
