@@ -52,6 +52,17 @@ fn the_guide_has_the_differences_from_compose_that_the_differential_test_accepts
     );
 }
 
+#[test]
+fn the_guide_has_the_differences_that_a_project_may_have_after_moving_in() {
+    let mut table = "| Difference | Reason, or what to use instead |\n|---|---|\n".to_owned();
+    for line in read("tests/moving_in/differences.tsv").lines().skip(1) {
+        let (_kind, cells) = line.split_once('\t').unwrap();
+        table += &format!("| {} |\n", cells.replace('\t', " | "));
+    }
+    let origin = "tests/moving_in/differences.tsv by tests/documents.rs";
+    assert_generated("docs/guide/beside-docker.md", origin, &table);
+}
+
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|command| !command.is_hide_set())
 }

@@ -24,6 +24,7 @@ pub(crate) fn sample(path: &str) -> Option<Value> {
         ("x-fizz", "pre_deploy") => json!({"service": "db"}),
         ("x-fizz", "auto_update") => json!({"track": "digest"}),
         ("x-fizz", "cron") => json!({"schedule": "@daily"}),
+        ("x-fizz", "engine_networks") => json!(["n"]),
         ("x-fizz", "group") => json!("db"),
         ("x-fizz", "partition") => json!("singleton"),
         ("x-fizz", "placement") => json!({"nodes": ["a"]}),
@@ -123,6 +124,7 @@ fn required_siblings(parent: &str) -> Value {
 /// Further keys that a single key needs.
 fn required_keys(path: &str) -> Value {
     match path {
+        "x-fizz.engine_networks" => json!({"networks": {"n": null}}),
         "volumes[].bind"
         | "volumes[].bind.create_host_path"
         | "volumes[].bind.propagation"

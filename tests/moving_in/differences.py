@@ -67,6 +67,14 @@ def replica_variable(difference: Difference, outcome: Outcome) -> bool:
     return difference.key == Key("variable", "FIZZ_REPLICA") and difference.compose is None
 
 
+def node_from_internal_network(difference: Difference, outcome: Outcome) -> bool:
+    service = outcome.service_of(difference.viewpoint)
+    if not outcome.is_in_mesh or service is None or list(service.networks) != ["private"]:
+        return False
+    kind, target = difference.key
+    return kind == "request" and target.startswith(f"{outcome.survey.addresses[FIRST]}:") and difference.compose == NO_ANSWER
+
+
 def gateway_of_replica(difference: Difference, outcome: Outcome) -> bool:
     """The warning excuses only that the name leads to the replica's own node, and not that it leads nowhere."""
     kind, target = difference.key
@@ -93,7 +101,12 @@ def path_of_another_node(difference: Difference, outcome: Outcome) -> bool:
     return mount.key_path is not None and outcome.warns_of(mount.key_path)
 
 
-LISTED_RULES = {"hostname": new_hostname, "variables": replica_variable, "published-ports": port_on_every_node}
+LISTED_RULES = {
+    "hostname": new_hostname,
+    "variables": replica_variable,
+    "published-ports": port_on_every_node,
+    "internal-networks": node_from_internal_network,
+}
 ANNOUNCED_RULES = {
     "announced extra_hosts": gateway_of_replica,
     "announced network_mode": host_network_of_another_node,

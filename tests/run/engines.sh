@@ -34,6 +34,16 @@ suite_engines() {
     fi
 }
 
+# Docker 28.2 and later connect containers to the mesh with a hook, and the older ones with a pause container.
+suite_hook() {
+    is_selected "e2e with the hook" || return 0
+    if "${IN_DEBIAN_UNSTABLE[@]}" true >"$work/unstable" 2>&1; then
+        tests "e2e with the hook" repeat_e2e unstable docker --test-threads 2 meshed::beside_docker:: meshed::smoke::
+    else
+        not_tested "Docker's hook, as Debian unstable can't be installed: $(tail -n 1 "$work/unstable")"
+    fi
+}
+
 suite_deep_podman() {
     # Podman starts several programs for each health check, and the checks of one example keep two cores busy.
     # The others remove images, which can fail any build on the same engine (containers/buildah#5674).
@@ -79,6 +89,14 @@ suite_deep_debian_unstable() {
 
 suite_deep_like_buildx() {
     tests "like buildx" "${IN_DEBIAN_UNSTABLE[@]}" tests/differential/builds.py target/debug/fizz
+}
+
+suite_deep_moving_in() {
+    if is_selected "moving in" && find_compose && [[ -n $FIZZ_TEST_TRAEFIK ]]; then
+        as_user cp "$FIZZ_TEST_TRAEFIK" target/traefik
+        local judge=(tests/moving_in/judge.py target/debug/fizz target/docker-compose --traefik target/traefik)
+        tests "moving in" "${IN_DEBIAN_UNSTABLE[@]}" "${judge[@]}" --seeds 0 40
+    fi
 }
 
 suite_deep_like_compose_1() {

@@ -35,8 +35,8 @@ need_test_packages() {
 find_prerequisites() {
     if is_chosen copies; then old_rsync; fi
     if is_chosen default || is_chosen deep-examples; then find_corpus; fi
-    if is_chosen deep-proxy; then
-        find_program traefik 'traefik>=3,<4' traefik::deep:: "labels compared with Traefik 3"
+    if is_chosen deep-proxy || is_chosen deep-moving-in; then
+        find_program traefik 'traefik>=3,<4' traefik::deep:: "labels and projects compared with Traefik 3"
     fi
     if is_chosen deep-delivery; then
         find_program gitea gitea delivery::deep::gitea:: "repositories and webhooks of Gitea"

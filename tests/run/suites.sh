@@ -12,8 +12,8 @@ SUITES_BESIDE=(
 )
 # These need most of the machine, so they follow the end-to-end tests.
 SUITES_AFTER=(
-    engines deep-podman deep-containerd deep-debian-13 deep-debian-unstable
-    deep-like-buildx deep-like-compose-1 deep-like-compose-2 deep-console
+    engines hook deep-podman deep-containerd deep-debian-13 deep-debian-unstable
+    deep-like-buildx deep-like-compose-1 deep-like-compose-2 deep-moving-in deep-console
 )
 
 # What the options ask for: `named` for the suites in $named_suites, or `ci`, `all` or `list`.

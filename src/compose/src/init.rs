@@ -153,7 +153,7 @@ fn job(name: &str, service: &Value, step: &Value, dependencies: &Map<String, Val
             job.insert(key.to_owned(), value);
         }
     }
-    for key in ["disposable", "placeholders"] {
+    for key in ["disposable", "engine_networks", "placeholders"] {
         if let Some(value) = service["x-fizz"].get(key) {
             job["x-fizz"][key] = value.clone();
         }

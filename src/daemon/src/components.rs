@@ -21,8 +21,8 @@ use crate::{
     clock::Clock,
     config::Config,
     containers::{
-        container_inspector::ContainerInspector, container_runtime::runtime, executor::Executor,
-        prober::Prober, pull_times::PullTimes,
+        attach_hook::AttachHook, container_inspector::ContainerInspector,
+        container_runtime::runtime, executor::Executor, prober::Prober, pull_times::PullTimes,
     },
     data::{data_watcher::DataWatcher, volume_backups},
     doctor::Doctor,
@@ -63,7 +63,8 @@ pub(super) async fn assemble(
     let (requests, request_receiver) = mpsc::channel(REQUESTS_QUEUED_MAX);
     let (events, event_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (job_sender, backup_jobs) = mpsc::channel(volume_backups::JOBS_MAX);
-    let handle = NodeHandle { views, missing_replicas, requests, events };
+    let (runtime_requests, runtime_request_receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
+    let handle = NodeHandle { views, missing_replicas, requests, events, runtime_requests };
     let (services, http_loop, start_checks) =
         shared_services(config, data, handle, mesh, clock, tasks)?;
     let Services { mesh, federation, log, metrics, .. } = &services;
@@ -100,6 +101,7 @@ pub(super) async fn assemble(
         clock,
         requests: request_receiver,
         events: event_receiver,
+        runtime_requests: runtime_request_receiver,
         workers: Handle::current(),
         watchdog: systemd::watchdog_interval(),
     };
@@ -145,7 +147,10 @@ fn shared_services(
         evidence: <_>::default(),
         activities: <_>::default(),
         recorder: Arc::new(Recorder::new(config, views(), runtime.clone(), vault.clone(), clock)),
-        inspector: Arc::new(ContainerInspector::new(config, runtime.clone(), views())),
+        inspector: Arc::new(ContainerInspector::new(config, runtime.clone(), &node)),
+        hook: mesh.clone().map(|mesh| {
+            Arc::new(AttachHook::open(&config.run_dir, runtime.clone(), mesh, views()))
+        }),
         pull_times: Arc::new(PullTimes::new(Arc::clone(&data.store), clock)),
         data: Arc::new(DataWatcher::new(
             &config.data_dir,

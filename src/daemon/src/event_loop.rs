@@ -38,7 +38,7 @@ use crate::{
         prober::{ProbeTarget, Prober},
     },
     host::{priority, systemd},
-    node_handle::MissingReplicas,
+    node_handle::{ContainerRequest, MissingReplicas},
     persistence::commits::{Commits, FailedWrite},
     view_schedule::{ViewSchedule, ViewUpdate},
 };
@@ -87,6 +87,8 @@ pub(super) struct EventLoop {
     pub(super) requests: mpsc::Receiver<PendingRequest>,
     /// Events for the node.
     pub(super) events: mpsc::Receiver<Event>,
+    /// The requests to the runtime that the node must know before it gets the next events.
+    pub(super) runtime_requests: mpsc::Receiver<ContainerRequest>,
     /// The runtime on which effects are carried out.
     pub(super) workers: Handle,
     /// How often to notify systemd's watchdog, if it has one.
@@ -238,6 +240,9 @@ impl EventLoop {
                 Some(pending) = self.requests.recv(), if batch.len() < BATCH_MAX => {
                     batch.extend(replies.register(pending, &mut self.commits));
                 }
+                Some((container, request)) = self.runtime_requests.recv() => {
+                    self.node.note_runtime_request(container, request);
+                }
                 () = wait_until(self.clock, tick) => {}
                 () = yield_now(), if !batch.is_empty() => {}
             }
@@ -306,6 +311,9 @@ impl EventLoop {
         let event_count = batch.len();
         let mut update = ViewUpdate::Keep;
         let mut deferred = vec![];
+        while let Ok((container, request)) = self.runtime_requests.try_recv() {
+            self.node.note_runtime_request(container, request);
+        }
         while let Some(event) = batch.pop_front() {
             update = update.max(ViewUpdate::after_event(&event));
             for effect in self.node.handle(event, self.clock.now()) {

@@ -12,7 +12,9 @@ use crate::{
     activity::Activities,
     clock::Clock,
     config::Config,
-    containers::{container_inspector::ContainerInspector, pull_times::PullTimes},
+    containers::{
+        attach_hook::AttachHook, container_inspector::ContainerInspector, pull_times::PullTimes,
+    },
     data::data_watcher::DataWatcher,
     evidence::SharedEvidence,
     federation::FederationController,
@@ -46,6 +48,8 @@ pub(crate) struct Services {
     pub(crate) peers: Peers,
     /// `None` if this node is not in a mesh.
     pub(crate) mesh: Option<MeshController>,
+    /// `None` if this node is not in a mesh.
+    pub(crate) hook: Option<Arc<AttachHook>>,
     pub(crate) http: HttpController,
     pub(crate) federation: FederationController,
 }

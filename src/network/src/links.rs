@@ -123,12 +123,15 @@ fn link_from_message(message: LinkMessage) -> Link {
 
 /// Sets the hardware address of a link permanently.
 pub(super) async fn set_mac(handle: &Handle, link: &Link, mac: [u8; 6]) -> Result<(), Error> {
-    let mac = mac.to_vec();
-    if link.message.attributes.contains(&LinkAttribute::Address(mac.clone())) {
+    if has_mac(link, mac) {
         return Ok(());
     }
-    let message = LinkUnspec::new_with_index(link.index).address(mac).build();
+    let message = LinkUnspec::new_with_index(link.index).address(mac.to_vec()).build();
     handle.link().set(message).execute().await
+}
+
+pub(super) fn has_mac(link: &Link, mac: [u8; 6]) -> bool {
+    link.message.attributes.contains(&LinkAttribute::Address(mac.to_vec()))
 }
 
 /// Adds a permanent neighbour entry: the hardware address for an IP address on a link.
@@ -198,12 +201,25 @@ pub(super) async fn set_addresses(
         }
     }
     for net in desired.difference(&existing) {
-        let mut request = handle.address().add(index, net.addr(), net.prefix_len()).replace();
-        // The cluster allocates unique addresses, so duplicate address detection would only cost time (RFC 4862, 5.4).
-        request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        request.execute().await?;
+        add_address(handle, index, *net).await?;
     }
     Ok(())
+}
+
+/// Gives a link an address, unless it has it.
+pub(super) async fn add_address(handle: &Handle, index: u32, net: IpNet) -> Result<(), Error> {
+    let mut request = handle.address().add(index, net.addr(), net.prefix_len()).replace();
+    // The cluster allocates unique addresses, so duplicate address detection would only cost time (RFC 4862, 5.4).
+    request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+    request.execute().await
+}
+
+/// The gateway of a route.
+pub(super) fn gateway(message: &RouteMessage) -> Option<IpAddr> {
+    message.attributes.iter().find_map(|attribute| {
+        let RouteAttribute::Gateway(gateway) = attribute else { return None };
+        ip_of(gateway)
+    })
 }
 
 /// The address in an address message. On a point-to-point link `Local` is this end's and `Address` the other end's; on other
@@ -220,26 +236,6 @@ pub(super) fn interface_address(message: &AddressMessage) -> Option<IpNet> {
         }
     }
     IpNet::new(local.or(peer)?, message.header.prefix_len).ok()
-}
-
-/// Sets the default route. Its gateway counts as on-link, even outside the link's prefixes.
-pub(super) async fn set_default_route(
-    handle: &Handle,
-    index: u32,
-    gateway: IpAddr,
-) -> Result<(), Error> {
-    let mut message = match gateway {
-        IpAddr::V4(gateway) => {
-            let route = RouteMessageBuilder::<Ipv4Addr>::new();
-            route.gateway(gateway).output_interface(index).build()
-        }
-        IpAddr::V6(gateway) => {
-            let route = RouteMessageBuilder::<Ipv6Addr>::new();
-            route.gateway(gateway).output_interface(index).build()
-        }
-    };
-    message.header.flags |= RouteFlags::Onlink;
-    handle.route().add(message).replace().execute().await
 }
 
 /// All routes of both address families.

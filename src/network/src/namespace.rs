@@ -77,6 +77,32 @@ impl Namespace {
         Ok(path)
     }
 
+    /// Gives the namespace of a process a name, which it takes from any other namespace. Returns its path.
+    #[doc(hidden)]
+    pub fn name_that_of(pid: u32, name: &str) -> Result<PathBuf, NetworkError> {
+        let operation = format!("keep the network namespace of process {pid}");
+        let source = PathBuf::from(format!("/proc/{pid}/ns/net"));
+        if Self::open(&source)?.is_current() {
+            let error = io::Error::other("it is that of the host");
+            return Err(NetworkError::Refused { operation, error });
+        }
+        Self::remove_named(name)?;
+        let path = Self::path_of(name);
+        let named = fs::create_dir_all(NAMED_DIR).and_then(|()| {
+            File::create(&path)?;
+            Ok(mount(Some(&source), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+        });
+        named.map_err(|error| NetworkError::Refused { operation, error })?;
+        Ok(path)
+    }
+
+    /// Whether a namespace has this name.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_named(name: &str) -> bool {
+        is_namespace(&Self::path_of(name)).unwrap_or(false)
+    }
+
     /// Removes the name of a namespace. The namespace exists until its last process has ended.
     pub fn remove_named(name: &str) -> Result<(), NetworkError> {
         let path = Self::path_of(name);

@@ -7,7 +7,10 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use netlink_packet_sock_diag::{constants::IPPROTO_TCP, inet::StateFlags};
+use netlink_packet_sock_diag::{
+    constants::{IPPROTO_TCP, IPPROTO_UDP},
+    inet::StateFlags,
+};
 
 use super::{Namespace, NetworkError, diag};
 
@@ -44,6 +47,18 @@ pub async fn tcp_listeners(namespace: &Namespace) -> io::Result<Vec<SocketAddr>>
     let sockets = diag::list(namespace, IPPROTO_TCP, StateFlags::LISTEN).await?;
     let ids = sockets.into_iter().map(|socket| socket.socket_id);
     Ok(ids.map(|id| SocketAddr::new(id.source_address.to_canonical(), id.source_port)).collect())
+}
+
+/// Whether a TCP or UDP socket of a namespace accepts clients from outside it.
+#[doc(hidden)]
+pub async fn has_listeners(namespace: &Namespace) -> io::Result<bool> {
+    for (protocol, state) in [(IPPROTO_TCP, StateFlags::LISTEN), (IPPROTO_UDP, StateFlags::CLOSE)] {
+        let sockets = diag::list(namespace, protocol, state).await?;
+        if sockets.iter().any(|it| !it.socket_id.source_address.to_canonical().is_loopback()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Resets the connections that no process has any more, and whose other end has not acknowledged everything. Returns their

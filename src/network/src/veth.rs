@@ -18,7 +18,9 @@ use rtnetlink::{
 };
 
 use super::{
-    Namespace, NetworkError, host,
+    Namespace, NetworkError, Routing,
+    firewall::fixed_addresses,
+    host,
     links::{self, LinkKind},
 };
 
@@ -48,6 +50,17 @@ impl VethPair {
         host: &Namespace,
         container: &Namespace,
     ) -> Result<(), NetworkError> {
+        self.ensure_with(host, container, &Routing::default()).await
+    }
+
+    /// The same with more than a default route.
+    #[doc(hidden)]
+    pub async fn ensure_with(
+        &self,
+        host: &Namespace,
+        container: &Namespace,
+        routing: &Routing,
+    ) -> Result<(), NetworkError> {
         let operation = format!("connect a container through {}", self.name);
         let peer = container.with_netlink(&operation, async |handle| {
             links::find_fizz_link(handle, &self.peer_name, LinkKind::Veth).await
@@ -75,14 +88,53 @@ impl VethPair {
             tracing::debug!(%error, "only root can ping in this container");
         }
         container
-            .with_netlink(&operation, async |handle| Ok(self.set_up_container_end(handle).await?))
+            .with_netlink(&operation, async |handle| {
+                Ok(self.set_up_container_end(handle, routing).await?)
+            })
             .await?;
+        if !routing.fixed_addresses.is_empty() {
+            let own = self.addresses.iter().map(IpNet::addr).collect();
+            let fixed = &routing.fixed_addresses;
+            if let Err(error) =
+                fixed_addresses::translate(container, &self.peer_name, &own, fixed).await
+            {
+                tracing::warn!(%error, ?fixed, "a program that listens only at these addresses can't be reached");
+            }
+        }
         // After the last check the link may still come up, or another program has set it down. Neither is an error.
         host.with_netlink(&operation, async |handle| {
             Ok(links::wait_until_up(handle, &self.name).await?)
         })
         .await?;
         Ok(())
+    }
+
+    /// Takes over the link of a running container, and returns whether it is complete. If so, its addresses and routes stay
+    /// as they are, since a VPN in the container may have changed them.
+    #[doc(hidden)]
+    pub async fn adopt(
+        &self,
+        host: &Namespace,
+        container: &Namespace,
+    ) -> Result<bool, NetworkError> {
+        let operation = format!("inspect the link {}", self.name);
+        let is_complete = container.with_netlink(&operation, async |handle| {
+            let Some(link) = links::find(handle, &self.peer_name).await? else { return Ok(false) };
+            // The routes for IPv4 are added last.
+            let gateway = self.gateways.iter().copied().find(IpAddr::is_ipv4);
+            let routes = links::routes(handle).await?;
+            let is_complete = links::has_mac(&link, self.mac())
+                && routes.iter().any(|route| links::gateway(route) == gateway);
+            if is_complete {
+                links::set_mtu(handle, &link, self.mtu).await?;
+            }
+            Ok(is_complete)
+        });
+        let is_complete = is_complete.await?;
+        if is_complete {
+            self.ensure_host_end(host).await?;
+        }
+        Ok(is_complete)
     }
 
     /// Updates the node's end, if the link exists. This restores a removed route to the container.
@@ -171,17 +223,31 @@ impl VethPair {
         Ok(())
     }
 
-    async fn set_up_container_end(&self, handle: &Handle) -> Result<(), Error> {
+    /// The container's address in the same family as another one.
+    fn address_like(&self, other: IpAddr) -> Option<IpAddr> {
+        self.addresses.iter().map(IpNet::addr).find(|own| own.is_ipv4() == other.is_ipv4())
+    }
+
+    async fn set_up_container_end(&self, handle: &Handle, routing: &Routing) -> Result<(), Error> {
         if let Some(loopback) = links::find(handle, "lo").await? {
             links::set_mtu_and_up(handle, &loopback, loopback.mtu).await?;
+            // On this link no program takes them for the address that it should announce or send from.
+            for fixed in &routing.fixed_addresses {
+                if self.address_like(*fixed).is_some() {
+                    links::add_address(handle, loopback.index, IpNet::from(*fixed)).await?;
+                }
+            }
         }
         let link = links::find(handle, &self.peer_name).await?.ok_or(Error::RequestFailed)?;
-        links::set_mac(handle, &link, self.mac()).await?;
         links::set_addresses(handle, link.index, &self.addresses).await?;
+        // After the addresses, as `adopt` recognises them by it.
+        links::set_mac(handle, &link, self.mac()).await?;
         links::set_mtu_and_up(handle, &link, self.mtu).await?;
-        for gateway in &self.gateways {
+        for gateway in self.gateways.iter().rev() {
             links::add_neighbour(handle, link.index, *gateway, NODE_MAC).await?;
-            links::set_default_route(handle, link.index, *gateway).await?;
+            if let Some(address) = self.address_like(*gateway) {
+                routing.add_routes(handle, link.index, address, *gateway).await?;
+            }
         }
         Ok(())
     }

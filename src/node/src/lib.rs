@@ -50,6 +50,7 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+pub use agent::outside_stops::RuntimeRequest;
 pub use certificates::{
     needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,
@@ -64,7 +65,7 @@ pub use data::{
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
-    identity::{PLACEHOLDERS, SECRET_VARIABLES},
+    identity::{ENGINE_NETWORKS, PLACEHOLDERS, SECRET_VARIABLES},
     live_settings::has_other_settings,
     rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
@@ -124,7 +125,7 @@ use fizz_cluster::{
     gossip::Input,
     state::{ClusterState, NodeRecord},
 };
-use fizz_model::{MonotonicTime, NodeId, ProjectName, ServiceKey};
+use fizz_model::{ContainerId, MonotonicTime, NodeId, ProjectName, ServiceKey};
 
 use agent::{
     ContainerAgent, Outage,
@@ -182,6 +183,14 @@ impl Node {
         self.store.join(config, now);
         self.gc = GarbageCollector::new(now.monotonic);
         self
+    }
+
+    /// Tells the node what a program has asked of the runtime. This must precede the observation of the container.
+    #[doc(hidden)]
+    pub fn note_runtime_request(&mut self, container: ContainerId, request: RuntimeRequest) {
+        if self.store.state.container(container).is_some_and(|it| it.node == self.store.me) {
+            self.agent.note_runtime_request(container, request);
+        }
     }
 
     /// Handles one event, and returns what the daemon is to do.

@@ -196,6 +196,7 @@ impl NodeImages {
     }
 
     /// Removes the images that are not in `retained` and were not needed for `grace`, from the store and the engine.
+    /// Their layers also leave the engine's build cache.
     pub async fn collect_garbage(
         &self,
         retained: &BTreeSet<BlobDigest>,
@@ -217,7 +218,11 @@ impl NodeImages {
         for name in names {
             let digits = reference::split_tag(&name).1.split('-').next().unwrap_or_default();
             let is_unused = name.starts_with(CLUSTER_IMAGE_PREFIX) && !kept.contains(digits);
-            if is_unused || (has_no_transfers && loopback_registry::is_reference(&name)) {
+            if is_unused {
+                if let Err(error) = self.runtime.remove_image_and_build_cache(&name).await {
+                    debug!(name, %error, "can't remove an unused image from the engine");
+                }
+            } else if has_no_transfers && loopback_registry::is_reference(&name) {
                 self.remove_from_engine(&name).await;
             }
         }

@@ -48,6 +48,13 @@ impl NodeDevices {
         devices.chain(generic.map(|text| LocalResource::Generic(&text).to_string()))
     }
 
+    /// Whether the node's container engine has a network.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_engine_network(&self, name: &str) -> bool {
+        self.devices.iter().any(|device| device.engine_network() == Some(name))
+    }
+
     /// Finds them among a node's local resources.
     #[must_use]
     pub fn from_resources(resources: &BTreeSet<String>) -> Self {

@@ -12,6 +12,8 @@ use fizz_model::{
     spec::{MountKind, ProjectSpec, ServiceSpec},
 };
 
+use super::devices::NodeDevices;
+
 /// The number of digits of an image's id that a node advertises.
 const IMAGE_DIGITS: usize = 16;
 
@@ -27,6 +29,12 @@ pub fn local_image_key(id: &ImageId) -> Option<String> {
     let digits = id.0.strip_prefix("sha256:").unwrap_or(&id.0);
     let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_id.then(|| LocalResource::Image(digits.get(..IMAGE_DIGITS).unwrap_or(digits)).to_string())
+}
+
+/// The name of the engine's network that a local resource stands for, if it does.
+pub(super) fn engine_network(resource: &str) -> Option<String> {
+    let found = NodeDevices::from_resources(&BTreeSet::from([resource.to_owned()]));
+    found.devices.first()?.engine_network().map(str::to_owned)
 }
 
 /// The resource as text for users: `volume shop_data`.

@@ -46,7 +46,7 @@ pub enum Rejection {
         /// The node's value of the attribute.
         actual: Option<String>,
     },
-    /// Only other nodes have a volume, data or the image that the service needs.
+    /// Only other nodes have a volume, data, the image or a network that the service needs.
     MissingResource {
         /// The volume's name, the host path, or the image, as nodes advertise it.
         resource: String,
@@ -193,6 +193,9 @@ impl fmt::Display for Rejection {
                 fmt_constraint(constraint, actual.as_ref(), f)
             }
             Self::MissingResource { resource, nodes } => {
+                if let Some(name) = local_resources::engine_network(resource) {
+                    return write!(f, "its Docker has no network `{name}`");
+                }
                 let resource = local_resources::describe(resource);
                 write!(f, "its {resource} is on {}", nodes_text(nodes))
             }

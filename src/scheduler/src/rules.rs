@@ -6,7 +6,7 @@ use std::{
 };
 
 use fizz_model::{
-    GroupName, ServiceKey, ServiceName, Slot,
+    Device, GroupName, LocalResource, ServiceKey, ServiceName, Slot,
     spec::{
         Constraint, MountKind, NetworkPartitionMode, NodeAttribute, ProjectSpec, ResourceLimits,
         ServiceSpec, VolumeSharing, VolumeSpec, is_node_local_volume, replica_of_volume,
@@ -32,6 +32,8 @@ pub struct PlacementRules {
     /// The names of the allowed nodes; empty allows all.
     pub(super) nodes: Vec<String>,
     pub(super) platform: Platform,
+    /// The networks that the node's container engine must have.
+    engine_networks: Vec<String>,
     /// The labels whose values the replicas are spread over.
     pub(super) spread: Vec<String>,
     pub(super) per_node_max: Option<u32>,
@@ -142,6 +144,7 @@ impl PlacementRules {
             labels: spec.x_fizz.node_labels.clone(),
             nodes: spec.x_fizz.nodes.clone(),
             platform: Platform::parse(spec.container.platform.as_deref()),
+            engine_networks: vec![],
             spread: placement.spread.iter().map(|label| label.0.clone()).collect(),
             per_node_max: placement.per_node_max.into_iter().chain(one_per_node).min(),
             affinities: colocated_with(&spec.name, project).iter().map(key).collect(),
@@ -177,6 +180,21 @@ impl PlacementRules {
     #[must_use]
     pub fn with_overlay(self, spec: &ServiceSpec) -> Self {
         Self { resource_claim: Arc::new(resource_claim(spec, true)), ..self }
+    }
+
+    /// The rules in a project with overlay networks, whose services join only their engine networks on a node.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_engine_networks(self, spec: &ServiceSpec, project: &ProjectSpec) -> Self {
+        let networks = spec.container.engine_networks(project);
+        Self { engine_networks: networks.map(|network| network.name.clone()).collect(), ..self }
+    }
+
+    /// Whether the service needs any of the devices that a node advertises, which include its engine's networks.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn needs_devices(&self) -> bool {
+        !self.resource_claim.devices.is_empty() || !self.engine_networks.is_empty()
     }
 
     /// The rules with a locally built image, which only some nodes have.
@@ -311,6 +329,10 @@ impl PlacementRules {
                 constraint_holds(constraint, node)
                     || is_tolerated(RuleViolation::Constraint(constraint))
             })
+            && self.engine_networks.iter().all(|name| {
+                node.devices.has_engine_network(name)
+                    || is_tolerated(RuleViolation::EngineNetwork(name))
+            })
     }
 }
 
@@ -323,6 +345,7 @@ pub(super) enum RuleViolation<'a> {
     Name,
     Label(&'a str, &'a str),
     Constraint(&'a Constraint),
+    EngineNetwork(&'a str),
 }
 
 impl RuleViolation<'_> {
@@ -341,6 +364,11 @@ impl RuleViolation<'_> {
                 actual: label_value(label),
                 required: required.to_owned(),
             },
+            Self::EngineNetwork(name) => {
+                let device = Device::of_engine_network(name).qualified_name();
+                let resource = LocalResource::Device(&device).to_string();
+                Rejection::MissingResource { resource, nodes: vec![] }
+            }
             Self::Constraint(constraint) => Rejection::Constraint {
                 constraint: constraint.clone(),
                 actual: match &constraint.attribute {

@@ -132,6 +132,54 @@ fn a_node_alone_runs_a_loaded_image_and_refuses_what_is_no_archive() {
     assert!(listed(&nodes, "a", "app:7").is_none() && engine_names(&nodes, "a").is_empty());
 }
 
+/// The sizes of the layers in a node's build cache, in whole megabytes and sorted. Smaller layers are left out.
+fn cached_megabytes(nodes: &Nodes, node: &str) -> Vec<u64> {
+    let socket = nodes.config_path(node).with_file_name("runtime.sock");
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--unix-socket"]).arg(socket).arg("http://docker/system/df");
+    let usage: Value = serde_json::from_slice(&curl.output().unwrap().stdout).unwrap();
+    let records = usage["BuildCache"].as_array().unwrap();
+    let layers = records.iter().filter(|record| record["Type"] == "regular");
+    let sizes = layers.map(|layer| layer["Size"].as_u64().unwrap() / 1_000_000);
+    let mut sizes: Vec<u64> = sizes.filter(|size| *size > 0).collect();
+    sizes.sort_unstable();
+    sizes
+}
+
+#[test]
+fn a_prune_frees_the_build_cache_of_the_removed_images_and_keeps_the_rest() {
+    let nodes = Nodes::cluster(1, "docker");
+    nodes.load_busybox(&["a".to_owned()]);
+    let shop = Shop::new("build: .");
+    // The size of a layer tells which build it is from.
+    let build = |megabytes: usize| {
+        shop.write("word", &"x".repeat(megabytes * 1_000_000));
+        shop.run(&nodes, "a", &["build"]);
+    };
+
+    // Fizz does not remove this image, so its layer is like one that another tool has left in the cache.
+    build(3);
+    let format = "{{.Repository}}:{{.Tag}}";
+    let names = nodes.docker("a", &["images", "--format", format]).output().unwrap().stdout;
+    for name in String::from_utf8(names).unwrap().lines().filter(|name| name.contains("shop-web")) {
+        let removal = nodes.docker("a", &["rmi", name]).output().unwrap();
+        assert!(removal.status.success(), "{removal:?}");
+    }
+    for megabytes in [4, 5, 6] {
+        build(megabytes);
+    }
+    assert_eq!(cached_megabytes(&nodes, "a"), [3, 4, 5, 6]);
+
+    nodes.wait_until("only the layers of the two replaced images have left the cache", || {
+        nodes.run("a", &["image", "prune"]);
+        cached_megabytes(&nodes, "a") == [3, 6]
+    });
+
+    // A rebuild that missed the cache would add a layer.
+    build(6);
+    assert_eq!(cached_megabytes(&nodes, "a"), [3, 6]);
+}
+
 mod smoke {
     use super::*;
 

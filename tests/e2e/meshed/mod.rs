@@ -2,6 +2,7 @@
 //! that `FIZZ_E2E_RUNTIME` names.
 
 mod address_families;
+mod beside_docker;
 mod bridged;
 mod capture;
 pub(crate) mod deep;
@@ -250,7 +251,9 @@ services:
 #[test]
 fn a_container_is_replaced_when_it_ends_after_its_network_was_removed() {
     let nodes = cluster(2, EngineKind::Docker);
-    deploy(&nodes, "a", &shop_on(2).replace("8080:", ""));
+    // A service that names its OCI runtime has a pause container with every version of Docker.
+    let shop = shop_on(2).replace("8080:", "").replace("  web:\n", "  web:\n    runtime: runc\n");
+    deploy(&nodes, "a", &shop);
     let id = nodes.running_containers("b", "web").pop().unwrap();
     let args = ["inspect", "-f", "{{.HostConfig.NetworkMode}}", &id];
     let pause_container =

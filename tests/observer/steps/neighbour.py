@@ -17,6 +17,8 @@ from .services import scale
 MESH_PORT = 7781
 # Fizz looks at its containers several times in this period.
 REACTION_SECONDS = 20
+# How long a backup tool keeps a container stopped.
+COPY_SECONDS = 5
 # With so many replicas, each node would get a new one.
 MANY_WEBS = 7
 
@@ -31,12 +33,14 @@ def prune(shop: Installation) -> None:
 
 @fault(1, kind=Each(shop=("database", "web", "member"), site=("db", "etcd", "web")), node=ROLES)
 def stop_container(shop: Installation, kind: str, node: str) -> None:
+    """A backup tool stops a container, copies its volume, and starts it again."""
     server = min(shop.servers.of_kind(kind), key=lambda it: it.node != shop.nodes[node], default=None)
-    # Without a restart policy, a container that has exited is meant to stay down.
-    if server is None or shop.version.restart == "unset":
+    if server is None or not (container := container_of(shop, server)):
         return
-    if container := container_of(shop, server):
-        shop.lab.act_on(server.node, "docker", "stop", container)
+    shop.lab.act_on(server.node, "docker", "stop", container)
+    shop.judge.sleep(COPY_SECONDS)
+    # A command may have replaced the container meanwhile.
+    shop.lab.act_on(server.node, "sh", "-c", f"docker start {container} || true")
 
 
 def container_of(shop: Installation, server: Server) -> str | None:

@@ -19,8 +19,8 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{
-    compose_checks, existing_volumes::ExistingVolumes, http_checks, networks, preflight,
-    request::deploy_request,
+    compose_checks, engine_networks, existing_volumes::ExistingVolumes, http_checks, moving_in,
+    networks, preflight, request::deploy_request, shadowed_names,
 };
 use crate::{
     app::App,
@@ -66,6 +66,11 @@ async fn admit(
     pin_secret_versions(state, project, &mut request.model, &request.secrets);
     let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
     let placeholders_warning = super::placeholders::enable(state, &mut request);
+    let engine_warnings = match trust {
+        Trust::Trusted => engine_networks::decide(app, &mut request).await,
+        // It may not use external networks.
+        Trust::Confined => vec![],
+    };
     // If the model cannot be parsed, the node reports that together with all other errors.
     let parsed_compose = ParsedCompose::parse(&request.model).ok().map(Arc::new);
     let spec = parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project);
@@ -84,6 +89,12 @@ async fn admit(
         existing = add_what_nodes_have(app, spec, &mut request).await;
         warnings = compose_checks::check(app, spec, &mut request, adopt).await?;
     }
+    let moving_errors = match spec {
+        Some(spec) if violations.is_empty() => {
+            moving_in::errors(app, spec, &request, trust, adopt).await?
+        }
+        Some(_) | None => vec![],
+    };
     let has_runtime = request.taken_ports_and_names.is_some();
     let event = app.backend.events.last();
     let new_networks = if dry_run { vec![] } else { networks::create(app, &request).await? };
@@ -118,7 +129,13 @@ async fn admit(
         planned.data.clear();
         None
     };
-    planned.errors.extend(violations.into_iter().chain(source_error));
+    if planned.overlay {
+        warnings.extend(engine_warnings);
+        if let Some(spec) = spec.filter(|_| violations.is_empty() && moving_errors.is_empty()) {
+            warnings.extend(shadowed_names::warnings(app, spec, trust).await);
+        }
+    }
+    planned.errors.extend(violations.into_iter().chain(source_error).chain(moving_errors));
     let version = planned.version;
     let mut plan = render::plan(&app.backend.view(), project.to_string(), *planned);
     (plan.routes, plan.dns_records) = exposure;

@@ -4,10 +4,13 @@
 pub(crate) mod admission;
 mod compose_checks;
 pub(crate) mod deployer;
+mod engine_networks;
 mod existing_volumes;
 mod generated_secrets;
 mod http_checks;
+pub(crate) mod moving_in;
 mod networks;
 mod placeholders;
 mod preflight;
+mod shadowed_names;
 pub(crate) mod request;

@@ -18,6 +18,7 @@ use super::{history::audit::add_callers, services::parse_key, volume_reverts, vo
 use crate::{
     app::App,
     confinement::{self, Trust},
+    deploy::moving_in,
     deploy::request::parse_services,
     extract::{self, PathParams, QueryParams},
     fan_out::{Scope, warning_headers},
@@ -99,11 +100,20 @@ async fn choose_version_with_data(app: &App, request: &mut RollbackRequest) -> A
 /// Migrates a deployment's networks to overlay networks, which span all nodes.
 pub(super) async fn migrate(
     State(app): State<App>,
+    trust: Trust,
     PathParams(project): PathParams<String>,
     extract::Json(payload): extract::Json<wire::Migrate>,
 ) -> ApiResult<Response> {
     let wire::Migrate { if_version, dry_run } = payload;
     let name = lookup::parse_project(&project)?;
+    let view = app.backend.view();
+    if let Some(spec) = view.projects.get(&name)
+        && view.address_plan.is_some()
+        && !view.state.uses_overlay(&name)
+    {
+        // The plan of a migration has no errors, so its dry run is refused, too.
+        moving_in::check(&app, spec, trust, false).await?;
+    }
     let request = Request::Migrate(MigrateToOverlayRequest { project: name, if_version, dry_run });
     apply(&app, project, request, dry_run).await
 }

@@ -136,6 +136,7 @@ impl Project {
         let mut ignored_with_overlay = problems.empty_for_same_files();
         let mut ignored_without_overlay = problems.empty_for_same_files();
         support::check_engine_socket(&model, &mut ignored_with_overlay);
+        support::check_host_access(&model, &mut ignored_with_overlay);
         support::check_with_overlay(&model, &mut ignored_with_overlay);
         support::check_without_overlay(&model, &mut ignored_without_overlay);
         decode::inline_config_contents(&mut model, contents, &content_variables, &mut problems);

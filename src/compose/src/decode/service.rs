@@ -26,6 +26,7 @@ pub(super) fn decode(
     let has_build = cursor.key("build").is_set();
     let mut container = container::decode(cursor, names);
     container.image = image(cursor, names, &name, container.image);
+    x_fizz::engine_networks::mark_attachments(cursor, &mut container);
     let fizz_settings = x_fizz::service(cursor, names, &name);
     let mut deploy = deploy::decode(cursor);
     if fizz_settings.job.is_some() || fizz_settings.cron.is_some() {

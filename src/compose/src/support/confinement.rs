@@ -101,6 +101,8 @@ pub(super) const DNS: Confinement = Confinement::ConfinedIf(
 );
 pub(super) const ENDPOINT_OPTIONS: Confinement =
     Confinement::Escapes("network drivers run on the node and apply these options there");
+pub(super) const ENGINE_NETWORKS: Confinement =
+    Confinement::Escapes("it joins networks that do not belong to the project");
 pub(super) const EXPORT: Confinement = Confinement::Escapes("it lets other clusters connect");
 pub(super) const EXTERNAL: Confinement =
     Confinement::ConfinedIf(OFF, "it does not belong to the project");

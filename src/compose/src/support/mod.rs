@@ -21,12 +21,12 @@ pub use crate::placeholders::check as check_swarm_templates;
 pub use allowed::AllowedValues;
 pub use confinement::Confinement;
 pub use key::{Key, Support};
-pub use portability::{check_engine_socket, check_project_files};
+pub use portability::{check_engine_socket, check_host_access, check_project_files};
 pub use value_filter::ValueFilter;
 
 use super::{
     problem::{Problem, Problems},
-    tree::{Node, PathRef},
+    tree::{Node, PathRef, PathSegment},
 };
 
 /// Every key of the [`table`], by its path.
@@ -86,7 +86,8 @@ pub fn check_with_overlay(root: &Node, problems: &mut Problems) {
     });
     let mut warnings = Problems::default();
     check_value(root, &KeyTree::of(keys), &PathRef::default(), &mut warnings);
-    let warnings = warnings.sorted();
+    let mut warnings = warnings.sorted();
+    warnings.retain(|problem| !is_about_external_network(root, problem));
     for (index, problem) in warnings.iter().enumerate() {
         if warnings[..index].iter().any(|other| are_similar(other, problem)) {
             continue;
@@ -98,6 +99,30 @@ pub fn check_with_overlay(root: &Node, problems: &mut Problems) {
             &problem.path,
             problem.message.clone() + &similar_count_note(similar_count),
         );
+    }
+}
+
+/// Whether a problem is about a service's settings on an external network. They work if that is a network of the
+/// container engine, which only the daemon knows.
+fn is_about_external_network(root: &Node, problem: &Problem) -> bool {
+    let keys: Vec<&str> = (problem.path.segments().iter())
+        .filter_map(|segment| match segment {
+            PathSegment::Key(key) => Some(key.as_str()),
+            PathSegment::Index(_) => None,
+        })
+        .collect();
+    let is_external = |key: &str| {
+        let external = root.get("networks").and_then(|all| all.get(key)?.get("external"));
+        external.and_then(Node::as_text) == Some("true")
+    };
+    match keys[..] {
+        ["services", _, "networks", network, _] => is_external(network),
+        ["services", service, "mac_address"] => {
+            let service = root.get("services").and_then(|all| all.get(service));
+            let networks = service.and_then(|service| service.get("networks")?.as_map());
+            networks.is_some_and(|networks| networks.keys().any(|key| is_external(key)))
+        }
+        _ => false,
     }
 }
 

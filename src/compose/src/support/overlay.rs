@@ -12,7 +12,7 @@ pub(super) const IGNORED_KEYS: &[(&str, ValueFilter, &str)] = &[
     (
         "networks.*.ipam.config",
         ValueFilter::Set,
-        "containers get mesh addresses, and a fixed `ipv4_address` or `ipv6_address` still routes to its container; to \
+        "names resolve to mesh addresses, and only a fixed `ipv4_address` or `ipv6_address` comes from this range; to \
          use another range, set `network.overlay` on all nodes",
     ),
     ("networks.*.ipam.driver", ValueFilter::NoneOf(&["default"]), NO_DRIVERS),

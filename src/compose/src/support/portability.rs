@@ -156,8 +156,45 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
     warn_once(mounts, problems, |others| {
         format!(
             "is the container engine's socket, which shows only one node's containers{others}. Run per-node services, \
-             such as a log collector, with `deploy.mode: global`. Give a proxy fixed upstream names, such as \
-             `http://web:80`, or remove it: Fizz reads Traefik, Caddy and nginx-proxy labels itself"
+             such as a log collector, with `deploy.mode: global`. A proxy finds only the containers on its node that \
+             share an `external` network with it; give it fixed upstream names, such as `http://web:80`, or remove it: \
+             Fizz reads Traefik, Caddy and nginx-proxy labels itself"
+        )
+    });
+}
+
+/// Warns about services that use their host by `host-gateway` or `network_mode: host`, unless they choose their nodes.
+#[doc(hidden)]
+pub fn check_host_access(root: &Node, problems: &mut Problems) {
+    let mut gateways: Vec<(Position, TreePath)> = vec![];
+    let mut host_networks: Vec<(Position, TreePath)> = vec![];
+    for_each_service(root, |service, service_path| {
+        let constraints =
+            service.get("deploy").and_then(|it| it.get("placement")?.get("constraints"));
+        let placement = service.get("x-fizz").and_then(|it| it.get("placement"));
+        if is_global(service) || constraints.is_some() || placement.is_some() {
+            return;
+        }
+        let hosts = service.get("extra_hosts").and_then(Node::as_list).unwrap_or_default();
+        let gateway =
+            hosts.iter().find(|host| host.as_text().is_some_and(|it| it.ends_with("host-gateway")));
+        if let Some(gateway) = gateway {
+            gateways.push((gateway.position, (&service_path.key("extra_hosts")).into()));
+        }
+        if let Some(mode) = service.get("network_mode").filter(|it| it.as_text() == Some("host")) {
+            host_networks.push((mode.position, (&service_path.key("network_mode")).into()));
+        }
+    });
+    warn_once(host_networks, problems, |others| {
+        format!(
+            "is `host`, so the service listens only on the node that it runs on{others}. If clients connect to a certain \
+             node, select that node in `x-fizz.placement`"
+        )
+    });
+    warn_once(gateways, problems, |others| {
+        format!(
+            "has `host-gateway`, which means the node that a replica runs on{others}. If only one node has the program \
+             that the service connects to, select that node in `x-fizz.placement`"
         )
     });
 }

@@ -7,6 +7,7 @@
 mod auto_update;
 pub(super) mod backup;
 pub(super) mod checks;
+pub(super) mod engine_networks;
 pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
@@ -79,10 +80,11 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 15] = [
+pub(super) const KEYS: [&str; 16] = [
     "auto_update",
     "cron",
     "disposable",
+    "engine_networks",
     "export",
     "group",
     "health",

@@ -8,18 +8,18 @@ use std::{
     time::Duration,
 };
 
-use fizz_cluster::state::Template;
+use fizz_cluster::state::{DesiredState, Template};
 use fizz_io::lock;
 use fizz_model::{
-    ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
+    Device, ImageId, NodeId, ObservedContainer, ProjectName, RuntimeId, RuntimeState, is_path,
     spec::{HealthSpec, ProjectSpec, is_node_local_volume},
 };
-use fizz_node::{NodeInventory, NodeView, Observation};
-use fizz_runtime::{Runtime, RuntimeError, VolumeInfo, is_anonymous_volume, labels};
+use fizz_node::{NodeInventory, NodeView, Observation, RuntimeRequest};
+use fizz_runtime::{Flavour, Runtime, RuntimeError, VolumeInfo, is_anonymous_volume, labels};
 use fizz_scheduler::{NodeDevices, TakenPortOrName, local_image_key};
 use futures_util::{StreamExt, stream};
 use tokio::{
-    sync::watch,
+    sync::{mpsc, watch},
     time::{Instant, timeout},
 };
 
@@ -27,6 +27,7 @@ use super::{devices::DeviceDiscovery, sandbox, taken_ports_and_names};
 use crate::{
     config::Config,
     data::data_paths::{self, PathStatus},
+    node_handle::{ContainerRequest, NodeHandle},
 };
 
 /// The number of images whose health checks are cached. The cache never expires, as an image's id is the hash of its
@@ -39,10 +40,14 @@ const IMAGE_QUERIES_MAX: usize = 8;
 const IMAGES_TIMEOUT: Duration = Duration::from_secs(2);
 const IMAGE_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The most networks that a node advertises.
+const NETWORKS_MAX: usize = 256;
+
 /// Inspects containers and the inventory.
 pub(crate) struct ContainerInspector {
     runtime: Arc<dyn Runtime>,
     view: watch::Receiver<Arc<NodeView>>,
+    runtime_requests: mpsc::Sender<ContainerRequest>,
     devices: DeviceDiscovery,
     /// The last status of the advertised paths. It is kept because the node no longer advertises those on network file
     /// systems.
@@ -54,16 +59,14 @@ pub(crate) struct ContainerInspector {
 }
 
 impl ContainerInspector {
-    pub(crate) fn new(
-        config: &Config,
-        runtime: Arc<dyn Runtime>,
-        view: watch::Receiver<Arc<NodeView>>,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, runtime: Arc<dyn Runtime>, node: &NodeHandle) -> Self {
+        let view = node.views.clone();
+        let runtime_requests = node.runtime_requests.clone();
         let path_status = Mutex::default();
         let image_presence = Mutex::default();
         let image_health = Mutex::default();
         let devices = DeviceDiscovery::new(config.devices.clone());
-        Self { runtime, view, devices, path_status, image_presence, image_health }
+        Self { runtime, view, runtime_requests, devices, path_status, image_presence, image_health }
     }
 
     /// Inspects one container.
@@ -78,15 +81,51 @@ impl ContainerInspector {
             // forward no more packets of the container.
             sandbox::reset_connections(&*self.runtime, container.container).await;
         }
+        self.report_request(&container).await;
         let image_health = self.image_health_check(&container.image).await?;
         Ok(Observation { container: Some(Box::new(container)), image_health })
     }
 
     fn has_overlay_address(&self, container: &ObservedContainer) -> bool {
-        let view = self.view.borrow();
-        view.state
-            .ip_allocations()
-            .any(|ip_allocation| ip_allocation.container == container.container)
+        container.networks.is_none() && self.view.borrow().address_plan.is_some()
+    }
+
+    /// Tells the node if a program has stopped a container that should run, or has failed to start it again.
+    async fn report_request(&self, container: &ObservedContainer) {
+        match self.find_request(container).await {
+            // The node no longer receives this when the daemon stops.
+            Ok(Some(request)) => {
+                let _ = self.runtime_requests.send((container.container, request)).await;
+            }
+            Ok(None) => {}
+            // An engine that shuts down does not answer, and its containers must start again.
+            Err(error) => tracing::debug!(%error, "can't tell whether a container was stopped"),
+        }
+    }
+
+    async fn find_request(
+        &self,
+        container: &ObservedContainer,
+    ) -> Result<Option<RuntimeRequest>, RuntimeError> {
+        let RuntimeState::Exited { finished_at, .. } = container.state else { return Ok(None) };
+        let Some(docker) = self.runtime.as_docker() else { return Ok(None) };
+        let view = self.view.borrow().clone();
+        let Some(record) = view.state.container(container.container) else { return Ok(None) };
+        let service = view.state.services().get(&record.service);
+        if service.is_none_or(|it| it.desired_state != DesiredState::Run) {
+            return Ok(None);
+        }
+        let id = &container.runtime_id;
+        if record.was_stopped_outside() {
+            Ok(docker.has_failed_to_start(id).await?.then_some(RuntimeRequest::FailedStart))
+        } else if record.may_receive_traffic() && !record.stopped_on_request {
+            Ok(docker
+                .was_stopped(id, finished_at)
+                .await?
+                .then_some(RuntimeRequest::Stop(finished_at)))
+        } else {
+            Ok(None)
+        }
     }
 
     /// Inspects all containers of a node.
@@ -97,6 +136,7 @@ impl ContainerInspector {
         let containers = self.runtime.list_containers(node).await?;
         let mut health = BTreeMap::new();
         for container in &containers {
+            self.report_request(container).await;
             if let Some(spec) = self.image_health_check(&container.image).await? {
                 health.insert(container.image.clone(), spec);
             }
@@ -225,13 +265,26 @@ impl ContainerInspector {
             volumes.into_iter().map(|volume| volume.name).collect::<BTreeSet<_>>()
         };
         let taken_ports_and_names = self.taken_ports_and_names(None).await?;
+        let mut devices = self.devices().await?;
+        devices.devices.extend(self.engine_networks().await?);
         Ok(NodeInventory {
             project_volumes: names(project_volumes),
             external_volumes: names(external_volumes),
             taken_ports_and_names,
-            devices: self.devices().await?,
+            devices,
             ..NodeInventory::default()
         })
+    }
+
+    /// The networks of the engine that containers of the mesh can join.
+    async fn engine_networks(&self) -> Result<Vec<Device>, RuntimeError> {
+        let is_in_mesh = self.view.borrow().address_plan.is_some();
+        let Some(docker) = self.runtime.as_docker() else { return Ok(vec![]) };
+        if !is_in_mesh || docker.flavour().await? != Flavour::Docker {
+            return Ok(vec![]);
+        }
+        let names = docker.local_networks().await?;
+        Ok(names.iter().take(NETWORKS_MAX).map(|name| Device::of_engine_network(name)).collect())
     }
 
     /// An image's own health check. `None` if it has none, or if the image was removed although a container uses it.

@@ -1,5 +1,6 @@
 //! This node's containers: carries out what the node decides, and reports what the runtime observes.
 
+pub(crate) mod attach_hook;
 pub(crate) mod bridged_hosts;
 pub(crate) mod commands;
 pub(crate) mod container_inspector;
@@ -12,6 +13,7 @@ pub(crate) mod former_primaries;
 pub(crate) mod leftovers;
 mod liveness;
 pub(crate) mod main_process;
+pub(crate) mod mesh_link;
 pub(crate) mod observer;
 mod oom_events;
 pub(crate) mod paused_pass;

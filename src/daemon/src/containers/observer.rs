@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
+use fizz_cluster::state::ContainerRecord;
 use fizz_io::tick;
 use fizz_model::{ContainerId, NodeId, RuntimeId};
 use fizz_node::{Event, NodeInventory, NodeView};
 use fizz_runtime::{Runtime, RuntimeError, RuntimeEvent, RuntimeEventKind};
 use futures_util::{
     StreamExt,
-    stream::{BoxStream, FuturesUnordered},
+    stream::{self, BoxStream, FuturesUnordered},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -35,6 +36,9 @@ const INSPECTIONS_MAX: usize = 16;
 
 /// How often to check whether the runtime still answers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The most changes of networks that one report covers.
+const CHANGES_MAX: usize = 256;
 
 /// The number of checks within which each running container is inspected.
 const CHECKS_PER_ROUND: usize = 6;
@@ -194,7 +198,10 @@ impl Observer {
                         let listed = activity.run(self.list_containers(&mut stream, &mut pending));
                         self.send(listed.await?).await?;
                     } else {
-                        pending.extend(next_share(self.running_containers(), &mut last_inspected));
+                        let running = self.own_containers(|it| it.state.is_up());
+                        pending.extend(next_share(running, &mut last_inspected));
+                        // A start that fails causes no event.
+                        pending.extend(self.own_containers(ContainerRecord::was_stopped_outside));
                         next_check = Instant::now() + tick::until_next(CHECK_INTERVAL);
                     }
                 }
@@ -202,17 +209,30 @@ impl Observer {
         }
     }
 
-    /// Reports the inventory at each check, which also finds a runtime that hangs.
+    /// Reports the inventory at each check, which also finds a runtime that hangs. A new network is reported at once, as
+    /// users deploy right after they have created one.
     async fn check_inventory(
         &self,
         runtime: &Arc<str>,
         activity: &Activity,
     ) -> Result<Infallible, Disconnected> {
-        sleep(CHECK_INTERVAL).await;
+        let is_in_mesh = self.views.borrow().address_plan.is_some();
+        let mut network_changes = match self.runtime.as_docker() {
+            Some(docker) if is_in_mesh => {
+                docker.network_changes().ready_chunks(CHANGES_MAX).boxed()
+            }
+            Some(_) | None => stream::empty().boxed(),
+        }
+        .fuse();
+        let mut delay = CHECK_INTERVAL;
         loop {
+            tokio::select! {
+                () = sleep(delay) => {}
+                Some(_) = network_changes.next() => {}
+            }
             let inventory = activity.run(self.query_inventory()).await?;
             self.report_runtime(runtime, inventory).await?;
-            sleep(tick::until_next(CHECK_INTERVAL)).await;
+            delay = tick::until_next(CHECK_INTERVAL);
         }
     }
 
@@ -227,11 +247,14 @@ impl Observer {
         Ok(container)
     }
 
-    /// This node's containers that run, according to their records.
-    fn running_containers(&self) -> BTreeMap<ContainerId, RuntimeId> {
+    /// This node's containers whose records are selected.
+    fn own_containers(
+        &self,
+        is_selected: fn(&ContainerRecord) -> bool,
+    ) -> BTreeMap<ContainerId, RuntimeId> {
         let view = Arc::clone(&self.views.borrow());
-        let running = view.state.containers().filter(|it| it.node == self.node && it.state.is_up());
-        running.filter_map(|it| Some((it.id, it.runtime_id.clone()?))).collect()
+        let selected = view.state.containers().filter(|it| it.node == self.node && is_selected(it));
+        selected.filter_map(|it| Some((it.id, it.runtime_id.clone()?))).collect()
     }
 
     /// Asks for the runtime's name and version. Once for each connection is enough, as upgrading the runtime closes its

@@ -7,19 +7,23 @@ use fizz_network::{Namespace, NetworkError, sockets};
 use fizz_runtime::{Runtime, RuntimeError};
 use tracing::debug;
 
-/// The name of the namespace that Fizz creates for a container, if the container has no pause container.
+/// The name of a container's namespace, if the container has no pause container.
 pub(crate) fn namespace_name(container: ContainerId) -> String {
     format!("fizz-{container}")
 }
 
-/// The path of a container's namespace: that of its pause container, or the one that Fizz has created.
+/// The path of a container's namespace: the one that Fizz has named, or that of its pause container.
 pub(crate) async fn namespace_path(
     runtime: &dyn Runtime,
     container: ContainerId,
 ) -> Result<PathBuf, RuntimeError> {
-    let pause = runtime.find_pause_container(container).await?;
-    Ok(pause
-        .map_or_else(|| Namespace::path_of(&namespace_name(container)), |pause| pause.namespace))
+    let name = namespace_name(container);
+    if !Namespace::is_named(&name)
+        && let Some(pause) = runtime.find_pause_container(container).await?
+    {
+        return Ok(pause.namespace);
+    }
+    Ok(Namespace::path_of(&name))
 }
 
 /// Resets the connections that a container has left open when it ended. Without a reset, their clients would wait for

@@ -1,5 +1,5 @@
 //! Removes images that nothing needs: those that the cluster stores itself after a day, pulled ones after
-//! `images.keep`.
+//! `images.keep`. Also limits the size of the build cache.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,6 +59,11 @@ impl ImageCollector {
         loop {
             sleep(self.keep.map_or(INTERVAL, |keep| keep.min(INTERVAL))).await;
             let _run = activity.begin_run();
+            match self.runtime.trim_build_cache().await {
+                Ok(0) => {}
+                Ok(bytes) => info!(bytes, "removed old layers from the build cache"),
+                Err(error) => warn!(%error, "can't remove old layers from the build cache"),
+            }
             let view = Arc::clone(&self.views.borrow());
             // A node that has not caught up may not know all deployments.
             if view.cluster.as_ref().is_some_and(|cluster| !cluster.ready) {

@@ -14,7 +14,7 @@ use fizz_cluster::{
 };
 use fizz_io::lock;
 use fizz_model::ContainerId;
-use fizz_network::{Gateway, Namespace, NetworkError, VethPair};
+use fizz_network::{Gateway, Namespace, NetworkError, Routing, VethPair};
 use fizz_node::NodeView;
 use ipnet::IpNet;
 use tokio::{
@@ -22,7 +22,11 @@ use tokio::{
     time::timeout,
 };
 
-use crate::host::link_names::{GATEWAY, container_link};
+use super::pacing::Pacing;
+use crate::{
+    containers::mesh_link::{LINK_BESIDE_ENGINE, MeshLink, ONLY_LINK},
+    host::link_names::{GATEWAY, container_link},
+};
 
 /// How long a container waits until it can be attached. After that its start fails.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,10 +40,12 @@ pub(super) struct Attachment {
     pub(super) namespace: PathBuf,
     /// The cookie of its network namespace (the kernel's id for it, `SO_NETNS_COOKIE`), if the kernel supports cookies.
     netns_cookie: Option<u64>,
+    /// Whether Docker's DNS server listens in the namespace.
+    has_engine_resolver: bool,
 }
 
 /// The attachments of this node's containers to the mesh.
-pub(super) struct Attachments {
+pub(crate) struct Attachments {
     host: Arc<Namespace>,
     plan: AddressLayout,
     /// The MTU of the mesh's networks.
@@ -50,6 +56,8 @@ pub(super) struct Attachments {
     /// The containers that this daemon has attached.
     attached: Mutex<BTreeMap<Ipv4Addr, Attachment>>,
     has_attached: Notify,
+    has_new_namespace: Notify,
+    pub(super) pacing: Pacing,
 }
 
 impl Attachments {
@@ -62,6 +70,8 @@ impl Attachments {
             configured,
             attached: Mutex::default(),
             has_attached: Notify::new(),
+            has_new_namespace: Notify::new(),
+            pacing: Pacing::default(),
         }
     }
 
@@ -80,7 +90,7 @@ impl Attachments {
         local_containers: &BTreeMap<Ipv4Addr, bool>,
     ) -> Result<(), NetworkError> {
         let pairs = topology.addresses().iter().filter_map(|(id, address)| {
-            Some(self.veth_pair(*id, *address, *local_containers.get(address)?))
+            Some(self.veth_pair(*id, *address, *local_containers.get(address)?, ONLY_LINK))
         });
         VethPair::ensure_host_ends(&Vec::from_iter(pairs), &self.host).await
     }
@@ -94,32 +104,80 @@ impl Attachments {
         });
     }
 
+    /// Waits until this node's network is configured for an address, and returns whether its container has IPv6.
+    pub(crate) async fn wait_until_configured(&self, address: Ipv4Addr) -> Result<bool, String> {
+        let mut configured = self.configured.subscribe();
+        let configured = configured.wait_for(|configured| configured.contains_key(&address));
+        let configured = timeout(ATTACH_TIMEOUT, self.pacing.hurry(configured)).await;
+        let has_ipv6 =
+            configured.ok().and_then(|configured| configured.ok()?.get(&address).copied());
+        has_ipv6.ok_or_else(|| {
+            format!("this node's network is not ready for {address}; check the daemon's log")
+        })
+    }
+
     /// Attaches a container to the mesh, once this node's network is configured for its address.
-    pub(super) async fn attach(
+    pub(crate) async fn attach(
         &self,
         container: ContainerId,
         address: Ipv4Addr,
         namespace_path: &Path,
+        link: &MeshLink,
     ) -> Result<(), String> {
-        let mut configured = self.configured.subscribe();
-        let configured = configured.wait_for(|configured| configured.contains_key(&address));
-        let configured = timeout(ATTACH_TIMEOUT, configured).await;
-        let has_ipv6 =
-            configured.ok().and_then(|configured| configured.ok()?.get(&address).copied());
-        let Some(has_ipv6) = has_ipv6 else {
-            return Err(format!(
-                "this node's network is not ready for {address}; check the daemon's log"
-            ));
-        };
+        let has_ipv6 = self.wait_until_configured(address).await?;
         let namespace = Namespace::open(namespace_path).map_err(|error| error.to_string())?;
-        let veth_pair = self.veth_pair(container, address, has_ipv6);
-        veth_pair.ensure(&self.host, &namespace).await.map_err(|error| error.to_string())?;
+        let veth_pair = self.veth_pair(container, address, has_ipv6, link.name());
+        let ensured = veth_pair.ensure_with(&self.host, &namespace, &self.routing(link)).await;
+        ensured.map_err(|error| error.to_string())?;
+        self.record(container, address, namespace_path, &namespace, link.name())
+    }
+
+    /// Takes over the link that a running container has, and returns whether it is complete for this address.
+    pub(crate) async fn adopt(
+        &self,
+        container: ContainerId,
+        address: Ipv4Addr,
+        namespace_path: &Path,
+    ) -> Result<bool, String> {
+        let has_ipv6 = self.wait_until_configured(address).await?;
+        let namespace = Namespace::open(namespace_path).map_err(|error| error.to_string())?;
+        for name in [ONLY_LINK, LINK_BESIDE_ENGINE] {
+            let veth_pair = self.veth_pair(container, address, has_ipv6, name);
+            if veth_pair.adopt(&self.host, &namespace).await.map_err(|error| error.to_string())? {
+                self.record(container, address, namespace_path, &namespace, name)?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn record(
+        &self,
+        container: ContainerId,
+        address: Ipv4Addr,
+        namespace_path: &Path,
+        namespace: &Namespace,
+        link_name: &str,
+    ) -> Result<(), String> {
         let netns_cookie = namespace.cookie().map_err(|error| error.to_string())?;
-        let attachment =
-            Attachment { container, namespace: namespace_path.to_owned(), netns_cookie };
-        lock(&self.attached).insert(address, attachment);
+        let attachment = Attachment {
+            container,
+            namespace: namespace_path.to_owned(),
+            netns_cookie,
+            has_engine_resolver: link_name == LINK_BESIDE_ENGINE,
+        };
+        let previous = lock(&self.attached).insert(address, attachment);
+        if previous.is_some_and(|previous| previous.netns_cookie != netns_cookie) {
+            self.has_new_namespace.notify_one();
+        }
         self.has_attached.notify_one();
         Ok(())
+    }
+
+    /// Waits until a container has got a new namespace and link since the last call. After a quick restart by another
+    /// tool, its record may not show that.
+    pub(super) async fn next_new_namespace(&self) {
+        self.has_new_namespace.notified().await;
     }
 
     /// Waits until a container has been attached since the last call.
@@ -151,11 +209,33 @@ impl Attachments {
         attachments.retain(|address, _| current.contains(address));
         attachments
             .iter()
+            // The programs would answer in place of that server, which knows the names on the engine's networks.
+            .filter(|(_, attachment)| !attachment.has_engine_resolver)
             .filter_map(|(address, attachment)| Some((*address, attachment.netns_cookie?)))
             .collect()
     }
 
-    fn veth_pair(&self, container: ContainerId, address: Ipv4Addr, has_ipv6: bool) -> VethPair {
+    fn routing(&self, link: &MeshLink) -> Routing {
+        let cluster = [
+            IpNet::V4(self.plan.overlay()),
+            IpNet::V6(self.plan.cluster_ipv6_prefix()),
+            IpAddr::V4(RESOLVER).into(),
+        ];
+        Routing {
+            destinations: link.subnets().chain(cluster).collect(),
+            default_route: link.default_route(),
+            fixed_addresses: link.fixed_addresses.clone(),
+        }
+    }
+
+    /// `peer_name` is the name of the end in the container.
+    fn veth_pair(
+        &self,
+        container: ContainerId,
+        address: Ipv4Addr,
+        has_ipv6: bool,
+        peer_name: &str,
+    ) -> VethPair {
         let plan = self.plan;
         let with_ipv6 = |address: Ipv4Addr| {
             [Some(IpAddr::V4(address)), has_ipv6.then(|| plan.v6(address).into())]
@@ -163,7 +243,7 @@ impl Attachments {
         let gateway_address = gateway(plan.block_of(address));
         VethPair {
             name: container_link(container),
-            peer_name: "eth0".to_owned(),
+            peer_name: peer_name.to_owned(),
             addresses: with_ipv6(address).into_iter().flatten().map(IpNet::from).collect(),
             gateways: with_ipv6(gateway_address).into_iter().flatten().collect(),
             mtu: self.mtu,

@@ -15,6 +15,7 @@ mod firewall;
 mod ingress;
 mod ingress_health;
 mod ip_families;
+mod pacing;
 mod port_conflicts;
 mod range;
 mod teardown;
@@ -23,7 +24,6 @@ mod underlay;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -73,9 +73,6 @@ pub(super) use ingress::IngressSnapshot;
 use port_conflicts::DaemonPorts;
 pub(super) use teardown::{remove_mesh, remove_stale_mesh};
 use underlay::UnderlayWatch;
-
-/// How long to wait for further changes before they are applied together.
-const DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// The interval of a full resync, which reverts changes by other programs.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -201,14 +198,9 @@ impl MeshController {
         self.0.programs.lock().await.degraded()
     }
 
-    /// Attaches a container to the mesh, once this node's network is configured for its address.
-    pub(super) async fn attach(
-        &self,
-        container: ContainerId,
-        address: Ipv4Addr,
-        namespace: &Path,
-    ) -> Result<(), String> {
-        self.0.attachments.attach(container, address, namespace).await
+    /// The attachments of this node's containers.
+    pub(super) fn attachments(&self) -> &Attachments {
+        &self.0.attachments
     }
 
     /// Waits until this node no longer routes clients to a container, by DNS or by published ports.
@@ -221,7 +213,7 @@ impl MeshController {
             applied.as_ref().is_some_and(|state| !has_endpoint(state))
         };
         // There is no error, as `self` has the sender.
-        let _ = applied.wait_for(is_withdrawn).await;
+        let _ = self.0.attachments.pacing.hurry(applied.wait_for(is_withdrawn)).await;
     }
 
     /// The state that the firewall and the published ports follow now.
@@ -264,6 +256,7 @@ impl MeshController {
         let mut resync = new_interval(RESYNC_INTERVAL);
         let mut firewall_check = new_interval(FIREWALL_CHECK_INTERVAL);
         let mut cooldown = Cooldown::after(Instant::now());
+        let mut usual_cooldown = cooldown;
         let ruleset = RulesetChanges::subscribe();
         loop {
             let run = activity.begin_run();
@@ -278,7 +271,8 @@ impl MeshController {
                 let start = Instant::now();
                 let result = self.apply(&view, &mut applied, &mut dns).await;
                 applied.note_result(result);
-                cooldown = Cooldown::after(start).for_size_of(&view);
+                cooldown = Cooldown::after(start);
+                usual_cooldown = cooldown.for_size_of(&view);
             }
             if !has_loaded_programs {
                 *self.0.programs.lock().await = IngressPrograms::open(self.0.ingress_driver).await;
@@ -305,7 +299,7 @@ impl MeshController {
                     if changed.is_err() {
                         return;
                     }
-                    cooldown.wait(DEBOUNCE).await;
+                    self.0.attachments.pacing.wait(usual_cooldown, cooldown).await;
                 }
                 () = tokio::time::sleep_until(next_underlay_check) => {}
                 // The configuration depends on the host's addresses.
@@ -313,6 +307,7 @@ impl MeshController {
                     applied.inputs = None;
                     applied.next_underlay_check = None;
                 }
+                () = self.0.attachments.next_new_namespace() => applied.inputs = None,
                 Ok(()) = import_ports.changed() => applied.inputs = None,
                 () = tokio::time::sleep(RETRY_DELAY), if applied.inputs.is_none() => {}
                 () = ruleset.next(firewall_check.tick()) => if applied.firewall.check_ruleset().await {

@@ -6,6 +6,7 @@ use fizz_network::{
     firewall::{self, Forwarding},
     wireguard::Device,
 };
+use fizz_runtime::Docker;
 use tracing::{info, warn};
 
 use super::{
@@ -38,13 +39,16 @@ pub(crate) async fn remove_mesh(config: &Config) -> Result<(), MeshError> {
     remove_from_kernel(&Device::Kernel, &host, &Forwarding::new(&config.run_dir)).await
 }
 
-/// Removes the programs, the device, the gateway link and the firewall's tables. The tables are last, as
+/// Removes Docker's hook, the programs, the device, the gateway link and the firewall's tables. The tables are last, as
 /// [`remove_stale_mesh`] recognises an incomplete removal by them.
 pub(super) async fn remove_from_kernel(
     device: &Device,
     host: &Namespace,
     forwarding: &Forwarding,
 ) -> Result<(), MeshError> {
+    if let Err(error) = Docker::remove_hook() {
+        warn!(%error, "can't remove Docker's hook");
+    }
     let ingress_result = IngressPrograms::remove();
     device.remove(host, MESH).await?;
     Gateway::remove(GATEWAY, host).await?;

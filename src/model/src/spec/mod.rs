@@ -5,6 +5,7 @@
 
 mod container;
 mod deploy;
+mod engine_networks;
 mod auto_update;
 mod x_fizz;
 mod file_server;

@@ -4,6 +4,7 @@
 //! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
 mod bridged;
+pub(crate) mod fixed_addresses;
 mod forwarding;
 mod host_firewalls;
 mod imports;
@@ -26,6 +27,8 @@ pub use imports::{ImportRule, RELAY_ADDRESS};
 pub use presence::{generation, table_exists};
 pub use rules::Rules;
 pub use table::Table;
+
+use crate::Namespace;
 
 /// The longest wait for a program: `nft` may wait for another process that changes tables, and `firewall-cmd` for its daemon.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -136,15 +139,29 @@ async fn run(
     arguments: &[&str],
     input: &str,
 ) -> Result<String, FirewallError> {
+    run_in(None, program, arguments, input).await
+}
+
+/// Runs a program in a network namespace, by default in that of the host.
+async fn run_in(
+    namespace: Option<&Namespace>,
+    program: &'static str,
+    arguments: &[&str],
+    input: &str,
+) -> Result<String, FirewallError> {
     let program_error = |error| FirewallError::Program { program, error };
-    let mut child = Command::new(program)
+    let mut command = Command::new(program);
+    command
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(program_error)?;
+        .kill_on_drop(true);
+    let child = match namespace {
+        Some(namespace) => namespace.run(|| command.spawn()),
+        None => command.spawn(),
+    };
+    let mut child = child.map_err(program_error)?;
     if let Some(mut stdin) = child.stdin.take() {
         // If the program exits early, its error output says why.
         drop(stdin.write_all(input.as_bytes()).await);

@@ -110,6 +110,8 @@ pub(super) struct LocalContainer {
     pub(super) operation_failures: u32,
     /// Whether the container was asked to stop, so that its end is not a crash.
     pub(super) stop_requested: bool,
+    /// The last known request to the runtime, by whichever program.
+    pub(super) runtime_request: Option<super::outside_stops::RuntimeRequest>,
     /// The removal that follows the operation in progress. It is retried until it succeeds.
     pub(super) removal_request: Option<RemovalRequest>,
     /// Whether the container was removed. Its record exists until the rest of its project is removed, too.

@@ -24,6 +24,7 @@ mod network_connection;
 mod observation;
 mod one_off;
 mod operations;
+pub(crate) mod outside_stops;
 mod partition_gate;
 mod primary_checks;
 mod primary_monitor;

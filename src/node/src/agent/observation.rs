@@ -13,10 +13,11 @@ use fizz_model::{
 };
 
 use super::{
-    ContainerAgent,
+    ContainerAgent, Outage,
     addresses::note_missing_overlay_address,
     interruptions::{is_interrupted, record_interruption},
     local_container::{BACKOFF_RESET_TIME, NetworkConnection, Operation},
+    outside_stops::{end_outside_stops, record_outside_stop},
 };
 use crate::{
     Effect, EventSubject, Failure, Now, OUT_OF_MEMORY, Observation,
@@ -62,7 +63,9 @@ impl ContainerAgent {
                 now,
             );
         }
-        self.outage = None;
+        if self.outage.take() == Some(Outage::Machine) {
+            end_outside_stops(store, now);
+        }
         if is_first_listing {
             self.containers.end_first_listing();
             fail_unattached_one_offs(store, now);
@@ -240,6 +243,7 @@ impl ContainerAgent {
                     RuntimeState::Exited { code, oom_killed, finished_at } => {
                         let exit = ProcessExit { code, oom_killed, at: finished_at };
                         self.container_ended(store, id, exit, now);
+                        self.repeat_failed_start(store, id, now);
                     }
                     RuntimeState::PartlyRemoved => {
                         let exit = ProcessExit { code: -1, oom_killed: false, at: now.wall };
@@ -305,6 +309,13 @@ impl ContainerAgent {
         }
         let Some(record) = store.state.container(id) else { return };
         let Some(container) = self.containers.get(&id) else { return };
+        // Another tool has started it, and perhaps also its pause container, which then has a new namespace.
+        if !was_running
+            && record.state != ContainerState::Pending
+            && let Some(address) = container.address
+        {
+            store.pending_output.push(Effect::ReattachOverlay { container: id, address });
+        }
         match record.state {
             ContainerState::Pending => {
                 store.transition(id, ContainerEvent::Started, None, now);
@@ -351,6 +362,7 @@ impl ContainerAgent {
             spec.map_or(RestartCondition::Never, |service| service.deploy.restart.condition);
         let is_job =
             spec.is_some_and(|service| service.deploy.mode.is_job()) && record.one_off.is_none();
+        let is_outside_stop = self.is_outside_stop(id, exit.at);
         let Some(container) = self.containers.get_mut(&id) else { return };
         // The exit is older than the current run. So the report is late, or the clock was set back. The runtime is
         // asked again.
@@ -383,6 +395,9 @@ impl ContainerAgent {
             || desired_state.is_none_or(|desired_state| desired_state != DesiredState::Run);
         let is_expected = is_expected && exceeded_timeout.is_none();
         let is_unexplained = !is_expected && record.state.is_up();
+        if is_unexplained && is_outside_stop && exceeded_timeout.is_none() {
+            return record_outside_stop(store, id, exit.code, now);
+        }
         if is_unexplained
             && let Some(outage) = self.outage
             && is_interrupted(store, &record, exit.code)

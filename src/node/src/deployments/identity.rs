@@ -1,9 +1,14 @@
 //! Whether the cluster can give the replicas of a deployment their placeholders and their roles.
 
+use std::collections::BTreeSet;
+
 use fizz_cluster::state::{EncodingVersion, Feature, IMAGE_UPDATES, PRIMARY_CHECKS};
 use fizz_compose::secret_variables::{MALFORMED_REFERENCE, MEANT_AS_TEXT};
 use fizz_compose::suggest::did_you_mean;
-use fizz_model::spec::{NetworkMode, Placeholder, ProjectSpec, SecretReference, ServiceSpec};
+use fizz_model::{
+    ServiceKey, ServiceName,
+    spec::{NetworkMode, Placeholder, ProjectSpec, SecretReference, ServiceSpec},
+};
 
 use super::overlay::overlay_unavailable_reason;
 use crate::{FieldError, store::Store};
@@ -24,7 +29,15 @@ pub const SECRET_VARIABLES: Feature = Feature {
     first_release: "0.5",
 };
 
-/// The reasons why a project cannot have its placeholders, primary checks and image updates. `overlay`: whether its networks will span
+/// `x-fizz.engine_networks`.
+#[doc(hidden)]
+pub const ENGINE_NETWORKS: Feature = Feature {
+    name: "networks of the container engine",
+    encoding_version: EncodingVersion(15),
+    first_release: "0.6",
+};
+
+/// The reasons why a project cannot have its placeholders, primary checks, engine networks and image updates. `overlay`: whether its networks will span
 /// the nodes.
 pub(super) fn identity_errors(
     store: &Store,
@@ -42,6 +55,9 @@ pub(super) fn identity_errors(
             errors.push(error("placeholders", message.clone()));
         }
         errors.extend(primary_error(store, spec, overlay).map(|message| error("primary", message)));
+        errors.extend(
+            engine_network_error(store, project, spec).map(|it| error("engine_networks", it)),
+        );
         errors.extend(reference_errors(store, project, spec));
         if spec.x_fizz.auto_update.is_some()
             && let Err(unsupported) = store.state.supports(IMAGE_UPDATES)
@@ -57,6 +73,45 @@ pub(super) fn identity_errors(
         }
     }
     errors
+}
+
+/// The reason why a service cannot join its engine networks.
+fn engine_network_error(
+    store: &Store,
+    project: &ProjectSpec,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    let mut networks = spec.container.engine_networks(project).peekable();
+    networks.peek()?;
+    if let Some(own) = networks.find(|network| !network.external) {
+        return Some(format!(
+            "`{}` is the project's own network; list only networks with `external: true`",
+            own.name
+        ));
+    }
+    store.state.supports(ENGINE_NETWORKS).err().map(|error| error.to_string())
+}
+
+/// Warns about the engine networks that a rollback takes from these services, although its version has them as networks.
+pub(super) fn lost_network_warnings(
+    store: &Store,
+    target: &ProjectSpec,
+    services: &BTreeSet<ServiceName>,
+) -> Vec<FieldError> {
+    let mut warnings = vec![];
+    for spec in target.services.values().filter(|spec| services.contains(&spec.name)) {
+        let key = ServiceKey { project: target.name.clone(), service: spec.name.clone() };
+        let Some(current) = store.projects.spec_of(&key) else { continue };
+        for (network, _) in spec.container.attachments().filter(|(_, it)| !it.is_in_engine()) {
+            if current.container.engine_network_keys().any(|joined| joined == network) {
+                let message = "is a network of the mesh in this version, so the containers leave Docker's network; to join \
+                    it again, list it in `x-fizz.engine_networks` and run `fizz up`";
+                let path = ["services", spec.name.as_str(), "networks", network];
+                warnings.push(FieldError::new(&path, message.to_owned()));
+            }
+        }
+    }
+    warnings
 }
 
 /// References to secrets that no node could fill in.

@@ -23,6 +23,7 @@ use super::{
     failed_versions::{failed_template, is_other_version},
     federation::{has_other_imports, import_changes},
     http_routes::console_host_errors,
+    identity::lost_network_warnings,
     init::{obsolete_init_containers, roll_back_init_containers},
     live_settings::has_other_settings,
     lookup::{refuse_during_removal, service_keys},
@@ -165,6 +166,9 @@ pub(crate) fn roll_back(
         warnings: departure_warnings(store, &target_spec, &decisions),
         ..DeploymentPlan::default()
     };
+    if deployment.overlay {
+        plan.warnings.extend(lost_network_warnings(store, &target_spec, &applied));
+    }
     let mut reverts = vec![];
     if data == RollbackData::Revert {
         let snapshots = snapshots_of_version(&store.state, (&target, &record))?;

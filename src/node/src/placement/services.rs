@@ -388,7 +388,7 @@ pub(crate) fn place_one_off(store: &Store, key: &ServiceKey, now: Now) -> Option
         return assignments().next().map(|assignment| assignment.node).or(data_node);
     }
     let rules = parsed.rules.get(&key.service);
-    let needs_devices = rules.is_some_and(|rules| !rules.resource_claim().devices.is_empty());
+    let needs_devices = rules.is_some_and(PlacementRules::needs_devices);
     if assignments().any(|assignment| assignment.node == store.me)
         || (group.len() < 2 && !needs_devices && store.node_cache.has_runtime(store.me))
     {

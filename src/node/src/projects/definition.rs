@@ -222,7 +222,14 @@ pub(crate) fn forced_template_hash(base: TemplateHash, nonce: u64) -> TemplateHa
 pub(crate) fn overlay_template_hash(base: TemplateHash, spec: &ServiceSpec) -> TemplateHash {
     match &spec.container.network {
         NetworkMode::Networks(_) => {
-            TemplateHash(base.0 ^ 0x6f76_6572_6c61_7900_0000_0000_0000_0000)
+            let mut hash = base.0 ^ 0x6f76_6572_6c61_7900_0000_0000_0000_0000;
+            // Engine networks make no difference to a container outside the mesh, so the base hash leaves them out.
+            let keys: Vec<&String> = spec.container.engine_network_keys().collect();
+            if !keys.is_empty() {
+                let networks = serde_json::json!({"engine_networks": keys});
+                hash ^= fizz_compose::diff::template_hash(&networks, std::iter::empty()).0;
+            }
+            TemplateHash(hash)
         }
         NetworkMode::None
         | NetworkMode::Host

@@ -218,7 +218,7 @@ impl Projects {
                     .any(|needed| resources.contains(needed))
                     || (rules.replica_volumes().next().is_some()
                         && resources.iter().any(|resource| rules.replica_of(resource).is_some()))
-                    || (has_devices && !rules.resource_claim().devices.is_empty())
+                    || (has_devices && rules.needs_devices())
                     || taken_ports_and_names
                         .iter()
                         .any(|taken| taken.conflicts_with(rules.resource_claim()))

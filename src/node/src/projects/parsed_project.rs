@@ -476,7 +476,7 @@ fn rules(
         .with_architectures(
             &image.and_then(ClusterImage::from_image_id).unwrap_or_default().architectures,
         );
-    Some(if overlay { rules.with_overlay(spec) } else { rules })
+    Some(if overlay { rules.with_overlay(spec).with_engine_networks(spec, project) } else { rules })
 }
 
 /// Whether only some nodes can run an image: those that have it, or those of its architecture.

@@ -16,6 +16,7 @@ mod keys;
 mod logins;
 mod late_reports;
 mod crashes;
+mod outside_stops;
 mod overlay;
 mod partitions;
 mod preflight;

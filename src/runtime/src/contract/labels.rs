@@ -20,6 +20,9 @@ pub const ONE_OFF: &str = "fizz.one-off";
 pub const SANDBOX: &str = "fizz.sandbox";
 /// On a pause container: the id in Fizz of the container whose network namespace it holds.
 pub const SANDBOX_OF: &str = "fizz.sandbox-of";
+/// How the container's link to the mesh is set up, as JSON, unless it has the defaults.
+#[doc(hidden)]
+pub const MESH_LINK: &str = "fizz.mesh-link";
 /// The CDI (Container Device Interface) names of the devices that the container has, with commas between them.
 pub const DEVICES: &str = "fizz.devices";
 /// A network's or volume's key in its Compose file.

@@ -88,6 +88,12 @@ pub trait Runtime: Send + Sync + 'static {
     /// The runtime's version and settings. An error if it does not answer.
     fn info(&self) -> Reply<'_, RuntimeInfo>;
 
+    /// The runtime as Docker or Podman, which share their machine with other tools. `None` for other runtimes.
+    #[doc(hidden)]
+    fn as_docker(&self) -> Option<&crate::Docker> {
+        None
+    }
+
     /// All containers with this node's label, running or not.
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>>;
 
@@ -164,6 +170,19 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Removes an image. A conflict if a container uses it.
     fn remove_image(&self, reference: &str) -> Reply<'_, ()>;
+
+    /// Removes an image like [`Self::remove_image`], and from the build cache the layers that only this image had.
+    #[doc(hidden)]
+    fn remove_image_and_build_cache(&self, reference: &str) -> Reply<'_, ()> {
+        self.remove_image(reference)
+    }
+
+    /// Removes old layers from the build cache if it is too large, and returns the freed bytes. It does nothing until this
+    /// runtime has built an image.
+    #[doc(hidden)]
+    fn trim_build_cache(&self) -> Reply<'_, u64> {
+        Box::pin(async { Ok(0) })
+    }
 
     /// Creates a network if it does not exist; an external one must exist. An existing network that differs from the
     /// spec is recreated. A conflict if that has containers.

@@ -80,6 +80,10 @@ pub(super) struct Engine {
     pub(super) socket: PathBuf,
     /// The log driver and options that the engine gives a container by default, once they are known.
     pub(super) default_log_config: OnceCell<HostConfigLogConfig>,
+    /// Whether this process has started a build with the engine's BuildKit.
+    pub(super) has_used_buildkit: AtomicBool,
+    /// Whether new containers should use the [hook](super::hook), once that is known.
+    pub(super) is_hook_usable: tokio::sync::Mutex<Option<bool>>,
     /// Whether the engine has failed to answer since, so that its version must be queried again.
     stale: AtomicBool,
 }
@@ -105,7 +109,9 @@ impl Connection {
             Some(engine) => {
                 let selector =
                     EngineSelector::new(Some(engine.flavour), Some(engine.socket.clone()));
-                connect(&engine.socket, &selector).await?
+                let reconnected = connect(&engine.socket, &selector).await?;
+                let has_used_buildkit = engine.has_used_buildkit.load(Ordering::Relaxed);
+                Engine { has_used_buildkit: AtomicBool::new(has_used_buildkit), ..reconnected }
             }
             None => find(&self.selector).await?,
         };
@@ -295,6 +301,8 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
         api,
         socket: socket.to_owned(),
         default_log_config,
+        is_hook_usable: tokio::sync::Mutex::default(),
+        has_used_buildkit: AtomicBool::new(false),
         stale,
     })
 }

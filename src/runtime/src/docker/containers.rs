@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use bollard::{
-    models::{self, ContainerInspectResponse, NetworkConnectRequest},
+    models::{self, ContainerCreateBody, ContainerInspectResponse, NetworkConnectRequest},
     query_parameters::{
         CreateContainerOptions, KillContainerOptions, RemoveContainerOptions,
         RenameContainerOptions, StopContainerOptions, TopOptions,
@@ -171,11 +171,14 @@ async fn try_create(
     request: &CreateContainer,
 ) -> Result<Option<RuntimeId>, RuntimeError> {
     let entrypoint = image_entrypoint(engine, request).await?;
-    let plan = create::plan(engine, request, entrypoint).await?;
-    let endpoints = plan.endpoints.clone();
-    let additional = plan.additional.clone();
+    let CreationPlan { body, endpoints, additional, mac_address } =
+        create::plan(engine, request, entrypoint).await?;
     let name = request.name.as_str();
-    match send_create_request(engine, request, plan).await {
+    let options = CreateContainerOptions {
+        name: Some(name.to_owned()),
+        platform: request.spec.platform.clone().unwrap_or_default(),
+    };
+    match send_create_request(engine, options, body, mac_address).await {
         Ok(id) => {
             let connected = connect_endpoints(engine, &id, &additional, &BTreeSet::new()).await;
             if connected.is_err() {
@@ -217,29 +220,24 @@ async fn image_entrypoint(
     Ok(entrypoint)
 }
 
-async fn send_create_request(
+/// Creates a container, and returns its id. `mac_address` is for engines that have none in endpoints.
+pub(super) async fn send_create_request(
     engine: &Engine,
-    request: &CreateContainer,
-    plan: CreationPlan,
+    options: CreateContainerOptions,
+    body: ContainerCreateBody,
+    mac_address: Option<String>,
 ) -> Result<String, CallError> {
-    let options = CreateContainerOptions {
-        name: Some(request.name.to_string()),
-        platform: request.spec.platform.clone().unwrap_or_default(),
-    };
-    let Some(mac_address) = plan.mac_address else {
-        let call = engine.client.create_container(Some(options), plan.body);
+    let Some(mac_address) = mac_address else {
+        let call = engine.client.create_container(Some(options), body);
         return Ok(engine.with_timeout(CHANGE_TIMEOUT, call).await?.id);
     };
-    let body = serde_json::to_value(&plan.body).map(|mut body| {
+    let bytes = serde_json::to_value(&body).map(|mut body| {
         body["MacAddress"] = mac_address.into();
         body.to_string().into_bytes()
     });
-    let body = body.map_err(|error| CallError::failed(error.to_string()))?;
-    let client = engine.client_with(String::new(), Some(body));
-    Ok(engine
-        .with_timeout(CHANGE_TIMEOUT, client.create_container(Some(options), plan.body))
-        .await?
-        .id)
+    let bytes = bytes.map_err(|error| CallError::failed(error.to_string()))?;
+    let client = engine.client_with(String::new(), Some(bytes));
+    Ok(engine.with_timeout(CHANGE_TIMEOUT, client.create_container(Some(options), body)).await?.id)
 }
 
 /// Handles a name that is in use. If the container is the requested one, whose creation succeeded without a response,
@@ -316,8 +314,11 @@ async fn connect_endpoints(
 }
 
 pub(super) async fn start(engine: &Engine, id: &str) -> Result<(), RuntimeError> {
-    let started =
-        engine.with_timeout(CHANGE_TIMEOUT, engine.client.start_container(id, None)).await;
+    let try_start = || engine.with_timeout(CHANGE_TIMEOUT, engine.client.start_container(id, None));
+    let started = match try_start().await {
+        Err(error) if error.is_shim_gone() => try_start().await,
+        started => started,
+    };
     started.map_err(|error| engine.error(error, error_context("start", "container", id)))
 }
 

@@ -84,6 +84,13 @@ impl CallError {
         message.starts_with("sandbox ") && message.ends_with(" not found")
     }
 
+    /// Whether a start failed because its shim ended, as a shared one does with the last of its other containers. An
+    /// error of the OCI runtime is passed on by a shim that works.
+    pub(super) fn is_shim_gone(&self) -> bool {
+        let message = self.message();
+        message.contains("failed to create task for container") && !message.contains("OCI runtime")
+    }
+
     /// Converts the error into the one that the caller sees.
     pub(super) fn into_error(
         self,

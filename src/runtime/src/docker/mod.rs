@@ -18,12 +18,14 @@ mod errors;
 mod events;
 mod flavour;
 mod frames;
+mod hook;
 mod http_client;
 mod freezer;
 mod images;
 mod listing;
 mod log_config;
 mod logs;
+mod neighbours;
 mod networks;
 mod observed;
 mod podman;
@@ -33,6 +35,7 @@ mod podman_transfer;
 mod sandbox;
 mod sessions;
 mod stats;
+mod stops;
 mod timestamps;
 mod volumes;
 
@@ -59,7 +62,7 @@ use super::{
     VolumeInfo, cdi::CdiDirs,
 };
 
-pub use self::flavour::Flavour;
+pub use self::{flavour::Flavour, hook::Hook, neighbours::Neighbour};
 
 /// An engine on this node that supports Docker's API: Docker or Podman.
 #[derive(Clone, Debug)]
@@ -90,6 +93,12 @@ impl Docker {
     pub fn with_cdi_dirs(self, cdi_dirs: CdiDirs) -> Self {
         Self { cdi_dirs, ..self }
     }
+
+    /// Whether the engine is Docker or Podman.
+    #[doc(hidden)]
+    pub async fn flavour(&self) -> Result<Flavour, RuntimeError> {
+        Ok(self.connection.engine().await?.flavour)
+    }
 }
 
 impl Runtime for Docker {
@@ -118,6 +127,10 @@ impl Runtime for Docker {
                 oci_runtimes: info.runtimes.unwrap_or_default().into_keys().collect(),
             })
         })
+    }
+
+    fn as_docker(&self) -> Option<&Self> {
+        Some(self)
     }
 
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>> {
@@ -224,6 +237,17 @@ impl Runtime for Docker {
     fn remove_image(&self, reference: &str) -> Reply<'_, ()> {
         let reference = reference.to_owned();
         Box::pin(async move { images::remove(&*self.connection.engine().await?, &reference).await })
+    }
+
+    fn remove_image_and_build_cache(&self, reference: &str) -> Reply<'_, ()> {
+        let reference = reference.to_owned();
+        Box::pin(async move {
+            buildkit::cache::remove_with_image(&*self.connection.engine().await?, &reference).await
+        })
+    }
+
+    fn trim_build_cache(&self) -> Reply<'_, u64> {
+        Box::pin(async { buildkit::cache::trim(&*self.connection.engine().await?).await })
     }
 
     fn ensure_network(

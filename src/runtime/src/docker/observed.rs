@@ -7,7 +7,7 @@ use bollard::models::{
 };
 use fizz_model::ImageId;
 
-use super::timestamps::parse_wall_time;
+use super::{hook, timestamps::parse_wall_time};
 use crate::{
     ObservedContainer, ObservedPort, RuntimeId, RuntimeState, contract::container_from_labels,
     labels,
@@ -19,9 +19,10 @@ pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<O
     let labels = config.labels.unwrap_or_default();
     let label = |name: &str| labels.get(name).map(String::as_str);
     let settings = response.network_settings.unwrap_or_default();
-    let networks = settings.networks.unwrap_or_default();
     let host = response.host_config.unwrap_or_default();
-    let is_connected = host.network_mode.as_deref().is_none_or(has_networks);
+    // A container with the hook is in the mesh, whichever networks of the engine it has joined in addition.
+    let is_connected = !hook::is_in(&host) && host.network_mode.as_deref().is_none_or(has_networks);
+    let networks = if hook::is_in(&host) { None } else { settings.networks }.unwrap_or_default();
     let names: BTreeSet<String> = networks.keys().cloned().collect();
     let addresses: BTreeMap<String, String> = networks
         .into_iter()

@@ -5,21 +5,24 @@
 
 use bollard::{
     models::{
-        ContainerCreateBody, HostConfig, HostConfigLogConfig, RestartPolicy, RestartPolicyNameEnum,
+        ContainerCreateBody, HostConfig, HostConfigLogConfig, NetworkingConfig, RestartPolicy,
+        RestartPolicyNameEnum,
     },
     query_parameters::{CreateContainerOptions, ImportImageOptions},
 };
 use bytes::Bytes;
-use fizz_model::{ContainerId, registry::Digest};
+use fizz_model::{ContainerId, Millis, registry::Digest};
 use futures_util::StreamExt;
 use tokio::sync::Mutex;
 
 use super::{
+    Docker,
     connect::{CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
     containers,
+    create::{self, NetworkSettings},
     errors::{CallError, error_context},
 };
-use crate::{PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
+use crate::{CreateContainer, PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
 
 /// The name of the pause container's image. It is reserved for Fizz, and is never pulled from a registry.
 const IMAGE: &str = "fizz.internal/pause:1";
@@ -124,6 +127,37 @@ fn container_name(container: ContainerId) -> String {
     format!("fizz-net-{container}")
 }
 
+impl Docker {
+    /// Creates a pause container that joins the networks of a container in its place, and returns its id. It takes its
+    /// addresses only when [`crate::Runtime::ensure_sandbox`] starts it.
+    #[doc(hidden)]
+    pub async fn create_pause_container(
+        &self,
+        request: &SandboxRequest,
+        container: &CreateContainer,
+    ) -> Result<RuntimeId, RuntimeError> {
+        let engine = self.connection.engine().await?;
+        create(&engine, request, Some(create::network_settings(&engine, container)?)).await?;
+        let name = container_name(request.container);
+        containers::connect(&engine, &name, container).await?;
+        let found = containers::inspect(&engine, &name).await;
+        let found = found
+            .map_err(|error| engine.error(error, error_context("inspect", "container", &name)))?;
+        Ok(RuntimeId(found.id.unwrap_or(name).into()))
+    }
+
+    /// Stops the pause container of a container that does not run, so that another one can have its fixed addresses.
+    #[doc(hidden)]
+    pub async fn stop_pause_container(&self, container: ContainerId) -> Result<(), RuntimeError> {
+        let engine = self.connection.engine().await?;
+        match find(&engine, container).await? {
+            // It ignores all signals but `SIGKILL`.
+            Some(pause) => containers::stop(&engine, &pause.id.0, Some(Millis(0))).await,
+            None => Ok(()),
+        }
+    }
+}
+
 /// Starts a pause container for a container, unless it has one, and returns it.
 pub(super) async fn ensure(
     engine: &Engine,
@@ -133,7 +167,7 @@ pub(super) async fn ensure(
     if let Some(pause) = find(engine, request.container).await? {
         return Ok(pause);
     }
-    create(engine, request, &name).await?;
+    create(engine, request, None).await?;
     let started =
         engine.with_timeout(CHANGE_TIMEOUT, engine.client.start_container(&name, None)).await;
     started.map_err(|error| engine.error(error, error_context("start", "container", &name)))?;
@@ -174,11 +208,22 @@ async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
     }
 }
 
-async fn create(engine: &Engine, request: &SandboxRequest, name: &str) -> Result<(), RuntimeError> {
+/// Creates a pause container with these networks, or without any. Does nothing if it exists.
+async fn create(
+    engine: &Engine,
+    request: &SandboxRequest,
+    networks: Option<NetworkSettings>,
+) -> Result<(), RuntimeError> {
     ensure_image(engine).await?;
+    let name = container_name(request.container);
+    let (mode, endpoints, mac_address) = match networks {
+        Some(networks) => (networks.mode, networks.initial, networks.mac_address),
+        None => ("none".to_owned(), vec![], None),
+    };
+    let endpoints = endpoints.into_iter().map(|endpoint| (endpoint.network, endpoint.settings));
     let non_empty = |list: &[String]| (!list.is_empty()).then(|| list.to_vec());
     let host = HostConfig {
-        network_mode: Some("none".to_owned()),
+        network_mode: Some(mode),
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
@@ -204,13 +249,11 @@ async fn create(engine: &Engine, request: &SandboxRequest, name: &str) -> Result
         domainname: request.domain_name.clone(),
         labels: Some([(labels::SANDBOX_OF.to_owned(), request.container.to_string())].into()),
         host_config: Some(host),
+        networking_config: Some(NetworkingConfig { endpoints_config: Some(endpoints.collect()) }),
         ..ContainerCreateBody::default()
     };
-    let options = CreateContainerOptions { name: Some(name.to_owned()), platform: String::new() };
-    let created = engine
-        .with_timeout(CHANGE_TIMEOUT, engine.client.create_container(Some(options), body))
-        .await;
-    match created {
+    let options = CreateContainerOptions { name: Some(name.clone()), platform: String::new() };
+    match containers::send_create_request(engine, options, body, mac_address).await {
         Ok(_) => Ok(()),
         // An earlier attempt has created it, but its response was lost.
         Err(error) if error.status() == Some(409) => Ok(()),

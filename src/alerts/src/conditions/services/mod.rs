@@ -142,6 +142,7 @@ impl Service<'_> {
             Some(_) | None => self
                 .failing_replicas()
                 .or_else(|| self.exited_replicas(self.spec?))
+                .or_else(|| self.forgotten_replica())
                 .or_else(|| self.missing_replicas()),
         };
         let cron = self.spec.and_then(|spec| spec.x_fizz.cron.as_ref());
@@ -150,6 +151,9 @@ impl Service<'_> {
         let verdict = problem.map(Verdict::from).or_else(|| self.irregular_schedule(cron?));
         match verdict.or_else(|| self.unproven_replicas()) {
             Some(verdict) => verdict,
+            None if cron.is_none() && self.killed().any(ContainerRecord::was_stopped_outside) => {
+                Verdict::Stopped("a container was stopped outside Fizz, as with `docker stop`")
+            }
             None if cron.is_none() && self.killed().next().is_some() => {
                 Verdict::Stopped("it was killed")
             }

@@ -29,6 +29,9 @@ const PAUSE_TIME_MAX: Millis = Millis::from_secs(15);
 /// How long the state of a container may be unknown, as while its node's runtime restarts.
 const UNKNOWN_TIME_MAX: Millis = Millis::from_secs(60);
 
+/// How long another tool may keep a container stopped, as for a backup.
+const OUTSIDE_STOP_TIME_MAX: Millis = Millis::from_secs(3_600);
+
 impl Service<'_> {
     fn is_failing(&self, container: &ContainerRecord) -> bool {
         let time = self.time_in_state(container);
@@ -194,6 +197,22 @@ impl Service<'_> {
     fn is_on_draining_node(&self, it: &ContainerRecord) -> bool {
         let node = self.view.state.nodes().get(&it.node);
         node.is_some_and(|node| node.settings.availability == Availability::Draining)
+    }
+
+    /// A replica that another tool has stopped, and seems to have forgotten.
+    pub(super) fn forgotten_replica(&self) -> Option<Condition> {
+        let mut stopped = self.killed().filter(|it| it.was_stopped_outside());
+        let container = stopped.find(|it| self.time_in_state(it) > OUTSIDE_STOP_TIME_MAX)?;
+        let cause = format!(
+            "{} was stopped outside Fizz more than an hour ago, as with `docker stop`",
+            self.name_and_node(container)
+        );
+        let hint = format!(
+            "run `{}`, or `{}` if it should stay stopped",
+            self.command("start"),
+            self.command("stop")
+        );
+        Some(self.outage(String::new()).because(cause, hint))
     }
 
     /// Replicas that have exited with status 0, although something needs them to run.

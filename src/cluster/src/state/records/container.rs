@@ -84,7 +84,7 @@ pub struct ContainerRecord {
     pub handled_start_requests: AppliedStarts,
     /// Whether its health check failed so many times that it must be replaced.
     pub liveness_failed: bool,
-    /// Whether a user stopped it, by a signal or by stopping its job. Then the restart policy does not apply.
+    /// Whether a user stopped it, by a signal, by stopping its job or with another tool. Then the restart policy does not apply.
     pub stopped_on_request: bool,
     /// Whether it has a health check, from its service or its image. If a running container gets its first
     /// health check, it keeps serving until the first result.
@@ -123,6 +123,17 @@ impl ContainerRecord {
 
     /// The reason of a container that ended because its runtime went down.
     pub const RUNTIME_WENT_DOWN: &str = "the container runtime went down";
+
+    /// The reason of a container that another tool has stopped, as with `docker stop`.
+    #[doc(hidden)]
+    pub const STOPPED_OUTSIDE: &str = "it was stopped outside Fizz";
+
+    /// Whether another tool has stopped it.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn was_stopped_outside(&self) -> bool {
+        self.stopped_on_request && self.reason.as_deref() == Some(Self::STOPPED_OUTSIDE)
+    }
 
     /// Whether its last end was that of its machine or its runtime, and so says nothing about its version.
     #[must_use]

@@ -24,7 +24,7 @@ impl ExecutorState {
         let runtime = &self.runtime;
         let networks =
             runtime.networks(labels::PROJECT, project.as_str()).await.map_err(runtime_failure)?;
-        for name in networks {
+        for name in networks.into_iter().filter(|name| !self.is_external(project, name)) {
             let _guard = self.resource_locks.lock(format!("network {name}")).await;
             let result = runtime.remove_network(&name).await;
             self.report_removal(project, ResourceKind::Network, &name, result)?;
@@ -78,6 +78,14 @@ impl ExecutorState {
             matches!(data.kind, DataKind::AnonymousVolume { slot, .. } if slot == replica.slot)
                 && data.service().as_ref() == Some(&replica.service)
         })
+    }
+
+    /// Whether a project now declares a network external that it has once created.
+    fn is_external(&self, project: &ProjectName, network: &str) -> bool {
+        let view = self.node.views.borrow();
+        let mut networks =
+            view.projects.get(project).into_iter().flat_map(|it| it.networks.values());
+        networks.any(|it| it.external && it.name == network)
     }
 
     fn belongs_to(&self, project: &ProjectName, volume: &VolumeInfo) -> bool {

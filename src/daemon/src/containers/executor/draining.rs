@@ -36,6 +36,9 @@ impl ExecutorState {
             return;
         }
         let Ok(namespace) = self.network_namespace_path(container).await else { return };
+        if !may_have_clients(&namespace).await {
+            return;
+        }
         let start = Instant::now();
         let until_idle = async {
             let mut idle_counts = 0;
@@ -93,4 +96,10 @@ impl ExecutorState {
         // A container without a network has no connections.
         matches!(count, Ok(Ok(count)) if count != 0)
     }
+}
+
+/// Whether anything listens in a namespace, or that is unknown. A worker that only opens connections has no clients.
+async fn may_have_clients(namespace: &Path) -> bool {
+    let Ok(namespace) = Namespace::open(namespace) else { return true };
+    sockets::has_listeners(&namespace).await.unwrap_or(true)
 }

@@ -6,10 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fizz_cluster::state::DesiredState;
-use fizz_model::{
-    ContainerName, RuntimeId,
-    spec::{MountKind, NetworkMode},
-};
+use fizz_model::{ContainerName, RuntimeId, spec::MountKind};
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
 use fizz_runtime::{RuntimeError, RuntimeState, labels};
 use tokio::sync::SemaphorePermit;
@@ -92,7 +89,7 @@ impl ExecutorState {
                 if observed.is_some_and(|container| container.name != launch.name.as_str()) {
                     self.claim_name(launch, id).await?;
                 }
-                self.attach_to_mesh(launch).await?;
+                self.attach_to_mesh(launch, id).await?;
                 if let Err(error) = self.runtime.start(id).await {
                     return Err(with_port_users(launch, runtime_failure(error)).await);
                 }
@@ -137,7 +134,6 @@ impl ExecutorState {
         if let Some(image) = image {
             request.spec.image = image;
         }
-        self.set_network_namespace(launch, &mut request).await?;
         if launch.has_temporary_name {
             request.name = temporary_name(launch)?;
         }
@@ -158,6 +154,7 @@ impl ExecutorState {
             request::inherit_volume(&mut request, &volume, &target);
         }
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
+        self.set_network_namespace(launch, &mut request).await?;
         // The runtime would create a volume that was removed while the network was prepared.
         self.verify_data(launch).await?;
         self.runtime.create(&request).await.map_err(runtime_failure)
@@ -184,11 +181,9 @@ impl ExecutorState {
     }
 
     async fn ensure_networks(&self, launch: &Launch) -> Result<(), Failure> {
-        let NetworkMode::Networks(networks) = &launch.spec.network else { return Ok(()) };
-        if launch.address.is_some() {
-            return Ok(());
-        }
-        for key in networks.keys() {
+        let attachments = launch.spec.attachments();
+        for (key, _) in attachments.filter(|(_, it)| launch.address.is_none() || it.is_in_engine())
+        {
             let spec = request::find_network(launch, key)?;
             let _guard = self.resource_locks.lock(format!("network {}", spec.name)).await;
             let labels = self.labels(launch, key);

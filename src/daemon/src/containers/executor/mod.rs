@@ -33,7 +33,9 @@ use fizz_runtime::{KeyedLocks, Runtime, RuntimeError};
 
 pub(crate) use login::Logins;
 
-use super::{container_inspector::ContainerInspector, pull_times::PullTimes};
+use super::{
+    attach_hook::AttachHook, container_inspector::ContainerInspector, pull_times::PullTimes,
+};
 use crate::{
     clock::Clock, data::data_watcher::DataWatcher, history::Recorder, members::Peers,
     mesh::MeshController, node_handle::NodeHandle, services::Services, shared_vault::SharedVault,
@@ -60,6 +62,7 @@ struct ExecutorState {
     node: NodeHandle,
     runtime: Arc<dyn Runtime>,
     mesh: Option<MeshController>,
+    hook: Option<Arc<AttachHook>>,
     peers: Peers,
     data: Arc<DataWatcher>,
     images: NodeImages,
@@ -100,6 +103,7 @@ impl Executor {
             node: services.node.clone(),
             runtime: Arc::clone(&services.runtime),
             mesh: services.mesh.clone(),
+            hook: services.hook.clone(),
             peers: services.peers.clone(),
             data: Arc::clone(&services.data),
             images: services.images.clone(),

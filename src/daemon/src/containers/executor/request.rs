@@ -57,6 +57,7 @@ fn resolve_networks(launch: &Launch) -> Result<Vec<ResolvedNetwork>, Failure> {
     let mut resolved = Vec::new();
     for (key, attachment) in networks {
         let mut attachment = attachment.clone();
+        attachment.set_in_engine(false);
         let service = launch.service.service.to_string();
         if !launch.one_off && !attachment.aliases.contains(&service) {
             attachment.aliases.push(service);

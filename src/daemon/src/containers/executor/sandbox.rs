@@ -1,41 +1,54 @@
-//! The sandbox of a container: its network namespace in the mesh.
+//! The sandbox of a container: its network namespace in the mesh, which is attached before the container's process starts.
 //!
-//! Fizz creates the namespace, or a pause container holds it. It is attached to the mesh before the container starts.
+//! | Engine | The namespace |
+//! |---|---|
+//! | Podman, containerd | Fizz creates it, and the container starts in it |
+//! | Docker with the [hook](crate::containers::attach_hook) | Docker creates it at each start, and the hook has it attached |
+//! | Docker without | A pause container holds it |
 
 use std::{net::Ipv4Addr, path::PathBuf};
 
 use fizz_cluster::topology::RESOLVER;
-use fizz_model::{ContainerId, spec::NetworkMode};
+use fizz_model::{
+    ContainerId, RuntimeId,
+    spec::{ContainerSpec, MountKind, NetworkMode},
+};
 use fizz_network::Namespace;
-use fizz_node::{Failure, Launch};
-use fizz_runtime::{CreateContainer, RuntimeError, Sandbox, SandboxRequest, labels};
+use fizz_node::{ENGINE_NETWORKS, Failure, Launch};
+use fizz_runtime::{
+    CreateContainer, Docker, Flavour, RuntimeError, Sandbox, SandboxRequest, labels,
+};
 
 use super::{
     ExecutorState,
     failure::{permanent_failure, runtime_failure},
+    request,
 };
 use crate::{
-    containers::sandbox::{namespace_name, namespace_path},
+    containers::{
+        attach_hook::AttachHook,
+        mesh_link::MeshLink,
+        sandbox::{namespace_name, namespace_path},
+    },
     mesh::MeshController,
+    upgrade,
 };
 
 /// The option of resolv.conf(5) that makes resolvers try a name without a dot, such as a service's, before they append
 /// search domains.
 const NDOTS_OPTION: &str = "ndots:0";
 
+/// An option with its default value. Without any, Docker would copy the host's, which may have `ndots`.
+const NEUTRAL_OPTION: &str = "attempts:2";
+
 /// The value in `extra_hosts` of a Compose file that means the host's address.
 const HOST_GATEWAY: &str = "host-gateway";
-
-/// Creates the network namespace of a container, if it does not exist. Returns its path.
-fn ensure_namespace(container: ContainerId) -> Result<PathBuf, Failure> {
-    Namespace::create_named(&namespace_name(container))
-        .map_err(|error| permanent_failure(error.to_string()))
-}
 
 /// The desired network namespace of a container, and its address in the mesh.
 struct DesiredSandbox<'a> {
     request: SandboxRequest,
     address: Ipv4Addr,
+    link: MeshLink,
     mesh: &'a MeshController,
 }
 
@@ -47,56 +60,72 @@ impl ExecutorState {
         launch: &Launch,
         request: &mut CreateContainer,
     ) -> Result<(), Failure> {
-        let Some(DesiredSandbox { request: sandbox, .. }) = self.desired_sandbox(launch)? else {
-            return Ok(());
-        };
-        request.networks.clear();
-        request.spec.ports.clear();
-        request.spec.mac_address = None;
-        // The node's DNS server resolves Compose's `links`.
-        request.spec.links.clear();
-        request.spec.external_links.clear();
-        request.links.clear();
-        match self.runtime.ensure_sandbox(&sandbox).await.map_err(runtime_failure)? {
-            Sandbox::CallerProvided => {
-                request.network_namespace = Some(ensure_namespace(launch.container)?);
-                request.spec.dns = sandbox.dns;
-                request.spec.dns_options = sandbox.dns_options;
-                request.spec.extra_hosts = sandbox.extra_hosts;
-                request.spec.hostname = Some(sandbox.hostname);
+        let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
+        let DesiredSandbox { request: sandbox, link, .. } = desired;
+        keep_only_engine_networks(launch, request)?;
+        request.spec.labels.extend(link.to_label().map(|it| (labels::MESH_LINK.to_owned(), it)));
+        if self.may_use_hook(launch).await? {
+            AttachHook::add_to(&mut request.spec, launch.container, &link);
+            if let Some(docker) = self.runtime.as_docker()
+                && may_share_shim(launch, &request.spec)
+            {
+                let name = format!("fizz/{}", launch.service);
+                docker.share_shim(&mut request.spec, name).await.map_err(runtime_failure)?;
             }
-            Sandbox::PauseContainer(pause) => {
-                // The pause container has all network settings.
-                request.spec.network = NetworkMode::Container(pause.id.to_string());
-                request.spec.labels.insert(labels::SANDBOX.to_owned(), pause.id.to_string());
-                request.spec.expose.clear();
-                request.spec.dns.clear();
-                request.spec.dns_search.clear();
-                request.spec.dns_options.clear();
-                request.spec.extra_hosts.clear();
-                request.spec.hostname = None;
-                request.spec.domain_name = None;
+            set_names(&mut request.spec, sandbox);
+        } else if link.is_beside_engine {
+            // Docker's DNS server knows only the pause container's own name.
+            for network in &mut request.networks {
+                network.attachment.aliases.push(launch.name.to_string());
+            }
+            let docker = self.docker().await?.ok_or_else(|| {
+                permanent_failure("only Docker can join its own networks in addition to the mesh")
+            })?;
+            let pause = docker.create_pause_container(&sandbox, request).await;
+            join_pause_container(request, &pause.map_err(runtime_failure)?);
+        } else {
+            match self.runtime.ensure_sandbox(&sandbox).await.map_err(runtime_failure)? {
+                Sandbox::CallerProvided => {
+                    request.network_namespace = Some(ensure_namespace(launch.container)?);
+                    set_names(&mut request.spec, sandbox);
+                }
+                Sandbox::PauseContainer(pause) => join_pause_container(request, &pause.id),
             }
         }
         Ok(())
     }
 
-    /// Makes sure that a container's network namespace exists, and attaches it to the mesh. The container's process can
-    /// start after that.
-    pub(super) async fn attach_to_mesh(&self, launch: &Launch) -> Result<(), Failure> {
-        let Some(desired) = self.desired_sandbox(launch)? else { return Ok(()) };
-        let sandbox =
-            self.runtime.ensure_sandbox(&desired.request).await.map_err(runtime_failure)?;
-        let namespace = match sandbox {
-            Sandbox::CallerProvided => ensure_namespace(launch.container)?,
-            Sandbox::PauseContainer(pause) => pause.namespace,
-        };
-        let attached = desired.mesh.attach(launch.container, desired.address, &namespace).await;
-        // The failure is transient, as the node's network may be ready soon.
-        attached.map_err(|reason| Failure { reason: reason.into(), is_transient: true })
+    /// Makes sure that a container's process starts in a namespace that is attached to the mesh.
+    pub(super) async fn attach_to_mesh(
+        &self,
+        launch: &Launch,
+        id: &RuntimeId,
+    ) -> Result<(), Failure> {
+        let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
+        let DesiredSandbox { request, address, link, mesh } = desired;
+        if let Some((docker, hook)) = self.runtime.as_docker().zip(self.hook.as_ref())
+            && docker.runs_hook(id).await.map_err(runtime_failure)?
+        {
+            hook.install().await.map_err(runtime_failure)?;
+            // A hook that waits would block the other containers of its shim.
+            let configured = mesh.attachments().wait_until_configured(address).await;
+            return configured.map(drop).map_err(transient_failure);
+        }
+        if launch.spec.has_fixed_engine_address() {
+            self.take_addresses_of_predecessors(launch).await?;
+        }
+        let namespace =
+            match self.runtime.ensure_sandbox(&request).await.map_err(runtime_failure)? {
+                Sandbox::CallerProvided => ensure_namespace(launch.container)?,
+                Sandbox::PauseContainer(pause) => pause.namespace,
+            };
+        mesh.attachments()
+            .attach(launch.container, address, &namespace, &link)
+            .await
+            .map_err(transient_failure)
     }
 
-    /// Attaches a running container to the mesh again.
+    /// Takes over the link of a running container, and attaches it again if the link does not have this address.
     pub(super) async fn reattach(
         &self,
         container: ContainerId,
@@ -105,7 +134,15 @@ impl ExecutorState {
         let Some(mesh) = &self.mesh else { return Ok(()) };
         let namespace =
             self.network_namespace_path(container).await.map_err(|error| error.to_string())?;
-        mesh.attach(container, address, &namespace).await
+        if mesh.attachments().adopt(container, address, &namespace).await? {
+            return Ok(());
+        }
+        let all = self.runtime.container_summaries().await.map_err(|error| error.to_string())?;
+        let id = container.to_string();
+        let own = all.iter().find(|it| it.labels.get(labels::CONTAINER) == Some(&id));
+        let label = own.ok_or("it does not exist")?.labels.get(labels::MESH_LINK);
+        let link = MeshLink::from_label(label.map(String::as_str))?;
+        mesh.attachments().attach(container, address, &namespace, &link).await
     }
 
     /// The path of a running container's network namespace.
@@ -126,8 +163,53 @@ impl ExecutorState {
             .map_err(|error| permanent_failure(error.to_string()))
     }
 
+    /// Whether a new container gets the hook. An older binary could not start it, so none does while one may return.
+    async fn may_use_hook(&self, launch: &Launch) -> Result<bool, Failure> {
+        let Some(hook) = &self.hook else { return Ok(false) };
+        let has_older_members = self.node.views.borrow().state.supports(ENGINE_NETWORKS).is_err();
+        if has_older_members || upgrade::is_trial() || launch.spec.oci_runtime.is_some() {
+            return Ok(false);
+        }
+        hook.install().await.map_err(runtime_failure)
+    }
+
+    /// The runtime, if it is Docker itself.
+    async fn docker(&self) -> Result<Option<&Docker>, Failure> {
+        let Some(docker) = self.runtime.as_docker() else { return Ok(None) };
+        let flavour = docker.flavour().await.map_err(runtime_failure)?;
+        Ok((flavour == Flavour::Docker).then_some(docker))
+    }
+
+    /// Stops the pause containers of the service's containers that have ended, which keep their fixed addresses.
+    async fn take_addresses_of_predecessors(&self, launch: &Launch) -> Result<(), Failure> {
+        let Some(docker) = self.docker().await? else { return Ok(()) };
+        let view = self.node.view();
+        let ended = view.state.containers().filter(|it| {
+            it.node == self.me && it.service == launch.service && it.state.has_ended()
+        });
+        let ended: Vec<ContainerId> = ended.map(|container| container.id).collect();
+        for container in ended.into_iter().filter(|id| *id != launch.container) {
+            docker.stop_pause_container(container).await.map_err(runtime_failure)?;
+        }
+        Ok(())
+    }
+
+    /// What `host-gateway` becomes. Docker replaces it by the address of its default bridge, if it has one.
+    async fn host_gateway(&self) -> Result<String, Failure> {
+        if self.docker().await?.is_some() {
+            let subnets = self.runtime.subnets().await.map_err(runtime_failure)?;
+            if subnets.iter().any(|(network, _)| network == "bridge") {
+                return Ok(HOST_GATEWAY.to_owned());
+            }
+        }
+        Ok(RESOLVER.to_string())
+    }
+
     /// The desired network namespace of a container. `None` if it is not in the mesh.
-    fn desired_sandbox(&self, launch: &Launch) -> Result<Option<DesiredSandbox<'_>>, Failure> {
+    async fn desired_sandbox(
+        &self,
+        launch: &Launch,
+    ) -> Result<Option<DesiredSandbox<'_>>, Failure> {
         let Some(address) = launch.address else { return Ok(None) };
         let Some(mesh) = &self.mesh else {
             return Err(permanent_failure(
@@ -135,31 +217,139 @@ impl ExecutorState {
             ));
         };
         let spec = &launch.spec;
-        let resolver = RESOLVER.to_string();
-        let mut options = spec.dns_options.clone();
-        if !options.iter().any(|option| option.starts_with("ndots:")) {
-            options.push(NDOTS_OPTION.to_owned());
-        }
         let hostname =
             spec.hostname.clone().unwrap_or_else(|| launch.container.short().to_string());
-        let mut hosts = Vec::new();
-        for (name, address) in &spec.extra_hosts {
-            let address = if address == HOST_GATEWAY { &resolver } else { address };
-            hosts.push((name.clone(), address.clone()));
+        let mut hosts = spec.extra_hosts.clone();
+        for (_, address) in hosts.iter_mut().filter(|(_, address)| address == HOST_GATEWAY) {
+            *address = self.host_gateway().await?;
         }
-        // Programs may resolve their own host name, which no DNS server knows.
-        if hosts.iter().all(|(name, _)| *name != hostname) {
+        // Programs may resolve their own host name, which no DNS server knows. On its own networks the engine adds it.
+        let has_mesh_network = spec.attachments().any(|(_, it)| !it.is_in_engine());
+        if has_mesh_network && hosts.iter().all(|(name, _)| *name != hostname) {
             hosts.push((hostname.clone(), address.to_string()));
         }
+        hosts.extend(own_names(launch));
         let request = SandboxRequest {
             container: launch.container,
             hostname,
             domain_name: spec.domain_name.clone(),
-            dns: vec![resolver.clone()],
+            dns: vec![RESOLVER.to_string()],
             dns_search: spec.dns_search.clone(),
-            dns_options: options,
+            dns_options: dns_options(spec),
             extra_hosts: hosts,
         };
-        Ok(Some(DesiredSandbox { request, address, mesh }))
+        let link = MeshLink::of(spec, &launch.project);
+        Ok(Some(DesiredSandbox { request, address, link, mesh }))
     }
+}
+
+/// Creates the network namespace of a container, if it does not exist. Returns its path.
+fn ensure_namespace(container: ContainerId) -> Result<PathBuf, Failure> {
+    Namespace::create_named(&namespace_name(container))
+        .map_err(|error| permanent_failure(error.to_string()))
+}
+
+/// The node's network may be ready soon.
+fn transient_failure(reason: String) -> Failure {
+    Failure { reason: reason.into(), is_transient: true }
+}
+
+/// Removes from a request what the mesh does in place of the engine: the other networks, published ports and links.
+fn keep_only_engine_networks(
+    launch: &Launch,
+    request: &mut CreateContainer,
+) -> Result<(), Failure> {
+    let mut joined = Vec::new();
+    for key in launch.spec.engine_network_keys() {
+        joined.push(&request::find_network(launch, key)?.name);
+    }
+    request.networks.retain(|network| joined.contains(&&network.name));
+    // Docker's DNS server would answer with this replica, whether it is the primary or not.
+    let service = launch.project.services.get(&launch.service.service);
+    if service.is_some_and(|service| service.x_fizz.primary.is_some()) {
+        for network in &mut request.networks {
+            network.attachment.aliases.clear();
+        }
+    }
+    let spec = &mut request.spec;
+    if joined.is_empty() {
+        spec.mac_address = None;
+    }
+    // Other tools, such as Traefik, find a container's port among the exposed ones.
+    let ports = spec.ports.drain(..);
+    spec.expose.extend(ports.map(|port| format!("{}/{}", port.target, port.protocol.name())));
+    // The node's DNS server resolves Compose's `links`.
+    spec.links.clear();
+    spec.external_links.clear();
+    request.links.clear();
+    Ok(())
+}
+
+/// The options of a container's resolver.
+fn dns_options(spec: &ContainerSpec) -> Vec<String> {
+    let mut options = spec.dns_options.clone();
+    if spec.engine_network_keys().next().is_some() {
+        // Docker adds this option itself. If it is given any `ndots`, its DNS server forwards no name without a dot.
+        options.retain(|option| option != NDOTS_OPTION);
+        if options.is_empty() {
+            options.push(NEUTRAL_OPTION.to_owned());
+        }
+    } else if !options.iter().any(|option| option.starts_with("ndots:")) {
+        options.push(NDOTS_OPTION.to_owned());
+    }
+    options
+}
+
+/// The names of a replica with its fixed addresses in the mesh. By its mesh address it would not reach its own program, if
+/// that listens only at a fixed one.
+fn own_names(launch: &Launch) -> Vec<(String, String)> {
+    let mut entries = Vec::new();
+    if launch.one_off {
+        return entries;
+    }
+    for (_, attachment) in launch.spec.attachments().filter(|(_, it)| !it.is_in_engine()) {
+        let mut names = vec![launch.service.service.to_string(), launch.name.to_string()];
+        names.extend(attachment.aliases.iter().cloned());
+        names.retain(|name| launch.spec.extra_hosts.iter().all(|(other, _)| other != name));
+        for address in attachment.fixed_addresses() {
+            entries.extend(names.iter().map(|name| (name.clone(), address.to_string())));
+        }
+    }
+    entries
+}
+
+/// Gives a container the host name and the resolver of its sandbox.
+fn set_names(spec: &mut ContainerSpec, sandbox: SandboxRequest) {
+    spec.dns = sandbox.dns;
+    spec.dns_options = sandbox.dns_options;
+    spec.extra_hosts = sandbox.extra_hosts;
+    spec.hostname = Some(sandbox.hostname);
+}
+
+/// Makes a container join a pause container, which has all network settings.
+fn join_pause_container(request: &mut CreateContainer, pause: &RuntimeId) {
+    request.networks.clear();
+    let spec = &mut request.spec;
+    spec.network = NetworkMode::Container(pause.to_string());
+    spec.labels.insert(labels::SANDBOX.to_owned(), pause.to_string());
+    spec.mac_address = None;
+    spec.expose.clear();
+    spec.dns.clear();
+    spec.dns_search.clear();
+    spec.dns_options.clear();
+    spec.extra_hosts.clear();
+    spec.hostname = None;
+    spec.domain_name = None;
+}
+
+/// Whether a container may share the shim of its service's other replicas. Those with data must not end together.
+fn may_share_shim(launch: &Launch, spec: &ContainerSpec) -> bool {
+    let writes_data = spec.mounts.iter().any(|mount| match mount.kind {
+        MountKind::Volume { .. } | MountKind::Bind(_) => !mount.read_only,
+        MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
+    });
+    let service = launch.project.services.get(&launch.service.service);
+    let is_member =
+        service.is_none_or(|it| it.x_fizz.group.is_some() || it.x_fizz.primary.is_some());
+    !launch.one_off && !writes_data && !is_member && spec.volumes_from.is_empty()
 }

@@ -87,13 +87,10 @@ impl ExecutorState {
             let found = tokio::fs::metadata(path).await;
             found.map_err(|error| permanent_failure(format!("can't use `{path}`: {error}")))?;
         }
-        // Containers in the mesh use no networks of the runtime.
-        if let (NetworkMode::Networks(networks), None) = (&launch.spec.network, &self.mesh) {
-            for key in networks.keys() {
-                let network = request::find_network(launch, key)?;
-                if network.external {
-                    runtime.ensure_network(network, &no_labels).await.map_err(runtime_failure)?;
-                }
+        for (key, attachment) in launch.spec.attachments() {
+            let network = request::find_network(launch, key)?;
+            if network.external && (self.mesh.is_none() || attachment.is_in_engine()) {
+                runtime.ensure_network(network, &no_labels).await.map_err(runtime_failure)?;
             }
         }
         Ok(())

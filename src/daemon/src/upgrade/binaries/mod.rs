@@ -293,7 +293,7 @@ pub(crate) fn daemon_command(binary: &Path) -> Command {
     command
 }
 
-fn current_exe() -> io::Result<&'static Path> {
+pub(crate) fn current_exe() -> io::Result<&'static Path> {
     CURRENT_EXE.as_deref().map_err(|error| io::Error::other(error.to_string()))
 }
 

@@ -275,6 +275,31 @@ impl Harness {
         self.handle_events();
     }
 
+    /// Stops a container, as `docker stop` does.
+    pub(crate) fn stop_externally(&mut self, name: &str) {
+        let ended_at = WallTime(self.now.wall.0 + 1);
+        self.node.note_runtime_request(self.record(name).id, crate::RuntimeRequest::Stop(ended_at));
+        self.exit_container(name, 143);
+    }
+
+    /// Starts a container, as `docker start` does.
+    pub(crate) fn start_externally(&mut self, name: &str) {
+        self.now.wall.0 += 1;
+        let id = self.record(name).runtime_id.unwrap();
+        self.containers.get_mut(&id).unwrap().state =
+            RuntimeState::Running { started_at: self.now.wall, paused: false };
+        self.report_container(&id);
+        self.handle_events();
+    }
+
+    /// Reports that `docker start` has failed.
+    pub(crate) fn fail_external_start(&mut self, name: &str) {
+        let record = self.record(name);
+        self.node.note_runtime_request(record.id, crate::RuntimeRequest::FailedStart);
+        self.report_container(&record.runtime_id.unwrap());
+        self.handle_events();
+    }
+
     /// Ends a container of which the kernel has killed a process for lack of memory.
     pub(crate) fn exit_after_oom_kill(&mut self, name: &str, code: i64) {
         self.now.wall.0 += 1;

@@ -116,7 +116,8 @@ pub(super) async fn build(
     id.map(|id| ImageId(id.into())).ok_or_else(|| CallError::failed("no image was built"))
 }
 
-async fn connect(engine: &Engine) -> Result<Channel, CallError> {
+/// Connects to the BuildKit in an engine.
+pub(super) async fn connect(engine: &Engine) -> Result<Channel, CallError> {
     let socket = engine.socket.clone();
     let connector = tower::service_fn(move |_| {
         let socket = socket.clone();
@@ -133,7 +134,8 @@ async fn connect(engine: &Engine) -> Result<Channel, CallError> {
     channel.map_err(|error| CallError::failed(with_causes(&error)))
 }
 
-async fn client(channel: &Channel) -> Result<Grpc<Channel>, tonic::Status> {
+/// A client that is ready for one call.
+pub(super) async fn client(channel: &Channel) -> Result<Grpc<Channel>, tonic::Status> {
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     client.ready().await.map_err(|error| tonic::Status::unavailable(with_causes(&error)))?;
     Ok(client)

@@ -3,6 +3,7 @@
 //! The response is a stream of JSON documents, some of which contain BuildKit's own status messages. BuildKit requests the
 //! files and the credentials over a separate session.
 
+pub(super) mod cache;
 mod cgroup;
 mod control;
 mod file_sync;
@@ -11,7 +12,7 @@ mod grpc;
 mod session;
 mod trace;
 
-use std::io;
+use std::{io, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use fizz_model::{ImageId, url::percent_encode};
@@ -74,6 +75,7 @@ pub(super) async fn build(
         })?;
     let session = Session::open(engine, &name, credentials, files).await;
     let session = session.map_err(|error| engine.error(error, error_context()))?;
+    engine.has_used_buildkit.store(true, Ordering::Relaxed);
     // With the containerd image store, a build deletes the image whose name it takes (moby/moby#48907). Tagging keeps that
     // image, which a rollback or another service may need.
     let unnamed = BuildRequest { tags: Vec::new(), ..request.clone() };

@@ -34,20 +34,20 @@ pub(in super::super) struct Endpoint {
 }
 
 /// The network settings of the request to create a container.
-pub(super) struct NetworkSettings {
+pub(in super::super) struct NetworkSettings {
     /// The value of `HostConfig.NetworkMode`.
-    pub(super) mode: String,
+    pub(in super::super) mode: String,
     /// The endpoints that are part of the request.
-    pub(super) initial: Vec<Endpoint>,
+    pub(in super::super) initial: Vec<Endpoint>,
     /// The endpoints that are added after the container is created.
-    pub(super) additional: Vec<Endpoint>,
+    pub(in super::super) additional: Vec<Endpoint>,
     /// The links in the default bridge. In other networks, links are part of the endpoint.
-    pub(super) links: Option<Vec<String>>,
+    pub(in super::super) links: Option<Vec<String>>,
     /// The container's MAC address, for engines without MAC addresses in endpoints.
-    pub(super) mac_address: Option<String>,
+    pub(in super::super) mac_address: Option<String>,
 }
 
-pub(super) fn network_settings(
+pub(in super::super) fn network_settings(
     engine: &Engine,
     request: &CreateContainer,
 ) -> Result<NetworkSettings, RuntimeError> {

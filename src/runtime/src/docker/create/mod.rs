@@ -16,7 +16,7 @@ use bollard::models::{
     RestartPolicy, RestartPolicyNameEnum,
 };
 
-pub(super) use endpoints::{Endpoint, networks};
+pub(super) use endpoints::{Endpoint, NetworkSettings, network_settings, networks};
 
 use fizz_model::{
     Millis,
@@ -35,7 +35,7 @@ use optional::{non_empty_list, non_empty_map};
 const ANNOTATIONS_API: ApiVersion = ApiVersion(1, 43);
 
 /// The annotation by which containerd runs a container under the shim of the container with this id.
-const SHIM_GROUP: &str = "io.containerd.runc.v2.group";
+pub(super) const SHIM_GROUP: &str = "io.containerd.runc.v2.group";
 
 /// The request to create a container, and the steps that follow it.
 pub(super) struct CreationPlan {

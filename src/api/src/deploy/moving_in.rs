@@ -1,0 +1,226 @@
+//! Refuses to move running containers from the engine's networks to the mesh if something that works would stop working.
+//!
+//! That move happens in `fizz up --adopt` in a cluster, and in the first deployment after `fizz init`. Each error names a
+//! way forward.
+
+use std::collections::BTreeSet;
+
+use fizz_model::{
+    registry::proxy_of_image,
+    spec::{NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
+};
+use fizz_node::{DeployRequest, FieldError, Refusal, Request, Response};
+use fizz_runtime::{Neighbour, labels};
+
+use super::{engine_networks::ExistingNetworks, shadowed_names};
+use crate::{app::App, confinement::Trust, problem::ApiResult};
+
+/// The drivers whose containers have addresses on the local network.
+const LAN_DRIVERS: [&str; 2] = ["ipvlan", "macvlan"];
+
+/// How containers get the hook.
+const AVOID_PAUSE: &str = "use Docker 28.2 or later with its default settings";
+
+/// The largest number of containers that a message names.
+const NAMES_MAX: usize = 5;
+
+/// A project that moves, and what this node's engine has.
+struct Move<'a> {
+    project: &'a ProjectSpec,
+    /// The running containers of other projects and tools.
+    neighbours: Vec<Neighbour>,
+    /// Whether containers join networks themselves, and not through a pause container.
+    has_hook: bool,
+}
+
+/// The errors for the plan of a deployment that moves running containers to the mesh. Unless it is a dry run, it is refused
+/// if there are any.
+pub(super) async fn errors(
+    app: &App,
+    project: &ProjectSpec,
+    request: &DeployRequest,
+    trust: Trust,
+    adopt: bool,
+) -> ApiResult<Vec<FieldError>> {
+    let view = app.backend.view();
+    let deployed = view.state.deployments().get(&project.name);
+    if view.address_plan.is_none() || !deployed.map_or(adopt, |deployment| !deployment.overlay) {
+        return Ok(vec![]);
+    }
+    let plan = Request::Deploy(Box::new(DeployRequest { dry_run: true, ..request.clone() }));
+    let Response::Planned(planned) = app.send_request(plan).await? else { return Ok(vec![]) };
+    if planned.overlay { check(app, project, trust, request.dry_run).await } else { Ok(vec![]) }
+}
+
+/// The reasons not to move a project to the mesh. Unless it is a dry run, they are a refusal.
+pub(crate) async fn check(
+    app: &App,
+    project: &ProjectSpec,
+    trust: Trust,
+    dry_run: bool,
+) -> ApiResult<Vec<FieldError>> {
+    let errors = find_losses(app, project, trust).await?;
+    if dry_run || errors.is_empty() {
+        return Ok(errors);
+    }
+    let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    Err(Refusal::Conflict(lines.join("\n")).into())
+}
+
+/// The running containers in this node's engine that do not belong to a project.
+pub(super) async fn neighbours_of(
+    app: &App,
+    project: &ProjectSpec,
+    trust: Trust,
+) -> ApiResult<Vec<Neighbour>> {
+    let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
+    let mut neighbours = docker.neighbours().await?;
+    neighbours.retain(|it| {
+        labels::project_of(&it.labels).is_none_or(|owner| owner != project.name.as_str())
+            && !it.labels.contains_key(labels::SANDBOX_OF)
+    });
+    // A limited token does not learn the names of other containers.
+    if trust == Trust::Confined || !app.projects.is_all() {
+        for neighbour in &mut neighbours {
+            "(hidden)".clone_into(&mut neighbour.name);
+        }
+    }
+    Ok(neighbours)
+}
+
+async fn find_losses(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<FieldError>> {
+    let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
+    let neighbours = neighbours_of(app, project, trust).await?;
+    let mut errors = shadowed_names::find(project, &neighbours);
+    let planned = Move { project, neighbours, has_hook: docker.has_hook().await? };
+    let existing = ExistingNetworks::find(app, project).await;
+    let view = app.backend.view();
+    for (key, network) in &project.networks {
+        let is_of_other_project = view
+            .projects
+            .values()
+            .any(|other| other.networks.values().any(|it| it.name == network.name && !it.external));
+        let message = if !network.external {
+            planned.loss_of_own_network(key, network)
+        } else if existing.local.contains(&network.name) && !is_of_other_project {
+            planned.loss_of_external_network(key, network)
+        } else {
+            None
+        };
+        errors.extend(message.map(|message| FieldError::new(&["networks", key], message)));
+    }
+    for service in project.services.values() {
+        let message = planned.lost_backend(service);
+        let path = ["services", service.name.as_str()];
+        errors.extend(message.map(|message| FieldError::new(&path, message)));
+    }
+    Ok(errors)
+}
+
+impl Move<'_> {
+    fn users_of(&self, key: &str) -> impl Iterator<Item = &ServiceSpec> {
+        let services = self.project.services.values().map(AsRef::as_ref);
+        services.filter(move |it| it.container.attachments().any(|(other, _)| other == key))
+    }
+
+    /// What a network that the project creates has in the engine, and would not have in the mesh.
+    fn loss_of_own_network(&self, key: &str, network: &NetworkSpec) -> Option<String> {
+        self.users_of(key).next()?;
+        let name = &network.name;
+        let way_forward = format!(
+            "to keep the engine's network, replace its definition with `name: {name}` and `external: true`"
+        );
+        if let Some(driver) = network.driver.as_deref().filter(|it| LAN_DRIVERS.contains(it)) {
+            return Some(format!(
+                "the containers on `{name}` would lose their addresses on the local network, as the mesh has no \
+                 `{driver}` driver; {way_forward}"
+            ));
+        }
+        // Fizz's own containers keep reaching those that have moved.
+        let others = self.neighbours.iter().filter(|it| !it.labels.contains_key(labels::NODE));
+        let on_network = others.filter(|it| it.networks.contains(name));
+        let names: Vec<&str> = on_network.map(|it| it.name.as_str()).take(NAMES_MAX).collect();
+        if names.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "other containers on `{name}` would no longer reach this project, which moves to the mesh: {}; {way_forward}",
+            names.join(", ")
+        ))
+    }
+
+    /// Why containers would leave an external network of this engine without having been told to.
+    fn loss_of_external_network(&self, key: &str, network: &NetworkSpec) -> Option<String> {
+        let mut users = self.users_of(key);
+        let service =
+            users.find(|it| it.container.engine_network_keys().all(|other| other != key))?;
+        Some(format!(
+            "{} would leave the engine's network `{}`; to keep it, deploy with `fizz up` on a node with Docker and without \
+             `x-fizz.engine_networks`, after all nodes have been upgraded, and otherwise run `fizz down` or `docker compose \
+             down` first",
+            service.name, network.name
+        ))
+    }
+
+    /// Why a proxy that reads the engine's socket would no longer find a service that has labels for it.
+    fn lost_backend(&self, service: &ServiceSpec) -> Option<String> {
+        if !matches!(service.container.network, NetworkMode::Networks(_)) {
+            return None;
+        }
+        let kind = proxy_named_by(service)?;
+        let proxy = self.proxy_name(kind)?;
+        let lost = format!("{proxy} reads Docker's socket, and would no longer find this service");
+        let own_proxy = "or remove that proxy, as Fizz's own reads the same labels";
+        if service.container.engine_network_keys().next().is_none() {
+            return Some(format!(
+                "{lost}, as Docker does not know addresses in the mesh; put both on a Docker network with `external: true`, \
+                 {own_proxy}"
+            ));
+        }
+        if self.has_hook && service.container.oci_runtime.is_none() {
+            return None;
+        }
+        // Traefik follows a container to its pause container, but finds no ports there.
+        if kind != ThirdPartyProxy::Traefik {
+            Some(format!("{lost} behind its pause container; {AVOID_PAUSE}, {own_proxy}"))
+        } else if names_traefik_port(service) {
+            None
+        } else {
+            Some(format!(
+                "{proxy} reads Docker's socket, and would find no port of this service behind its pause container; add \
+                 the label `traefik.http.services.{}.loadbalancer.server.port`, or {AVOID_PAUSE}",
+                service.name
+            ))
+        }
+    }
+
+    /// The name of a proxy of this kind in the project or beside it.
+    fn proxy_name(&self, kind: ThirdPartyProxy) -> Option<String> {
+        let mut services = self.project.services.values();
+        let own = services.find(|it| proxy_of_image(&it.container.image) == Some(kind));
+        let other = self.neighbours.iter().find(|it| proxy_of_image(&it.image) == Some(kind));
+        let own = own.map(|service| format!("service {}", service.name));
+        own.or_else(|| other.map(|container| format!("container {}", container.name)))
+    }
+}
+
+/// The proxy for which a service has labels or variables.
+fn proxy_named_by(service: &ServiceSpec) -> Option<ThirdPartyProxy> {
+    let spec = &service.container;
+    let prefixes: BTreeSet<&str> =
+        spec.labels.keys().filter_map(|name| name.split(['.', '_']).next()).collect();
+    let is_disabled = spec.labels.get("traefik.enable").is_some_and(|value| value == "false");
+    if prefixes.contains("traefik") && !is_disabled {
+        Some(ThirdPartyProxy::Traefik)
+    } else if prefixes.contains("caddy") {
+        Some(ThirdPartyProxy::Caddy)
+    } else {
+        spec.environment.contains_key("VIRTUAL_HOST").then_some(ThirdPartyProxy::NginxProxy)
+    }
+}
+
+/// Whether a service's labels tell Traefik its port.
+fn names_traefik_port(service: &ServiceSpec) -> bool {
+    let mut labels = service.container.labels.keys();
+    labels.any(|name| name.to_ascii_lowercase().ends_with(".loadbalancer.server.port"))
+}

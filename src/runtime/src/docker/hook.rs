@@ -1,0 +1,206 @@
+//! The hook that connects a container to the mesh, in place of a pause container.
+//!
+//! Docker can't start a container in an existing network namespace. But a device of the Container Device Interface (CDI)
+//! can have a `createRuntime` hook, which runs after the namespaces exist and before the container's process does. The
+//! container is created with that device, and its start fails if the hook fails.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bollard::models::{HostConfig, SystemInfo};
+use fizz_io::atomic_file;
+use fizz_model::spec::{ContainerSpec, DeviceSpec};
+use serde_json::json;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::{
+    Docker,
+    connect::{ApiVersion, Engine, QUERY_TIMEOUT},
+    containers,
+    create::SHIM_GROUP,
+    errors::error_context,
+    images,
+};
+use crate::{
+    RuntimeError, RuntimeId,
+    cdi::{DYNAMIC_DIR, HOOK_FILE},
+};
+
+/// The kind and the qualified name of the device.
+const KIND: &str = "fizz.internal/mesh";
+const DEVICE: &str = "fizz.internal/mesh=link";
+
+/// The first version of the API in which Docker lists the devices that it has found.
+const DISCOVERY_API: ApiVersion = ApiVersion(1, 50);
+
+/// How often Docker is asked whether it has found the device, which takes it a moment.
+const DISCOVERY_CHECKS_MAX: u32 = 20;
+const DISCOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The hook has not been tested with these entries of `SecurityOptions`.
+const UNTESTED_SECURITY_OPTIONS: [&str; 3] = ["name=rootless", "name=selinux", "name=userns"];
+
+/// The time after which the OCI runtime kills the hook.
+const TIMEOUT_SECONDS: u32 = 30;
+
+/// The prefix of the sysctls of `eth0`. Docker refuses them unless they are written with slashes.
+const LINK_SYSCTL_PREFIXES: [&str; 4] =
+    ["net.ipv4.conf.eth0.", "net.ipv4.neigh.eth0.", "net.ipv6.conf.eth0.", "net.ipv6.neigh.eth0."];
+
+/// The program of the hook. It gets the container's OCI state on its standard input.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Hook {
+    /// The path of the program.
+    pub program: PathBuf,
+    /// Its arguments, beginning with its own name.
+    pub arguments: Vec<String>,
+}
+
+impl Hook {
+    /// Makes a container run the hook at each start.
+    pub fn add_to(spec: &mut ContainerSpec) {
+        spec.resources.devices.push(DeviceSpec {
+            source: DEVICE.to_owned(),
+            target: String::new(),
+            permissions: String::new(),
+        });
+        for (name, value) in std::mem::take(&mut spec.security.sysctls) {
+            let is_of_link = LINK_SYSCTL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+            let name = if is_of_link { name.replace('.', "/") } else { name };
+            spec.security.sysctls.insert(name, value);
+        }
+    }
+
+    fn write_spec(&self) -> io::Result<()> {
+        let hook = json!({
+            "hookName": "createRuntime",
+            "path": self.program.to_string_lossy(),
+            "args": self.arguments,
+            "timeout": TIMEOUT_SECONDS,
+        });
+        let spec = json!({
+            "cdiVersion": "0.6.0",
+            "kind": KIND,
+            "devices": [{"name": "link", "containerEdits": {"hooks": [hook]}}],
+        });
+        fs::create_dir_all(DYNAMIC_DIR)?;
+        atomic_file::write_durably(&spec_path(), spec.to_string().as_bytes(), 0o644)
+    }
+}
+
+impl Docker {
+    /// Gives the engine the hook, if it can run one. Returns whether new containers should use it. A reboot removes the
+    /// hook, so this must precede every start of a container that has it.
+    #[doc(hidden)]
+    pub async fn install_hook(&self, hook: &Hook) -> Result<bool, RuntimeError> {
+        let engine = self.connection.engine().await?;
+        if !engine.supports(DISCOVERY_API) {
+            return Ok(false);
+        }
+        let mut is_usable = engine.is_hook_usable.lock().await;
+        if let Some(is_usable) = *is_usable
+            && (!is_usable || spec_path().exists())
+        {
+            return Ok(is_usable);
+        }
+        Ok(*is_usable.insert(install(&engine, hook).await?))
+    }
+
+    /// Whether [`Self::install_hook`] has found that new containers should use the hook.
+    #[doc(hidden)]
+    pub async fn has_hook(&self) -> Result<bool, RuntimeError> {
+        let engine = self.connection.engine().await?;
+        let is_usable = *engine.is_hook_usable.lock().await;
+        Ok(is_usable.unwrap_or_else(|| engine.supports(DISCOVERY_API)))
+    }
+
+    /// Whether a container runs the hook at its start.
+    #[doc(hidden)]
+    pub async fn runs_hook(&self, id: &RuntimeId) -> Result<bool, RuntimeError> {
+        let engine = self.connection.engine().await?;
+        if !engine.supports(DISCOVERY_API) {
+            return Ok(false);
+        }
+        let container = containers::inspect(&engine, &id.0).await.map_err(|error| {
+            engine.error(error, error_context("inspect", "container", id.to_string()))
+        })?;
+        Ok(container.host_config.as_ref().is_some_and(is_in))
+    }
+
+    /// Makes a container share its containerd shim with all others of this name, unless its image declares volumes. An idle
+    /// shim takes several megabytes, but one that is killed ends all its containers.
+    #[doc(hidden)]
+    pub async fn share_shim(
+        &self,
+        spec: &mut ContainerSpec,
+        name: String,
+    ) -> Result<(), RuntimeError> {
+        let engine = self.connection.engine().await?;
+        // The creation reports an image that can't be inspected.
+        let Ok(image) = images::inspect(&engine, &spec.image).await else { return Ok(()) };
+        if image.config.and_then(|config| config.volumes).is_none_or(|it| it.is_empty()) {
+            spec.annotations.entry(SHIM_GROUP.to_owned()).or_insert(name);
+        }
+        Ok(())
+    }
+
+    /// Removes the hook, as when the node leaves the mesh.
+    #[doc(hidden)]
+    pub fn remove_hook() -> io::Result<()> {
+        atomic_file::remove(&spec_path())
+    }
+}
+
+/// Whether a container with these settings has the device.
+pub(super) fn is_in(host: &HostConfig) -> bool {
+    let requests = host.device_requests.iter().flatten();
+    requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == DEVICE)
+}
+
+fn spec_path() -> PathBuf {
+    Path::new(DYNAMIC_DIR).join(HOOK_FILE)
+}
+
+async fn install(engine: &Engine, hook: &Hook) -> Result<bool, RuntimeError> {
+    let settings = query_info(engine).await?;
+    if settings.cdi_spec_dirs.as_ref().is_none_or(Vec::is_empty) {
+        info!("each container gets a pause container, as Docker's feature `cdi` is off");
+        return Ok(false);
+    }
+    if let Err(error) = hook.write_spec() {
+        warn!(%error, "each container gets a pause container, as {DYNAMIC_DIR} can't be written");
+        return Ok(false);
+    }
+    if let Some(setting) = untested_setting(&settings) {
+        info!(setting, "each container gets a pause container, because of a setting of Docker");
+        return Ok(false);
+    }
+    for _ in 0..DISCOVERY_CHECKS_MAX {
+        let devices = query_info(engine).await?.discovered_devices.unwrap_or_default();
+        if devices.iter().any(|device| device.id.as_deref() == Some(DEVICE)) {
+            return Ok(true);
+        }
+        sleep(DISCOVERY_CHECK_INTERVAL).await;
+    }
+    warn!("each container gets a pause container, as Docker does not read {DYNAMIC_DIR}");
+    Ok(false)
+}
+
+/// A setting of the engine under which the hook is not used.
+fn untested_setting(settings: &SystemInfo) -> Option<&str> {
+    let mut options = settings.security_options.iter().flatten().map(String::as_str);
+    let option = options.find(|option| UNTESTED_SECURITY_OPTIONS.contains(option));
+    option.or(settings.default_runtime.as_deref().filter(|runtime| *runtime != "runc"))
+}
+
+async fn query_info(engine: &Engine) -> Result<SystemInfo, RuntimeError> {
+    let info = engine.with_timeout(QUERY_TIMEOUT, engine.client.info()).await;
+    info.map_err(|error| {
+        engine.error(error, error_context("ask", "engine", engine.identity().address))
+    })
+}
