@@ -58,6 +58,15 @@ def port_on_every_node(difference: Difference, outcome: Outcome) -> bool:
     )
 
 
+def port_from_macvlan(difference: Difference, outcome: Outcome) -> bool:
+    service = outcome.service_of(difference.viewpoint)
+    if not outcome.is_in_mesh or service not in outcome.survey.scenario.lan_addresses.values():
+        return False
+    website = outcome.survey.scenario.published[0]
+    is_website = difference.key == Key("request", f"{outcome.survey.addresses[FIRST]}:{website.port}")
+    return is_website and difference.fizz == website.service.identity
+
+
 def new_hostname(difference: Difference, outcome: Outcome) -> bool:
     service = outcome.service_of(difference.viewpoint)
     return difference.key == Key("variable", "HOSTNAME") and bool(difference.fizz) and "hostname" not in service.definition
@@ -105,6 +114,7 @@ LISTED_RULES = {
     "hostname": new_hostname,
     "variables": replica_variable,
     "published-ports": port_on_every_node,
+    "macvlan": port_from_macvlan,
     "internal-networks": node_from_internal_network,
 }
 ANNOUNCED_RULES = {

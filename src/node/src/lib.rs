@@ -50,7 +50,7 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-pub use agent::outside_stops::RuntimeRequest;
+pub use agent::RuntimeRequest;
 pub use certificates::{
     needs::{CertificateSource, HttpsHost, Issuer, ORDER_TIME_MAX},
     requests::CERTIFICATES,

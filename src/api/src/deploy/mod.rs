@@ -9,6 +9,7 @@ mod existing_volumes;
 mod generated_secrets;
 mod http_checks;
 pub(crate) mod moving_in;
+mod neighbours;
 mod networks;
 mod placeholders;
 mod preflight;

@@ -12,7 +12,7 @@ use fizz_model::{
 use fizz_node::{DeployRequest, FieldError, Refusal, Request, Response};
 use fizz_runtime::{Neighbour, labels};
 
-use super::{engine_networks::ExistingNetworks, shadowed_names};
+use super::{engine_networks::ExistingNetworks, neighbours::neighbours_of, shadowed_names};
 use crate::{app::App, confinement::Trust, problem::ApiResult};
 
 /// The drivers whose containers have addresses on the local network.
@@ -65,27 +65,6 @@ pub(crate) async fn check(
     }
     let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     Err(Refusal::Conflict(lines.join("\n")).into())
-}
-
-/// The running containers in this node's engine that do not belong to a project.
-pub(super) async fn neighbours_of(
-    app: &App,
-    project: &ProjectSpec,
-    trust: Trust,
-) -> ApiResult<Vec<Neighbour>> {
-    let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
-    let mut neighbours = docker.neighbours().await?;
-    neighbours.retain(|it| {
-        labels::project_of(&it.labels).is_none_or(|owner| owner != project.name.as_str())
-            && !it.labels.contains_key(labels::SANDBOX_OF)
-    });
-    // A limited token does not learn the names of other containers.
-    if trust == Trust::Confined || !app.projects.is_all() {
-        for neighbour in &mut neighbours {
-            "(hidden)".clone_into(&mut neighbour.name);
-        }
-    }
-    Ok(neighbours)
 }
 
 async fn find_losses(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<FieldError>> {

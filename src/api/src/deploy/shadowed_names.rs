@@ -7,7 +7,7 @@ use fizz_model::spec::{ProjectSpec, ServiceSpec};
 use fizz_node::FieldError;
 use fizz_runtime::{Neighbour, labels};
 
-use super::moving_in::neighbours_of;
+use super::neighbours::neighbours_of;
 use crate::{app::App, confinement::Trust};
 
 /// The labels in which Compose and Fizz name a container's service, which is one of its names on all its networks.

@@ -54,6 +54,16 @@ pub(super) struct RemovalRequest {
     pub(super) volumes: bool,
 }
 
+/// What a program has asked of the runtime for a container that does not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum RuntimeRequest {
+    /// It has stopped the process that ended at this time.
+    Stop(WallTime),
+    /// It has tried to start the container, and failed.
+    FailedStart,
+}
+
 /// The in-memory state of a container of this node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalContainer {
@@ -111,7 +121,7 @@ pub(super) struct LocalContainer {
     /// Whether the container was asked to stop, so that its end is not a crash.
     pub(super) stop_requested: bool,
     /// The last known request to the runtime, by whichever program.
-    pub(super) runtime_request: Option<super::outside_stops::RuntimeRequest>,
+    pub(super) runtime_request: Option<RuntimeRequest>,
     /// The removal that follows the operation in progress. It is retried until it succeeds.
     pub(super) removal_request: Option<RemovalRequest>,
     /// Whether the container was removed. Its record exists until the rest of its project is removed, too.

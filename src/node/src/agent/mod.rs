@@ -24,7 +24,7 @@ mod network_connection;
 mod observation;
 mod one_off;
 mod operations;
-pub(crate) mod outside_stops;
+mod outside_stops;
 mod partition_gate;
 mod primary_checks;
 mod primary_monitor;
@@ -41,6 +41,8 @@ mod update_gate;
 mod volume_gate;
 mod waits;
 mod writer_gate;
+
+pub use local_container::RuntimeRequest;
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -5,18 +5,8 @@
 use fizz_cluster::state::ContainerRecord;
 use fizz_model::{ContainerEvent, ContainerId, WallTime, spec::RestartCondition};
 
-use super::{ContainerAgent, Outage};
+use super::{ContainerAgent, Outage, local_container::RuntimeRequest};
 use crate::{Now, store::Store};
-
-/// What a program has asked of the runtime for a container that does not run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum RuntimeRequest {
-    /// It has stopped the process that ended at this time.
-    Stop(WallTime),
-    /// It has tried to start the container, and failed.
-    FailedStart,
-}
 
 impl ContainerAgent {
     /// Notes a request, which takes effect with the next observation of the container.

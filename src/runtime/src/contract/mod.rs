@@ -84,15 +84,9 @@ pub struct VolumeInfo {
 }
 
 /// A container runtime.
-pub trait Runtime: Send + Sync + 'static {
+pub trait Runtime: std::any::Any + Send + Sync {
     /// The runtime's version and settings. An error if it does not answer.
     fn info(&self) -> Reply<'_, RuntimeInfo>;
-
-    /// The runtime as Docker or Podman, which share their machine with other tools. `None` for other runtimes.
-    #[doc(hidden)]
-    fn as_docker(&self) -> Option<&crate::Docker> {
-        None
-    }
 
     /// All containers with this node's label, running or not.
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>>;

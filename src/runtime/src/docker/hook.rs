@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use bollard::models::{HostConfig, SystemInfo};
+use bollard::models::SystemInfo;
 use fizz_io::atomic_file;
 use fizz_model::spec::{ContainerSpec, DeviceSpec};
 use serde_json::json;
@@ -24,15 +24,15 @@ use super::{
     create::SHIM_GROUP,
     errors::error_context,
     images,
+    observed::{HOOK_DEVICE, has_hook_device},
 };
 use crate::{
     RuntimeError, RuntimeId,
     cdi::{DYNAMIC_DIR, HOOK_FILE},
 };
 
-/// The kind and the qualified name of the device.
+/// The kind of [`HOOK_DEVICE`].
 const KIND: &str = "fizz.internal/mesh";
-const DEVICE: &str = "fizz.internal/mesh=link";
 
 /// The first version of the API in which Docker lists the devices that it has found.
 const DISCOVERY_API: ApiVersion = ApiVersion(1, 50);
@@ -65,7 +65,7 @@ impl Hook {
     /// Makes a container run the hook at each start.
     pub fn add_to(spec: &mut ContainerSpec) {
         spec.resources.devices.push(DeviceSpec {
-            source: DEVICE.to_owned(),
+            source: HOOK_DEVICE.to_owned(),
             target: String::new(),
             permissions: String::new(),
         });
@@ -129,7 +129,7 @@ impl Docker {
         let container = containers::inspect(&engine, &id.0).await.map_err(|error| {
             engine.error(error, error_context("inspect", "container", id.to_string()))
         })?;
-        Ok(container.host_config.as_ref().is_some_and(is_in))
+        Ok(container.host_config.as_ref().is_some_and(has_hook_device))
     }
 
     /// Makes a container share its containerd shim with all others of this name, unless its image declares volumes. An idle
@@ -156,12 +156,6 @@ impl Docker {
     }
 }
 
-/// Whether a container with these settings has the device.
-pub(super) fn is_in(host: &HostConfig) -> bool {
-    let requests = host.device_requests.iter().flatten();
-    requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == DEVICE)
-}
-
 fn spec_path() -> PathBuf {
     Path::new(DYNAMIC_DIR).join(HOOK_FILE)
 }
@@ -182,7 +176,7 @@ async fn install(engine: &Engine, hook: &Hook) -> Result<bool, RuntimeError> {
     }
     for _ in 0..DISCOVERY_CHECKS_MAX {
         let devices = query_info(engine).await?.discovered_devices.unwrap_or_default();
-        if devices.iter().any(|device| device.id.as_deref() == Some(DEVICE)) {
+        if devices.iter().any(|device| device.id.as_deref() == Some(HOOK_DEVICE)) {
             return Ok(true);
         }
         sleep(DISCOVERY_CHECK_INTERVAL).await;

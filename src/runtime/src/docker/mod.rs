@@ -28,6 +28,7 @@ mod logs;
 mod neighbours;
 mod networks;
 mod observed;
+mod pause_networks;
 mod podman;
 mod podman_cdi;
 mod podman_limits;
@@ -101,6 +102,15 @@ impl Docker {
     }
 }
 
+impl dyn Runtime {
+    /// The runtime as Docker or Podman, which share their machine with other tools. `None` for other runtimes.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn as_docker(&self) -> Option<&Docker> {
+        <dyn std::any::Any>::downcast_ref(self)
+    }
+}
+
 impl Runtime for Docker {
     fn info(&self) -> Reply<'_, RuntimeInfo> {
         Box::pin(async {
@@ -127,10 +137,6 @@ impl Runtime for Docker {
                 oci_runtimes: info.runtimes.unwrap_or_default().into_keys().collect(),
             })
         })
-    }
-
-    fn as_docker(&self) -> Option<&Self> {
-        Some(self)
     }
 
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>> {

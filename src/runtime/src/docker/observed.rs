@@ -7,11 +7,20 @@ use bollard::models::{
 };
 use fizz_model::ImageId;
 
-use super::{hook, timestamps::parse_wall_time};
+use super::timestamps::parse_wall_time;
 use crate::{
     ObservedContainer, ObservedPort, RuntimeId, RuntimeState, contract::container_from_labels,
     labels,
 };
+
+/// The qualified name of the device that makes a container run the [hook](super::hook).
+pub(super) const HOOK_DEVICE: &str = "fizz.internal/mesh=link";
+
+/// Whether a container with these settings has [`HOOK_DEVICE`].
+pub(super) fn has_hook_device(host: &HostConfig) -> bool {
+    let requests = host.device_requests.iter().flatten();
+    requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == HOOK_DEVICE)
+}
 
 /// The state of a container; `None` if Fizz did not create it.
 pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<ObservedContainer> {
@@ -21,8 +30,10 @@ pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<O
     let settings = response.network_settings.unwrap_or_default();
     let host = response.host_config.unwrap_or_default();
     // A container with the hook is in the mesh, whichever networks of the engine it has joined in addition.
-    let is_connected = !hook::is_in(&host) && host.network_mode.as_deref().is_none_or(has_networks);
-    let networks = if hook::is_in(&host) { None } else { settings.networks }.unwrap_or_default();
+    let is_connected =
+        !has_hook_device(&host) && host.network_mode.as_deref().is_none_or(has_networks);
+    let networks =
+        if has_hook_device(&host) { None } else { settings.networks }.unwrap_or_default();
     let names: BTreeSet<String> = networks.keys().cloned().collect();
     let addresses: BTreeMap<String, String> = networks
         .into_iter()

@@ -11,18 +11,17 @@ use bollard::{
     query_parameters::{CreateContainerOptions, ImportImageOptions},
 };
 use bytes::Bytes;
-use fizz_model::{ContainerId, Millis, registry::Digest};
+use fizz_model::{ContainerId, registry::Digest};
 use futures_util::StreamExt;
 use tokio::sync::Mutex;
 
 use super::{
-    Docker,
     connect::{CHANGE_TIMEOUT, Engine, QUERY_TIMEOUT},
     containers,
-    create::{self, NetworkSettings},
+    create::NetworkSettings,
     errors::{CallError, error_context},
 };
-use crate::{CreateContainer, PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
+use crate::{PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
 
 /// The name of the pause container's image. It is reserved for Fizz, and is never pulled from a registry.
 const IMAGE: &str = "fizz.internal/pause:1";
@@ -123,39 +122,8 @@ fn tar(files: &[(&str, u32, &[u8])]) -> Result<Vec<u8>, std::io::Error> {
     archive.into_inner()
 }
 
-fn container_name(container: ContainerId) -> String {
+pub(super) fn container_name(container: ContainerId) -> String {
     format!("fizz-net-{container}")
-}
-
-impl Docker {
-    /// Creates a pause container that joins the networks of a container in its place, and returns its id. It takes its
-    /// addresses only when [`crate::Runtime::ensure_sandbox`] starts it.
-    #[doc(hidden)]
-    pub async fn create_pause_container(
-        &self,
-        request: &SandboxRequest,
-        container: &CreateContainer,
-    ) -> Result<RuntimeId, RuntimeError> {
-        let engine = self.connection.engine().await?;
-        create(&engine, request, Some(create::network_settings(&engine, container)?)).await?;
-        let name = container_name(request.container);
-        containers::connect(&engine, &name, container).await?;
-        let found = containers::inspect(&engine, &name).await;
-        let found = found
-            .map_err(|error| engine.error(error, error_context("inspect", "container", &name)))?;
-        Ok(RuntimeId(found.id.unwrap_or(name).into()))
-    }
-
-    /// Stops the pause container of a container that does not run, so that another one can have its fixed addresses.
-    #[doc(hidden)]
-    pub async fn stop_pause_container(&self, container: ContainerId) -> Result<(), RuntimeError> {
-        let engine = self.connection.engine().await?;
-        match find(&engine, container).await? {
-            // It ignores all signals but `SIGKILL`.
-            Some(pause) => containers::stop(&engine, &pause.id.0, Some(Millis(0))).await,
-            None => Ok(()),
-        }
-    }
 }
 
 /// Starts a pause container for a container, unless it has one, and returns it.
@@ -209,7 +177,7 @@ async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
 }
 
 /// Creates a pause container with these networks, or without any. Does nothing if it exists.
-async fn create(
+pub(super) async fn create(
     engine: &Engine,
     request: &SandboxRequest,
     networks: Option<NetworkSettings>,
