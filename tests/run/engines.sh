@@ -38,7 +38,7 @@ suite_engines() {
 suite_hook() {
     is_selected "e2e with the hook" || return 0
     if "${IN_DEBIAN_UNSTABLE[@]}" true >"$work/unstable" 2>&1; then
-        tests "e2e with the hook" repeat_e2e unstable docker --test-threads 2 meshed::beside_docker:: meshed::smoke::
+        tests "e2e with the hook" repeat_e2e unstable docker meshed::beside_docker:: meshed::a_daemon_that_restarts
     else
         not_tested "Docker's hook, as Debian unstable can't be installed: $(tail -n 1 "$work/unstable")"
     fi
