@@ -84,9 +84,15 @@ pub struct VolumeInfo {
 }
 
 /// A container runtime.
-pub trait Runtime: std::any::Any + Send + Sync {
+pub trait Runtime: Send + Sync + 'static {
     /// The runtime's version and settings. An error if it does not answer.
     fn info(&self) -> Reply<'_, RuntimeInfo>;
+
+    /// The runtime itself, if it has more functions than this trait.
+    #[doc(hidden)]
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
 
     /// All containers with this node's label, running or not.
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>>;

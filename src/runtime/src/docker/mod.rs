@@ -107,7 +107,7 @@ impl dyn Runtime {
     #[must_use]
     #[doc(hidden)]
     pub fn as_docker(&self) -> Option<&Docker> {
-        <dyn std::any::Any>::downcast_ref(self)
+        self.as_any()?.downcast_ref()
     }
 }
 
@@ -137,6 +137,10 @@ impl Runtime for Docker {
                 oci_runtimes: info.runtimes.unwrap_or_default().into_keys().collect(),
             })
         })
+    }
+
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        Some(self)
     }
 
     fn list_containers(&self, node: NodeId) -> Reply<'_, Vec<ObservedContainer>> {
