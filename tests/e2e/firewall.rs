@@ -6,7 +6,7 @@ use fizz::{
     model::{ClusterId, NodeId, Random},
     network::{
         changes::{InterfaceCache, RulesetChanges},
-        firewall::{self, Rules, Table},
+        firewall::{Rules, Table, TableLoader},
     },
     topology::{AddressLayout, Isolation, zone::NetworkName},
 };
@@ -83,7 +83,7 @@ fn listed(netns: &Netns) -> (Value, Vec<Value>) {
 fn an_updated_table_equals_one_that_was_loaded_as_a_whole() {
     let [updated, replaced] = ["updated", "replaced"].map(Netns::new);
     let load = |netns, table: &Table, current: Option<&Table>| {
-        run_in(netns, async { firewall::load(table, current).await.unwrap() });
+        run_in(netns, async { TableLoader::default().load(table, current).await.unwrap() });
         listed(netns)
     };
     let mut random = Random::new(1);

@@ -171,7 +171,7 @@ pub struct Server<'a> {
 
 /// The replicas on this node that should accept connections now.
 pub fn servers(view: &NodeView) -> impl Iterator<Item = Server<'_>> {
-    let own = view.state.containers().filter(|it| it.node == view.me && it.one_off.is_none());
+    let own = view.state.containers_on(view.me).filter(|it| it.one_off.is_none());
     own.filter(|it| it.is_serving() && !it.is_paused()).filter_map(|container| {
         let key = &container.service;
         let service = view.state.services().get(key)?;

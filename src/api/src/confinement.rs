@@ -173,7 +173,7 @@ fn container_models(state: &ClusterState, project: &ProjectName) -> ApiResult<Ve
             models.extend(referenced.map(parse_definition).transpose()?);
         }
     }
-    let containers = state.containers().filter(|container| container.service.project == *project);
+    let containers = state.containers_in(project);
     for container in containers.filter(|container| !container.state.has_ended()) {
         if let Some(one_off) = &container.one_off {
             one_offs.insert(container.name.to_string(), parse_definition(&one_off.definition)?);

@@ -251,10 +251,10 @@ impl Filter {
         if !self.project_exists(view) {
             return vec![];
         }
-        let containers = view.state.containers().map(|container| &container.service);
+        let containers = view.state.containers_in(project);
         let known: BTreeSet<&ServiceName> = (view.state.services_of(project))
             .map(|(key, _)| &key.service)
-            .chain(containers.filter(|key| key.project == *project).map(|key| &key.service))
+            .chain(containers.map(|container| &container.service.service))
             .collect();
         self.services.iter().filter(|service| !known.contains(service)).cloned().collect()
     }
@@ -263,7 +263,7 @@ impl Filter {
     pub(super) fn project_exists(&self, view: &NodeView) -> bool {
         self.project.as_ref().is_none_or(|project| {
             view.state.deployments().get(project).is_some()
-                || view.state.containers().any(|container| container.service.project == *project)
+                || view.state.containers_in(project).next().is_some()
         })
     }
 
@@ -279,12 +279,11 @@ impl Filter {
 
     /// The matching containers, sorted by project, service and slot (replica number).
     pub(super) fn containers(&self, view: &NodeView) -> Vec<Arc<ContainerRecord>> {
-        let mut found: Vec<_> = view
-            .state
-            .containers()
-            .filter(|container| self.matches(container))
-            .map(Arc::clone)
-            .collect();
+        let mut found: Vec<_> = match &self.project {
+            Some(project) => view.state.containers_in(project).cloned().collect(),
+            None => view.state.containers().cloned().collect(),
+        };
+        found.retain(|container| self.matches(container));
         found.sort_by(|a, b| {
             (&a.service, a.slot, a.created, a.id).cmp(&(&b.service, b.slot, b.created, b.id))
         });

@@ -156,10 +156,8 @@ fn nodes_running(view: &NodeView, key: &ServiceKey, slot: Slot) -> BTreeSet<Node
 
 /// The reason why a replica's container failed on the node that the replica is assigned to.
 fn failure(view: &NodeView, key: &ServiceKey, slot: Slot, node: NodeId) -> Option<Arc<str>> {
-    let containers = view.state.containers().filter(|container| {
-        container.service == *key
-            && (container.slot, container.node) == (slot, node)
-            && container.one_off.is_none()
+    let containers = view.state.containers_of(key).filter(|container| {
+        (container.slot, container.node) == (slot, node) && container.one_off.is_none()
     });
     // While a container is replaced there are two.
     let newest = containers.max_by_key(|container| (container.created, container.id))?;

@@ -157,11 +157,7 @@ pub(super) fn remove_node(
     let lost = lose_data_of(store, node, now);
     store.write_batch(lost, now);
     // A container's record is written by its own node, and the removed node no longer does that.
-    let containers = store
-        .state
-        .containers()
-        .filter(|container| container.node == node)
-        .map(|container| container.id);
+    let containers = store.state.containers_on(node).map(|container| container.id);
     let containers: Vec<ContainerId> = containers.collect();
     agent.delete_container_records(store, &containers, now);
     match rotation {

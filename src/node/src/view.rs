@@ -1,12 +1,17 @@
 //! An immutable snapshot of a node for readers such as the API. The daemon takes a new one after each change.
 
-use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use fizz_cluster::{
     gossip::{Epoch, Keyring, RejectReason},
     secrets::{self, LockKeys, VaultError, WrappingKeys},
     state::{ClusterState, ContainerRecord, SealedSecret},
-    topology::{AddressLayout, Primaries, TemplateSpecs},
+    topology::{AddressLayout, Primaries, TemplateSpecs, TopologyInputs},
 };
 use fizz_model::{
     ContainerId, Millis, MonotonicTime, NodeId, NodeState, ProjectName, ServiceKey, WallTime,
@@ -89,11 +94,43 @@ impl NodeView {
         unreachable.filter(|id| self.state.nodes().get(id).is_some())
     }
 
+    /// The inputs of this node's topology, for the cluster's address plan.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn topology_inputs(&self, plan: AddressLayout) -> TopologyInputs {
+        TopologyInputs {
+            plan,
+            me: self.me,
+            state: Arc::clone(&self.state),
+            projects: self.projects.clone(),
+            unreachable: self.unreachable().collect(),
+        }
+    }
+
     /// Whether another view has the same state, projects and unreachable members. Most views differ only in counters.
     #[must_use]
     pub fn has_same_topology(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.state, &other.state)
-            && self.projects.values().map(Arc::as_ptr).eq(other.projects.values().map(Arc::as_ptr))
+        Arc::ptr_eq(&self.state, &other.state) && self.has_same_projects_and_reach(other)
+    }
+
+    /// The projects whose containers differ from those of an `earlier` view. `None` if anything else in the topology may differ.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn projects_with_changed_containers(
+        &self,
+        earlier: &Self,
+    ) -> Option<BTreeSet<ProjectName>> {
+        let changes = self.state.changes_since(&earlier.state)?;
+        if !changes.collections.is_empty() || !self.has_same_projects_and_reach(earlier) {
+            return None;
+        }
+        let ids = changes.containers.iter();
+        let records = ids.flat_map(|id| [earlier.state.container(*id), self.state.container(*id)]);
+        Some(records.flatten().map(|record| record.service.project.clone()).collect())
+    }
+
+    fn has_same_projects_and_reach(&self, other: &Self) -> bool {
+        self.projects.values().map(Arc::as_ptr).eq(other.projects.values().map(Arc::as_ptr))
             && self.unreachable().eq(other.unreachable())
     }
 

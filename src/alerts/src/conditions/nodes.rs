@@ -70,7 +70,7 @@ impl Member<'_> {
     }
 
     fn running(&self) -> Vec<&ContainerRecord> {
-        let own = self.view.state.containers().filter(|it| it.node == self.id);
+        let own = self.view.state.containers_on(self.id);
         own.filter(|it| it.state.is_up()).map(AsRef::as_ref).collect()
     }
 

@@ -46,7 +46,7 @@ fn containers_of<'a>(
     view: &'a NodeView,
     key: &'a ServiceKey,
 ) -> impl Iterator<Item = &'a ContainerRecord> {
-    view.state.containers().filter(move |it| it.service == *key).map(|it| &**it)
+    view.state.containers_of(key).map(|it| &**it)
 }
 
 fn is_running(view: &NodeView, key: &ServiceKey) -> bool {

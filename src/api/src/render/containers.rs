@@ -245,10 +245,7 @@ mod tests {
     };
 
     use super::{
-        super::{
-            nodes::tests::view,
-            services::{containers_by_service, service},
-        },
+        super::{nodes::tests::view, services::service},
         *,
     };
 
@@ -297,10 +294,8 @@ mod tests {
         };
         let change = Change::Container(record.id, Some(Arc::new(record)));
         drop(Arc::make_mut(&mut view.state).write(change, WallTime(2)));
-        let containers = containers_by_service(&view);
-        let failing = |now| {
-            service(&view, &containers, &web_key(), &service_record(None), WallTime(now)).failing
-        };
+        let failing =
+            |now| service(&view, &web_key(), &service_record(None), WallTime(now)).failing;
         assert_eq!((failing(6_000), failing(6_001)), (1, 0));
     }
 

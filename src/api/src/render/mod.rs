@@ -28,7 +28,7 @@ pub(super) use http::{http_routes, opened_routes};
 pub(super) use nodes::{member_status, node, nodes, token};
 pub(super) use plan::{plan, plan_error};
 pub(super) use resources::{image, volume};
-pub(super) use services::{containers_by_service, cron, deployment, service, stage};
+pub(super) use services::{cron, deployment, service, stage};
 pub(super) use sources::{key_fingerprint, source};
 pub(super) use upgrade::{planned_upgrade, upgrade};
 pub(super) use volumes::volume_locations;

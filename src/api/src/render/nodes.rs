@@ -99,11 +99,7 @@ fn render_node(
         RuntimeStatus::Down(why) if is_self => Some(why.to_string()),
         RuntimeStatus::Down(_) | RuntimeStatus::Up | RuntimeStatus::Unknown => None,
     };
-    let running = view
-        .state
-        .containers()
-        .filter(|container| container.node == id && container.state.is_up())
-        .count();
+    let running = view.state.containers_on(id).filter(|container| container.state.is_up()).count();
     let member = view.cluster.as_ref().and_then(|cluster| cluster.members.get(&id));
     let (state, since) = member_status(view, id, record, now);
     // A node advertises its devices in one list with its volumes and images.

@@ -15,22 +15,9 @@ use serde_json::Value;
 
 use super::spec_of;
 
-/// The containers of each service, without one-off containers.
-type ContainersByService<'a> = BTreeMap<&'a ServiceKey, Vec<&'a Arc<ContainerRecord>>>;
-
-/// Groups the containers once for a response, so that its cost does not grow with services times containers.
-pub(crate) fn containers_by_service(view: &NodeView) -> ContainersByService<'_> {
-    let mut by_service = ContainersByService::new();
-    for container in view.state.containers().filter(|container| container.one_off.is_none()) {
-        by_service.entry(&container.service).or_default().push(container);
-    }
-    by_service
-}
-
 /// A deployment and its services.
 pub(crate) fn deployment(
     view: &NodeView,
-    by_service: &ContainersByService<'_>,
     name: &ProjectName,
     record: &DeploymentRecord,
     now: WallTime,
@@ -42,7 +29,7 @@ pub(crate) fn deployment(
         working_dir: record.working_dir.clone(),
         files: record.files.clone(),
         updated_ms: record.updated.0,
-        services: services.map(|(key, entry)| service(view, by_service, key, entry, now)).collect(),
+        services: services.map(|(key, entry)| service(view, key, entry, now)).collect(),
         removing: record.removal.is_some(),
     }
 }
@@ -50,7 +37,6 @@ pub(crate) fn deployment(
 /// A service, with the numbers of its containers by state.
 pub(crate) fn service(
     view: &NodeView,
-    by_service: &ContainersByService<'_>,
     key: &ServiceKey,
     record: &ServiceRecord,
     now: WallTime,
@@ -61,10 +47,9 @@ pub(crate) fn service(
         || definition["image"].as_str().unwrap_or_default().to_owned(),
         |spec| spec.container.image.clone(),
     );
-    let all_containers = by_service.get(key).into_iter().flatten().copied();
+    let all_containers = || view.state.containers_of(key).filter(|it| it.one_off.is_none());
     // Containers on dead nodes do not count, as other nodes replace them.
-    let containers: Vec<&Arc<ContainerRecord>> = all_containers
-        .clone()
+    let containers: Vec<&Arc<ContainerRecord>> = all_containers()
         .filter(|container| view.unreachable_state(container.node) != Some(NodeState::Dead))
         .collect();
     let to_u32 = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -72,7 +57,7 @@ pub(crate) fn service(
         containers.iter().copied().filter(|container| container.matches_template(&record.template))
     };
     let is_ready = view.ready.contains(key);
-    let cron = cron_with_runs(view, key, all_containers, now);
+    let cron = cron_with_runs(view, key, all_containers(), now);
     let updated = match cron {
         Some(_) if is_ready => record.replicas,
         // Completed replicas of a job may have no container any more.
@@ -152,10 +137,7 @@ pub(crate) fn stage(stage: Stage) -> wire::RolloutStage {
 
 /// The schedule of a cron service, with its next and its last run.
 pub(crate) fn cron(view: &NodeView, key: &ServiceKey, now: WallTime) -> Option<wire::Cron> {
-    let runs = view
-        .state
-        .containers()
-        .filter(|container| container.service == *key && container.one_off.is_none());
+    let runs = view.state.containers_of(key).filter(|container| container.one_off.is_none());
     cron_with_runs(view, key, runs, now)
 }
 

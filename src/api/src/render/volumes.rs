@@ -104,7 +104,7 @@ fn owned_location(view: &NodeView, name: &str, record: &VolumeRecord) -> wire::V
 
 /// Why a service that moves to a node is not ready there.
 fn waiting_reason(view: &NodeView, key: &ServiceKey, node: NodeId) -> String {
-    let containers = view.state.containers().filter(|it| it.service == *key && it.node == node);
+    let containers = view.state.containers_of(key).filter(|it| it.node == node);
     let Some(container) = containers.min_by_key(|container| container.is_serving()) else {
         return format!("it has no container on {} yet", view.name_of(node));
     };
@@ -158,7 +158,7 @@ fn volume_move(view: &NodeView, record: &VolumeRecord, moving: &VolumeMove) -> w
 }
 
 fn moved_service(view: &NodeView, key: &ServiceKey, to: NodeId) -> wire::MovedService {
-    let containers = view.state.containers().filter(|container| container.service == *key);
+    let containers = view.state.containers_of(key);
     let running = containers.filter(|container| container.node == to && container.state.is_up());
     wire::MovedService {
         service: key.to_string(),

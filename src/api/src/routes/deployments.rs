@@ -23,11 +23,8 @@ use crate::{
 pub(super) async fn list(State(app): State<App>) -> Json<Vec<wire::Deployment>> {
     let view = app.backend.view();
     let all = view.state.deployments().iter().filter(|(name, _)| app.projects.includes(name));
-    let containers = render::containers_by_service(&view);
     let now = (app.backend.clock)().wall;
-    Json(
-        all.map(|(name, entry)| render::deployment(&view, &containers, name, entry, now)).collect(),
-    )
+    Json(all.map(|(name, entry)| render::deployment(&view, name, entry, now)).collect())
 }
 
 pub(super) async fn get_one(
@@ -39,8 +36,7 @@ pub(super) async fn get_one(
     let Some(record) = view.state.deployments().get(&name) else {
         return Err(ApiError::NotFound { kind: "deployment", name: project });
     };
-    let containers = render::containers_by_service(&view);
-    Ok(Json(render::deployment(&view, &containers, &name, record, (app.backend.clock)().wall)))
+    Ok(Json(render::deployment(&view, &name, record, (app.backend.clock)().wall)))
 }
 
 pub(super) async fn deploy(

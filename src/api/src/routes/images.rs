@@ -96,7 +96,7 @@ async fn list_local(
             containers_by_image.extend(references.map(|reference| (reference, Vec::new())));
         }
     }
-    for record in view.state.containers().filter(|container| container.node == view.me) {
+    for record in view.state.containers_on(view.me) {
         if let Some(image) = &record.image
             && app.projects.includes(&record.service.project)
             && project.is_none_or(|project| *project == record.service.project)

@@ -46,9 +46,8 @@ pub(super) async fn list(
         app.projects.includes(&key.project)
             && project.as_ref().is_none_or(|project| *project == key.project)
     });
-    let containers = render::containers_by_service(&view);
     let now = (app.backend.clock)().wall;
-    Ok(Json(all.map(|(key, entry)| render::service(&view, &containers, key, entry, now)).collect()))
+    Ok(Json(all.map(|(key, entry)| render::service(&view, key, entry, now)).collect()))
 }
 
 pub(super) async fn get_one(
@@ -62,8 +61,7 @@ pub(super) async fn get_one(
         .services()
         .get(&key)
         .ok_or_else(|| ApiError::NotFound { kind: "service", name: key.to_string() })?;
-    let containers = render::containers_by_service(&view);
-    Ok(Json(render::service(&view, &containers, &key, record, (app.backend.clock)().wall)))
+    Ok(Json(render::service(&view, &key, record, (app.backend.clock)().wall)))
 }
 
 /// Parses the names of a project and a service.

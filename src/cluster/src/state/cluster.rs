@@ -2,21 +2,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
     sync::Arc,
 };
 
-use fizz_model::{
-    ContainerId, ContentHash, NodeId, NodeState, ProjectName, ServiceKey, TokenId, WallTime,
-};
+use fizz_model::{ContentHash, NodeId, NodeState, ProjectName, ServiceKey, TokenId, WallTime};
 
 use super::{
     change::{Change, Collection, RecordKey, Write},
     clock::{Dot, HybridClock, Stamp, WriterId},
     collections::Collections,
+    container_index::ContainerIndex,
     context::Context,
     dotted_map::MergeOutcome,
     encoding_version::{EncodingVersion, Feature, MemberEncodingVersions, NodesTooOld},
+    journal::{Entry, Journal, StateChanges},
     lww_map::LwwMap,
     or_set::OrSet,
     records::*,
@@ -30,7 +29,10 @@ pub struct ClusterState {
     pub(super) writer: WriterId,
     clock: HybridClock,
     pub(super) context: Context,
+    /// Records change only through [`Self::change_record`].
     pub(super) collections: Collections,
+    pub(super) index: ContainerIndex,
+    journal: Journal,
     /// The newest encoding version that this member reads.
     encoding_version_max: EncodingVersion,
     /// The newest encoding versions that the members read, from their records. Copies of the state share them.
@@ -44,6 +46,8 @@ impl Default for ClusterState {
             clock: HybridClock::default(),
             context: Context::default(),
             collections: Collections::default(),
+            index: ContainerIndex::default(),
+            journal: Journal::default(),
             encoding_version_max: EncodingVersion::NEWEST,
             member_encoding_versions: Arc::default(),
         }
@@ -179,11 +183,12 @@ impl ClusterState {
         let dot = write.dot;
         let record_key = write.change.key();
         if outcome.is_live {
-            self.collections.insert(&write, Some(outcome));
+            self.change_record(&record_key, |it| it.insert(&write, Some(outcome)));
             update.writes.push(write);
         } else {
-            let superseded = outcome.superseded.iter();
-            superseded.for_each(|dot| self.collections.drop_write(&record_key, *dot));
+            for dot in &outcome.superseded {
+                self.change_record(&record_key, |it| it.drop_write(&record_key, *dot));
+            }
         }
         for &dot in &outcome.superseded {
             self.context.drop_write(dot, update);
@@ -199,9 +204,34 @@ impl ClusterState {
         dot: Dot,
         update: &mut StateUpdate,
     ) {
-        self.collections.drop_write(record_key, dot);
+        self.change_record(record_key, |it| it.drop_write(record_key, dot));
         self.context.drop_write(dot, update);
         update.dropped.push((record_key.clone(), dot));
+    }
+
+    /// Changes the writes of a key, and has the indexes and the journal follow.
+    fn change_record(&mut self, record_key: &RecordKey, change: impl FnOnce(&mut Collections)) {
+        if let RecordKey::Container(id) = *record_key {
+            let before = self.container(id).cloned();
+            change(&mut self.collections);
+            let after = self.container(id).cloned();
+            self.index.update_record(id, before.as_deref(), after.as_deref());
+            self.journal.push(Entry::Container(id));
+        } else if let RecordKey::IpAllocation(allocation) = *record_key {
+            change(&mut self.collections);
+            self.index.update_allocation(allocation, self.is_allocated(&allocation));
+            self.journal.push(Entry::Container(allocation.container));
+        } else {
+            change(&mut self.collections);
+            self.journal.push(Entry::Other(record_key.collection()));
+        }
+    }
+
+    /// What has changed since an `earlier` copy of this state was made. `None` if that is not known.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn changes_since(&self, earlier: &Self) -> Option<StateChanges> {
+        self.journal.since(&earlier.journal)
     }
 
     /// Updates the newest encoding version that a node reads, if this is the key of a node.
@@ -399,40 +429,6 @@ impl ClusterState {
         let first = RevisionKey { project: project.clone(), version: 0, content: ContentHash(0) };
         self.revisions().from(first).take_while(move |(key, _)| key.project == *project)
     }
-
-    /// The records of all containers.
-    pub fn containers(&self) -> impl Iterator<Item = &Arc<ContainerRecord>> {
-        self.container_set().iter().map(|(_, record)| record)
-    }
-
-    /// The record of a container.
-    #[must_use]
-    pub fn container(&self, id: ContainerId) -> Option<&Arc<ContainerRecord>> {
-        self.container_set().get(&id)
-    }
-
-    /// The write of a container's record.
-    #[must_use]
-    pub fn container_write(&self, id: ContainerId) -> Option<Dot> {
-        self.container_set().dot(&id)
-    }
-
-    /// Whether an address is allocated to a container.
-    #[must_use]
-    pub fn is_allocated(&self, allocation: &IpAllocation) -> bool {
-        self.ip_allocation_set().get(allocation).is_some()
-    }
-
-    /// The allocated addresses from this one on, sorted.
-    pub fn ip_allocations_from(&self, first: Ipv4Addr) -> impl Iterator<Item = IpAllocation> + '_ {
-        let first = IpAllocation::new(first, ContainerId(0));
-        self.ip_allocation_set().from(first).map(|(allocation, _)| *allocation)
-    }
-
-    /// All allocated addresses.
-    pub fn ip_allocations(&self) -> impl Iterator<Item = IpAllocation> + '_ {
-        self.ip_allocation_set().iter().map(|(allocation, _)| *allocation)
-    }
 }
 
 /// Derives the method that returns each collection.
@@ -463,7 +459,7 @@ fn has_left_state(record: &NodeRecord) -> bool {
 /// Restores a state from its rows on disk.
 impl ClusterState {
     pub(super) fn restore_write(&mut self, write: &Write) {
-        self.collections.insert(write, None);
+        self.change_record(&write.change.key(), |it| it.insert(write, None));
         self.update_member_encoding_version(&write.change.key());
         self.context.restore_live(write.dot, write.change.key());
     }

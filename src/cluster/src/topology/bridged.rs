@@ -44,7 +44,7 @@ impl TopologyView<'_> {
     }
 
     fn bridged_containers(&self) -> impl Iterator<Item = &ContainerRecord> {
-        let own = self.state().containers().filter(|it| it.node == self.me());
+        let own = self.state().containers_on(self.me());
         own.filter(|it| bridged_addresses(it, self.plan()).next().is_some()).map(AsRef::as_ref)
     }
 
@@ -78,7 +78,7 @@ impl TopologyView<'_> {
     /// The names of the client's own project, and of its peers that are bridged, too.
     fn reserved_names(&self, client: &ContainerRecord) -> BTreeSet<String> {
         let project = &client.service.project;
-        let own = self.state().containers().filter(|it| it.service.project == *project);
+        let own = self.state().containers_in(project);
         let bridged = self.bridged_containers().filter(|peer| shares_network(peer, client));
         let containers: Vec<&ContainerRecord> = own.map(AsRef::as_ref).chain(bridged).collect();
         let services = self.state().services_of(project).map(|(key, _)| key);

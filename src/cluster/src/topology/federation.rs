@@ -86,7 +86,7 @@ pub struct FederationView<'a> {
 }
 
 impl<'a> FederationView<'a> {
-    /// Indexes the replicas of all services.
+    /// The exports and imports of this topology.
     #[must_use]
     pub fn new(topology: &'a TopologyView<'a>) -> Self {
         let backends =

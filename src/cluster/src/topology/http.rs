@@ -115,7 +115,6 @@ pub struct HttpBackends<'a> {
     state: &'a ClusterState,
     templates: &'a TemplateSpecs,
     mesh: Option<&'a TopologyView<'a>>,
-    replicas: BTreeMap<&'a ServiceKey, Vec<&'a ContainerRecord>>,
     primaries: Primaries<'a>,
 }
 
@@ -128,15 +127,15 @@ impl<'a> HttpBackends<'a> {
         templates: &'a TemplateSpecs,
         mesh: Option<&'a TopologyView<'a>>,
     ) -> Self {
-        let mut replicas: BTreeMap<_, Vec<&ContainerRecord>> = BTreeMap::new();
-        for container in state.containers() {
-            if container.state.is_up() && container.one_off.is_none() {
-                replicas.entry(&container.service).or_default().push(container);
-            }
-        }
         let without_mesh = || Primaries::new(state, &NO_PROJECTS, |node| node == me);
         let primaries = mesh.map_or_else(without_mesh, TopologyView::primaries);
-        Self { me, state, templates, mesh, replicas, primaries }
+        Self { me, state, templates, mesh, primaries }
+    }
+
+    /// The running replicas of a service.
+    fn replicas(&self, key: &ServiceKey) -> impl Iterator<Item = &'a ContainerRecord> + use<'a> {
+        let containers = self.state.containers_of(key).map(AsRef::as_ref);
+        containers.filter(|it: &&ContainerRecord| it.state.is_up() && it.one_off.is_none())
     }
 
     /// The backends of a route.
@@ -153,16 +152,16 @@ impl<'a> HttpBackends<'a> {
     /// Whether any replica of a service runs.
     #[must_use]
     pub fn has_running_replica(&self, key: &ServiceKey) -> bool {
-        self.replicas.contains_key(key)
+        self.replicas(key).next().is_some()
     }
 
     /// Whether a service has running replicas, but this node reaches none of them.
     #[must_use]
     pub fn is_out_of_reach(&self, key: &ServiceKey, spec: &ServiceSpec) -> bool {
-        let is_reached = |container: &&ContainerRecord| {
+        let is_reached = |container: &ContainerRecord| {
             container.node == self.me || self.address(container, spec).is_some()
         };
-        self.replicas.get(key).is_some_and(|replicas| !replicas.iter().any(is_reached))
+        self.has_running_replica(key) && !self.replicas(key).any(is_reached)
     }
 
     /// The replicas of a service, each at the port that `port_of` returns for the spec of its version.
@@ -175,7 +174,7 @@ impl<'a> HttpBackends<'a> {
     ) -> Pool {
         let service = self.state.services().get(key).map(AsRef::as_ref);
         let mut builder = PoolBuilder::default();
-        for &container in self.replicas.get(key).into_iter().flatten() {
+        for container in self.replicas(key) {
             let template = self.templates.get(&(key.clone(), container.template_hash));
             let spec = template.map_or(current, AsRef::as_ref);
             let Some(address) = self.address(container, spec) else { continue };
@@ -202,8 +201,7 @@ impl<'a> HttpBackends<'a> {
                     project: container.service.project.clone(),
                     service: name.clone(),
                 };
-                let owners =
-                    self.replicas.get(&key)?.iter().filter(|owner| owner.node == container.node);
+                let owners = self.replicas(&key).filter(|owner| owner.node == container.node);
                 self.own_address(owners.min_by_key(|owner| owner.slot)?)
             }
             NetworkMode::Networks(_)
@@ -216,7 +214,7 @@ impl<'a> HttpBackends<'a> {
 
     /// The address of a container in the mesh, or in a network of this node's runtime.
     fn own_address(&self, container: &ContainerRecord) -> Option<Ipv4Addr> {
-        let in_mesh = self.mesh.and_then(|mesh| mesh.addresses().get(&container.id)).copied();
+        let in_mesh = self.mesh.and_then(|mesh| mesh.address_of(container.id));
         if in_mesh.is_some() || container.node != self.me {
             return in_mesh;
         }

@@ -29,7 +29,7 @@ impl<'a> Primaries<'a> {
         reaches: impl Fn(NodeId) -> bool,
     ) -> Self {
         let mut primaries = Self { projects, passing: BTreeMap::new(), unreachable: vec![] };
-        for container in state.containers().filter(|container| container.is_primary()) {
+        for container in state.passing_containers() {
             if reaches(container.node) && !state.has_left(container.node) {
                 let scope = primaries.scope_of(&container.service);
                 primaries.passing.entry(scope).or_default().push(container);

@@ -10,20 +10,12 @@ use std::{
 
 use fizz_model::{
     ContainerId, NodeId, ProjectName, ServiceKey,
-    spec::{
-        ContainerSpec, NetworkMode, NetworkSpec, ProjectSpec, Protocol, ServiceSpec,
-        swarm_service_name,
-    },
+    spec::{NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec},
 };
-use ipnet::IpNet;
 
 use super::{
-    AddressLayout, Primaries,
-    addresses::{RESOLVER, gateway},
-    members::member,
-    mesh::{Mesh, assign_blocks},
-    mesh_node::MeshNode,
-    zone::{AddressOrder, Addresses, Host, NetworkName, Replica, Service, ServicePort, ZoneInputs},
+    AddressLayout, Primaries, mesh::Mesh, mesh_node::MeshNode, node_blocks::NodeBlocks,
+    zone::NetworkName,
 };
 use crate::state::{ClusterState, ContainerRecord, IpAllocation, NodeRecord, ServiceRecord};
 
@@ -38,7 +30,7 @@ pub struct TopologyView<'a> {
     mesh: Mesh,
     addresses: BTreeMap<ContainerId, Ipv4Addr>,
     static_addresses: BTreeMap<NetworkName, BTreeMap<IpAddr, Ipv4Addr>>,
-    gateways: BTreeMap<NodeId, BTreeSet<Ipv4Addr>>,
+    blocks: NodeBlocks,
     /// The networks without IPv6.
     ipv4_only_networks: BTreeSet<NetworkName>,
 }
@@ -105,23 +97,23 @@ impl<'a> TopologyView<'a> {
         projects: &'a BTreeMap<ProjectName, Arc<ProjectSpec>>,
         unreachable: &'a BTreeSet<NodeId>,
     ) -> Self {
+        let all = state.containers().map(|container| container.id);
+        Self::with_containers(plan, me, state, projects, unreachable, all)
+    }
+
+    /// The topology in which only these containers are listed.
+    pub(super) fn with_containers(
+        plan: AddressLayout,
+        me: NodeId,
+        state: &'a ClusterState,
+        projects: &'a BTreeMap<ProjectName, Arc<ProjectSpec>>,
+        unreachable: &'a BTreeSet<NodeId>,
+        containers: impl IntoIterator<Item = ContainerId>,
+    ) -> Self {
         let nodes = mesh_nodes(state);
-        let blocks = assign_blocks(&plan, &nodes);
-        let addresses = state.ip_allocations().filter_map(|ip_allocation| {
-            let address = ip_allocation.v4()?;
-            let record = state.container(ip_allocation.container)?;
-            // An address outside its node's blocks is about to be released.
-            let mut node_blocks = blocks.of_node(record.node);
-            node_blocks
-                .any(|block| block.contains(&address))
-                .then_some((ip_allocation.container, address))
-        });
-        let gateways = |node: &MeshNode| {
-            // If several nodes have claimed a block, only the one that keeps it has a gateway in it.
-            let node_gateways = blocks.of_node(node.id).map(gateway);
-            (node.id, node_gateways.collect::<BTreeSet<_>>())
-        };
-        let gateways = nodes.iter().map(gateways).collect();
+        let blocks = NodeBlocks::new(plan, &nodes);
+        let addresses =
+            containers.into_iter().filter_map(|id| Some((id, blocks.address_of(state, id)?)));
         let mut view = Self {
             plan,
             me,
@@ -131,7 +123,7 @@ impl<'a> TopologyView<'a> {
             mesh: Mesh::for_node(&plan, me, &nodes, unreachable),
             addresses: addresses.collect(),
             static_addresses: BTreeMap::new(),
-            gateways,
+            blocks,
             ipv4_only_networks: networks_where(projects, |network| {
                 network.enable_ipv6 == Some(false)
             }),
@@ -195,9 +187,9 @@ impl<'a> TopologyView<'a> {
     /// The network isolation of this node's containers.
     #[must_use]
     pub fn isolation(&self) -> Isolation {
-        let gateways = self.gateways.values().flatten().copied().collect();
+        let gateways = self.gateways().values().flatten().copied().collect();
         let node_addresses =
-            self.gateways.keys().map(|node| self.plan.node_address(*node)).collect();
+            self.gateways().keys().map(|node| self.plan.node_address(*node)).collect();
         let mut isolation = Isolation { gateways, node_addresses, ..Isolation::default() };
         let internal = self.internal_networks();
         let mut addresses_by_network = self.addresses_by_network();
@@ -238,7 +230,7 @@ impl<'a> TopologyView<'a> {
     }
 
     /// The internal networks.
-    fn internal_networks(&self) -> BTreeSet<NetworkName> {
+    pub(super) fn internal_networks(&self) -> BTreeSet<NetworkName> {
         networks_where(self.projects, |network| network.internal)
     }
 
@@ -251,7 +243,7 @@ impl<'a> TopologyView<'a> {
 
     /// Whether the programs of a container listen at its IPv6 address, as its node has found out.
     pub(super) fn serves_over_ipv6(&self, id: ContainerId) -> bool {
-        let address = self.addresses.get(&id).map(|address| IpAddr::V6(self.plan.v6(*address)));
+        let address = self.address_of(id).map(|address| IpAddr::V6(self.plan.v6(address)));
         // The node allocates the IPv6 address only after the programs listen there.
         let is_allocated = address.is_some_and(|address| {
             self.state.is_allocated(&IpAllocation { address, container: id })
@@ -262,7 +254,7 @@ impl<'a> TopologyView<'a> {
     /// The gateways of all nodes, between which encapsulated packets are sent through the mesh.
     #[must_use]
     pub const fn gateways(&self) -> &BTreeMap<NodeId, BTreeSet<Ipv4Addr>> {
-        &self.gateways
+        &self.blocks.gateways
     }
 
     pub(super) const fn me(&self) -> NodeId {
@@ -280,8 +272,25 @@ impl<'a> TopologyView<'a> {
     /// Whether an address is in one of a node's blocks.
     #[must_use]
     pub fn is_in_blocks_of(&self, node: NodeId, address: Ipv4Addr) -> bool {
-        let gateway = gateway(self.plan.block_of(address));
-        self.gateways.get(&node).is_some_and(|gateways| gateways.contains(&gateway))
+        self.blocks.contains(node, address)
+    }
+
+    pub(super) const fn blocks(&self) -> &NodeBlocks {
+        &self.blocks
+    }
+
+    pub(super) const fn ipv4_only_networks(&self) -> &BTreeSet<NetworkName> {
+        &self.ipv4_only_networks
+    }
+
+    /// The address of any container, whether it is listed in this view or not.
+    pub(super) fn address_of(&self, id: ContainerId) -> Option<Ipv4Addr> {
+        self.blocks.address_of(self.state, id)
+    }
+
+    /// The container that has a static address on a network, as its overlay address.
+    pub(super) fn holder_of(&self, network: &NetworkName, address: IpAddr) -> Option<Ipv4Addr> {
+        self.static_addresses.get(network)?.get(&address).copied()
     }
 
     pub(super) fn container(&self, id: ContainerId) -> Option<&ContainerRecord> {
@@ -305,112 +314,6 @@ impl<'a> TopologyView<'a> {
     pub(super) fn primaries(&self) -> Primaries<'a> {
         Primaries::new(self.state, self.projects, |node| self.reaches(node))
     }
-
-    /// The inputs of this node's DNS zone.
-    #[must_use]
-    pub fn zone_inputs(&self, order: AddressOrder) -> ZoneInputs {
-        let local_query_sources =
-            self.mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]).collect();
-        let current_nodes = self.state.nodes().iter().filter(|(id, _)| !self.state.has_left(**id));
-        let hosts = current_nodes.filter(|(_, node)| node.mesh.is_some()).map(|(id, node)| Host {
-            id: *id,
-            name: node.name.clone(),
-            addresses: [IpAddr::V6(self.plan.node_address(*id))].into(),
-        });
-        ZoneInputs {
-            me: self.me,
-            local_query_sources,
-            ranges: vec![self.plan.overlay().into(), self.plan.cluster_ipv6_prefix().into()],
-            order,
-            internal_networks: self.internal_networks(),
-            hosts: hosts.collect(),
-            services: self.services(),
-            replicas: self.replicas(),
-            imports: self.zone_imports(),
-        }
-    }
-
-    fn services(&self) -> Vec<Service> {
-        let mut services = vec![];
-        for (project, spec) in self.projects {
-            if !self.state.uses_overlay(project) {
-                continue;
-            }
-            for (name, service) in &spec.services {
-                let NetworkMode::Networks(attachments) = &service.container.network else {
-                    continue;
-                };
-                // The value of `{{.Service.Name}}` resolves, as in Swarm.
-                let swarm_name = (service.x_fizz.placeholders)
-                    .then(|| swarm_service_name(project.as_str(), name.as_str()));
-                let mut networks = BTreeMap::new();
-                for (key, attachment) in attachments {
-                    let Some(network) = spec.networks.get(key) else { continue };
-                    let aliases = attachment.aliases.iter().chain(&swarm_name).cloned().collect();
-                    networks.insert(NetworkName(network.name.as_str().into()), aliases);
-                }
-                let resolvers = self.resolvers(&service.container, &networks);
-                let links = service.container.links.iter();
-                services.push(Service {
-                    key: ServiceKey { project: project.clone(), service: name.clone() },
-                    networks,
-                    links: links.map(|(to, name)| (name.clone(), to.clone())).collect(),
-                    resolvers,
-                    search_domains: search_domains_of(&service.container),
-                    ports: ports_of(service),
-                    primary_scope: service.x_fizz.primary.as_ref().map(|_| {
-                        let group = service.x_fizz.group.as_ref();
-                        group.map_or_else(|| name.to_string(), ToString::to_string)
-                    }),
-                });
-            }
-        }
-        services
-    }
-
-    /// The DNS servers of a service. The static address of a container is replaced by its overlay address, which is routed on all
-    /// nodes.
-    fn resolvers(
-        &self,
-        spec: &ContainerSpec,
-        networks: &BTreeMap<NetworkName, BTreeSet<String>>,
-    ) -> Vec<IpAddr> {
-        let mut resolvers = vec![];
-        for address in spec.dns.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
-            let overlay =
-                networks.keys().find_map(|name| self.static_addresses.get(name)?.get(&address));
-            resolvers.push(overlay.map_or(address, |overlay| IpAddr::V4(*overlay)));
-        }
-        resolvers
-    }
-
-    fn replicas(&self) -> Vec<Replica> {
-        let primaries = self.primaries();
-        let mut replicas = vec![];
-        for (id, v4) in &self.addresses {
-            let Some(record) = self.state.container(*id) else { continue };
-            let serves_over_ipv6 = self.serves_over_ipv6(*id);
-            let mut networks = BTreeMap::new();
-            for network in networks_of(record) {
-                let publish_aaaa = serves_over_ipv6 && !self.ipv4_only_networks.contains(&network);
-                let addresses =
-                    Addresses { v4: Some(*v4), v6: Some(self.plan.v6(*v4)), publish_aaaa };
-                networks.insert(network, addresses);
-            }
-            replicas.push(Replica {
-                key: record.service.clone(),
-                slot: record.one_off.is_none().then_some(record.slot),
-                name: record.name.clone(),
-                node: record.node,
-                networks,
-                healthy: record.is_serving(),
-                starting: record.is_starting(),
-                reachable: self.reaches(record.node),
-                member: member(self.state, &primaries, record, self.service_spec(&record.service)),
-            });
-        }
-        replicas
-    }
 }
 
 /// The names of the networks that match a condition in any project.
@@ -426,32 +329,6 @@ fn networks_where(
 }
 
 /// The networks of a container, as its node has recorded them.
-fn networks_of(record: &ContainerRecord) -> impl Iterator<Item = NetworkName> + '_ {
+pub(super) fn networks_of(record: &ContainerRecord) -> impl Iterator<Item = NetworkName> + '_ {
     record.addresses.keys().map(|address| NetworkName(address.as_str().into()))
-}
-
-/// The search domains that a service configures: those of `dns_search`, and the domain of its hostname (resolv.conf(5)).
-fn search_domains_of(spec: &ContainerSpec) -> Vec<String> {
-    let hostname_domain =
-        spec.hostname.iter().filter_map(|text| Some(text.split_once('.')?.1.to_owned()));
-    spec.dns_search.iter().cloned().chain(spec.domain_name.clone()).chain(hostname_domain).collect()
-}
-
-/// The ports with SRV records: the published and the exposed ones.
-fn ports_of(service: &ServiceSpec) -> Vec<ServicePort> {
-    let mut ports: BTreeSet<ServicePort> = BTreeSet::new();
-    for port in &service.container.ports {
-        let protocol = port.protocol.name();
-        ports.insert(ServicePort { name: port.name.clone(), number: port.target, protocol });
-    }
-    for text in &service.container.expose {
-        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        let protocol = Protocol::from_name(protocol).unwrap_or_default().name();
-        // A range of ports has no SRV records.
-        let Ok(number) = number.parse() else { continue };
-        if ports.iter().all(|port| (port.number, port.protocol) != (number, protocol)) {
-            ports.insert(ServicePort { name: None, number, protocol });
-        }
-    }
-    ports.into_iter().collect()
 }

@@ -46,7 +46,7 @@ impl AlertManager {
     ) -> BTreeMap<Run, Watched> {
         let view = self.node.view();
         let running: Vec<_> =
-            view.state.containers().filter(|it| it.node == view.me && it.state.is_up()).collect();
+            view.state.containers_on(view.me).filter(|it| it.state.is_up()).collect();
         let mut watched = BTreeMap::new();
         for container in running {
             let run = (container.id, container.restart_count);

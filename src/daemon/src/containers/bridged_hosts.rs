@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fizz_cluster::topology::{HostEntries, TopologyView, bridged_addresses};
+use fizz_cluster::topology::{HostEntries, bridged_addresses};
 use fizz_model::RuntimeId;
 use fizz_node::NodeView;
 use fizz_runtime::Runtime;
@@ -48,13 +48,12 @@ impl Duty for BridgedHosts {
 
     fn list(&self, view: &NodeView) -> Option<Vec<HostsFile>> {
         let plan = view.address_plan?;
-        let mut own = view.state.containers().filter(|it| it.node == view.me);
+        let mut own = view.state.containers_on(view.me);
         if own.all(|container| bridged_addresses(container, &plan).next().is_none()) {
             return Some(vec![]);
         }
-        let unreachable = view.unreachable().collect();
-        let topology = TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable);
-        let files = topology.bridged_hosts().into_iter().filter_map(|(id, entries)| {
+        let hosts = view.topology_inputs(plan).local_view().bridged_hosts();
+        let files = hosts.into_iter().filter_map(|(id, entries)| {
             let record = view.state.container(id)?;
             let container = record.runtime_id.clone()?;
             Some(HostsFile { container, restart_count: record.restart_count, entries })

@@ -46,7 +46,7 @@ impl Duty for FormerPrimaries {
 
     fn list(&self, view: &NodeView) -> Option<Vec<Primary>> {
         let primaries = view.primaries();
-        let own = view.state.containers().filter(|it| it.node == view.me && it.is_primary());
+        let own = view.state.containers_on(view.me).filter(|it| it.is_primary());
         let superseded = primaries.superseded().map(|it| Primary::Superseded(it.id));
         Some(own.map(|it| Primary::Own(it.id)).chain(superseded).collect())
     }

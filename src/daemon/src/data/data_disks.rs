@@ -59,7 +59,7 @@ impl DataDisks {
 
     /// The directories of this node's recorded volumes, and all that its containers may write to.
     fn written_paths(&self, view: &NodeView) -> BTreeSet<String> {
-        let containers = view.state.containers().filter(|container| container.node == view.me);
+        let containers = view.state.containers_on(view.me);
         let services: BTreeSet<_> = containers.map(|container| &container.service).collect();
         // Only the records know of anonymous volumes.
         let records =

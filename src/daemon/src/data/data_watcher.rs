@@ -194,7 +194,7 @@ impl DataWatcher {
         view: &NodeView,
         memory: &mut Memory,
     ) -> Result<DataSurvey, RuntimeError> {
-        let containers = view.state.containers().filter(|container| container.node == view.me);
+        let containers = view.state.containers_on(view.me);
         let containers: BTreeMap<ContainerId, RuntimeId> = containers
             .filter_map(|container| Some((container.id, container.runtime_id.clone()?)))
             .collect();
@@ -345,8 +345,7 @@ fn unused_records(view: &NodeView) -> Records {
 fn situation(view: &NodeView) -> Situation {
     let records =
         own_records(view, |_, _| true).into_iter().map(|(name, record)| (name, record.since));
-    let containers = view.state.containers();
-    let created =
-        containers.filter(|container| container.node == view.me && container.runtime_id.is_some());
+    let containers = view.state.containers_on(view.me);
+    let created = containers.filter(|container| container.runtime_id.is_some());
     (records.collect(), created.map(|container| (container.id, container.state.is_up())).collect())
 }

@@ -87,7 +87,7 @@ async fn probe_servers(
 }
 
 fn deployed_servers(view: &NodeView, existing: &[VolumeInfo]) -> BTreeMap<FileServer, ServerUse> {
-    let local_containers = view.state.containers().filter(|container| container.node == view.me);
+    let local_containers = view.state.containers_on(view.me);
     let local_services: BTreeSet<_> =
         local_containers.map(|container| &container.service).collect();
     let mut servers: BTreeMap<FileServer, ServerUse> = BTreeMap::new();

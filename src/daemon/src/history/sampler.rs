@@ -117,7 +117,7 @@ async fn count_requests(http: &impl Http) -> Option<BTreeMap<String, [u64; 2]>> 
 impl Readings {
     /// Follows the running containers. The runtime is asked once for each run.
     async fn watch_containers(&mut self, view: &NodeView, runtime: &dyn Runtime) {
-        let running = view.state.containers().filter(|it| it.node == view.me && it.state.is_up());
+        let running = view.state.containers_on(view.me).filter(|it| it.state.is_up());
         let mut running: BTreeMap<Run, Arc<ContainerRecord>> =
             running.map(|it| ((it.id, it.restart_count), Arc::clone(it))).collect();
         self.containers.retain(|run, _| running.remove(run).is_some());

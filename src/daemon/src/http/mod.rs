@@ -176,6 +176,8 @@ impl HttpLoop {
                     if has_failed { RETRY_INTERVAL } else { tick::until_next(CHECK_INTERVAL) };
                 next_check.set(sleep(delay));
                 self.report(state);
+            } else if !self.inner.state().is_outdated {
+                self.inner.applied.send_replace(Some(Arc::clone(&view)));
             }
             last = Some(view);
             let is_idle = self.inner.state() == ProxyState::default();

@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use fizz_cluster::{
     state::{CONSOLE_SERVICE, ContainerRecord, DesiredState, ServiceRecord},
     topology::{
-        DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyView, assign_blocks,
-        deployed_routes, mesh_nodes,
+        DeployedRoute, HttpBackends, ImportRoute, Pool, TopologyInputs, assign_blocks,
+        deployed_imports, deployed_routes, mesh_nodes,
     },
 };
 use fizz_model::{
-    HostName, NodeId, ServiceKey,
+    HostName, NodeId, ProjectName, ServiceKey,
     federation::ServiceHealth,
     spec::{ForwardAuth, HttpRoute, PathMatch, RestartCondition, ServiceSpec},
 };
@@ -39,10 +39,8 @@ pub(super) fn desired(
     if !forwards || !settings.enabled {
         return Routes::default();
     }
-    let unreachable: BTreeSet<NodeId> = view.unreachable().collect();
-    let mesh = view
-        .address_plan
-        .map(|plan| TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable));
+    let inputs = view.address_plan.map(|plan| view.topology_inputs(plan));
+    let mesh = inputs.as_ref().map(TopologyInputs::local_view);
     let backends =
         HttpBackends::new(view.me, &view.state, &view.old_specs_with_routes, mesh.as_ref());
     let imports = view.import_routes();
@@ -80,9 +78,25 @@ pub(super) fn add_webhooks(routes: &mut Routes, view: &NodeView, address: Option
 }
 
 /// Whether two views lead to the same routes. The topology does not tell dead nodes from unreachable ones.
-pub(super) fn are_same(view: &NodeView, other: &NodeView) -> bool {
-    let is_same = |node| view.is_dead(node) == other.is_dead(node);
-    view.has_same_topology(other) && view.unreachable().all(is_same)
+pub(super) fn are_same(earlier: &NodeView, view: &NodeView) -> bool {
+    let is_same = |node| earlier.is_dead(node) == view.is_dead(node);
+    let changed = view.projects_with_changed_containers(earlier);
+    changed.is_some_and(|projects| !projects.iter().any(|project| may_have_backends(view, project)))
+        && view.unreachable().all(is_same)
+}
+
+/// Whether any route may lead to a container of a project.
+fn may_have_backends(view: &NodeView, project: &ProjectName) -> bool {
+    let is_imported =
+        deployed_imports(&view.state, &view.projects).any(|(_, it)| it.service.project == *project);
+    is_imported
+        || view.projects.iter().any(|(name, spec)| {
+            spec.route_targets().flat_map(|target| &target.x_fizz.http).any(|route| {
+                let auth = route.filters.forward_auth.as_ref();
+                name == project
+                    || auth.and_then(|it| it.project.as_deref()) == Some(project.as_str())
+            })
+        })
 }
 
 /// The address blocks of the nodes that are dead, or were removed from the cluster. Backends have IPv4 addresses.
@@ -183,7 +197,7 @@ fn has_exited(
     if !has_converged {
         return false;
     }
-    let replicas = view.state.containers().filter(|it| it.service == *key && it.one_off.is_none());
+    let replicas = view.state.containers_of(key).filter(|it| it.one_off.is_none());
     let mut replicas = replicas.peekable();
     replicas.peek().is_some() && replicas.all(|replica| stays_ended(replica, record, spec, view))
 }

@@ -124,7 +124,7 @@ impl ImageCollector {
             let definition = serde_json::from_str::<Definition>(&template.definition);
             references.extend(definition.ok().map(|definition| definition.image));
         }
-        let containers = view.state.containers().filter(|container| container.node == view.me);
+        let containers = view.state.containers_on(view.me);
         let mut ids: BTreeSet<ImageId> =
             containers.filter_map(|container| container.image.clone()).collect();
         for reference in references {

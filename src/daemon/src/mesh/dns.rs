@@ -5,15 +5,12 @@ use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
-use fizz_cluster::topology::{
-    AddressLayout, RESOLVER, TopologyView,
-    zone::{AddressOrder, Zone},
-};
+use fizz_cluster::topology::{Mesh, RESOLVER, TopologyInputs, ZoneCache, zone::AddressOrder};
+use fizz_io::lock;
 use fizz_network::dns::{self, Config, DnsError, LoopingResolvers, Server, Sockets, ZoneHandle};
-use fizz_node::NodeView;
 use ipnet::IpNet;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +33,7 @@ pub(super) struct DnsService {
 struct RunningServer {
     addresses: BTreeSet<IpAddr>,
     zone: ZoneHandle,
+    zone_cache: Arc<Mutex<ZoneCache>>,
     looping_resolvers: LoopingResolvers,
     stop: CancellationToken,
     /// Closed once the server has closed its sockets.
@@ -71,29 +69,24 @@ impl DnsService {
     /// Updates the zone. Restarts the server if the node's addresses have changed.
     pub(super) async fn apply(
         &mut self,
-        view: &Arc<NodeView>,
-        topology: &TopologyView<'_>,
+        inputs: &Arc<TopologyInputs>,
+        mesh: &Mesh,
     ) -> Result<(), DnsError> {
-        let result = self.update(view, topology).await;
+        let result = self.update(inputs, mesh).await;
         self.failure = result.as_ref().err().map(ToString::to_string);
         result
     }
 
-    async fn update(
-        &mut self,
-        view: &Arc<NodeView>,
-        topology: &TopologyView<'_>,
-    ) -> Result<(), DnsError> {
-        let plan = topology.plan();
-        let mesh = topology.mesh();
-        let order = self.address_order;
+    async fn update(&mut self, inputs: &Arc<TopologyInputs>, mesh: &Mesh) -> Result<(), DnsError> {
+        let plan = inputs.plan;
         let gateways = mesh.gateways.iter().map(IpNet::addr).chain([RESOLVER.into()]);
         let addresses: BTreeSet<IpAddr> = gateways.chain(mesh.addresses.iter().copied()).collect();
         if let Some(server) = self.server.as_ref().filter(|server| server.addresses == addresses) {
-            server.zone.set_with(
-                || zone_of(topology, order),
-                zone_builder(Arc::clone(view), *plan, order),
-            );
+            let cache = Arc::clone(&server.zone_cache);
+            lock(&cache).set_inputs(Arc::clone(inputs));
+            server
+                .zone
+                .set_with(|| lock(&server.zone_cache).prepare(), move || lock(&cache).zone());
             return Ok(());
         }
         if let Some(previous) = self.server.take() {
@@ -120,7 +113,9 @@ impl DnsService {
             ],
             resolv_conf: PathBuf::from(RESOLV_CONF),
         };
-        let (server, zone) = Server::new(config, zone_of(topology, order));
+        let mut zone_cache = ZoneCache::new(Arc::clone(inputs), self.address_order);
+        let (server, zone) = Server::new(config, zone_cache.zone());
+        let zone_cache = Arc::new(Mutex::new(zone_cache));
         let looping_resolvers = server.looping_resolvers();
         let stop = self.tasks.stopping().child_token();
         let (stopped_sender, stopped) = oneshot::channel::<()>();
@@ -130,24 +125,8 @@ impl DnsService {
             drop(stopped_sender);
         });
         info!(?addresses, "serving DNS for containers");
-        self.server = Some(RunningServer { addresses, zone, looping_resolvers, stop, stopped });
+        self.server =
+            Some(RunningServer { addresses, zone, zone_cache, looping_resolvers, stop, stopped });
         Ok(())
     }
-}
-
-/// Builds the zone of a view when it is called. In a large cluster that is half of the work for a change.
-fn zone_builder(
-    view: Arc<NodeView>,
-    plan: AddressLayout,
-    order: AddressOrder,
-) -> impl FnOnce() -> Arc<Zone> {
-    move || {
-        let unreachable = view.unreachable().collect();
-        let topology = TopologyView::new(plan, view.me, &view.state, &view.projects, &unreachable);
-        zone_of(&topology, order)
-    }
-}
-
-fn zone_of(topology: &TopologyView<'_>, order: AddressOrder) -> Arc<Zone> {
-    Arc::new(Zone::new(&topology.zone_inputs(order)))
 }

@@ -3,13 +3,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
+    sync::Arc,
 };
 
-use fizz_cluster::topology::{Pool, PublishedPort, TopologyView, gateway};
+use fizz_cluster::topology::{
+    NetworkMembers, Pool, PublishedPort, TopologyInputs, TopologyView, gateway,
+};
 use fizz_model::{ServiceKey, spec::Protocol};
 use fizz_network::{
-    firewall::{self, FirewallError, Forwarding, ImportRule, Rules, Table},
+    firewall::{self, FirewallError, Forwarding, ImportRule, Rules, Table, TableLoader},
     host::{self, HostLink},
 };
 use fizz_node::NodeView;
@@ -23,41 +26,36 @@ pub(crate) type ImportPorts = BTreeMap<ServiceKey, Option<BTreeSet<u16>>>;
 /// The firewall's tables as this daemon has set them last.
 #[derive(Default)]
 pub(super) struct FirewallTables {
-    rules: Option<Rules>,
-    /// What the kernel has, unless a change has failed or another program has changed the ruleset.
-    loaded: Option<Table>,
-    /// The floating addresses that are being handed over.
-    deferred: Vec<IpAddr>,
+    loader: TableLoader,
+    members: NetworkMembers,
+    table: Option<Table>,
+    /// Whether the kernel is known to have that table: no change has failed, and no other program has changed the ruleset.
+    is_intact: bool,
     /// The generation of the whole ruleset at the last check of other firewalls.
     generation: Option<u32>,
 }
 
 impl FirewallTables {
-    /// Sets the tables, if their rules have changed.
+    /// Sets the tables, if they have changed. `rules` may lack members of their networks, which are read from `inputs`.
     pub(super) async fn apply(
         &mut self,
-        rules: Rules,
-        deferred: Vec<IpAddr>,
+        rules: &Table,
+        inputs: &Arc<TopologyInputs>,
         forwarding: &Forwarding,
     ) -> Result<(), FirewallError> {
-        if self.rules.as_ref() == Some(&rules) && self.deferred == deferred {
+        let table = rules.with_members(|networks| self.members.of(networks, inputs));
+        if self.table.as_ref() == Some(&table) {
             return Ok(());
         }
         let is_unchanged =
-            self.generation.is_some() && self.generation == firewall::generation().ok();
-        if self.rules.is_none() {
+            self.generation.is_some() && self.generation == self.loader.generation().ok();
+        if self.table.is_none() {
             forwarding.restrict().await?;
         }
-        let table = rules.table(&deferred);
-        if is_unchanged && self.loaded.as_ref() == Some(&table) {
-            self.rules = Some(rules);
-            return Ok(());
-        }
-        let loaded = self.loaded.take();
-        firewall::load(&table, if is_unchanged { loaded.as_ref() } else { None }).await?;
-        self.loaded = Some(table);
-        self.rules = Some(rules);
-        self.deferred = deferred;
+        let is_intact = std::mem::take(&mut self.is_intact) && is_unchanged;
+        self.loader.load(&table, self.table.as_ref().filter(|_| is_intact)).await?;
+        self.table = Some(table);
+        self.is_intact = true;
         if is_unchanged {
             // Any further change is that of another program.
             self.generation = self.generation.map(|generation| generation.wrapping_add(1));
@@ -68,19 +66,19 @@ impl FirewallTables {
 
     /// Whether the tables are in place, as far as is known.
     pub(super) fn are_set(&self) -> bool {
-        self.rules.is_some()
+        self.table.is_some()
     }
 
     /// Checks whether another program has changed the host's ruleset. If so, the host's other firewalls get rules that
     /// accept the mesh's packets. Returns true if this node's tables may no longer exist and must be set again, as
     /// after another program has loaded a complete ruleset.
     pub(super) async fn check_ruleset(&mut self) -> bool {
-        let generation = firewall::generation().ok();
-        if self.rules.is_none() || (generation.is_some() && self.generation == generation) {
+        let generation = self.loader.generation().ok();
+        if self.table.is_none() || (generation.is_some() && self.generation == generation) {
             return false;
         }
         self.generation = generation;
-        self.loaded = None;
+        self.is_intact = false;
         match firewall::table_exists() {
             Ok(true) => {
                 firewall::accept_in_host_firewalls(CONTAINER_INTERFACE_PREFIX, MESH).await;
@@ -89,7 +87,7 @@ impl FirewallTables {
             Ok(false) => warn!("the firewall tables were removed; restoring them"),
             Err(error) => warn!(%error, "can't check the firewall tables; setting them again"),
         }
-        self.rules = None;
+        self.table = None;
         true
     }
 }

@@ -27,15 +27,15 @@ impl Pacing {
         change.await
     }
 
-    /// Waits until the next view may be applied: after the `usual` cooldown, or after the `shortest` if an operation waits.
-    pub(super) async fn wait(&self, usual: Cooldown, shortest: Cooldown) {
+    /// Waits until the next view may be applied: after the cooldown, and after the debounce unless an operation waits.
+    pub(super) async fn wait(&self, cooldown: Cooldown) {
         let hurried = async {
             // There is no error, as `self` has the sender.
             let _ = self.waiters.subscribe().wait_for(|count| *count > 0).await;
-            shortest.wait(Duration::ZERO).await;
+            cooldown.wait(Duration::ZERO).await;
         };
         tokio::select! {
-            () = usual.wait(DEBOUNCE) => {}
+            () = cooldown.wait(DEBOUNCE) => {}
             () = hurried => {}
         }
     }
@@ -53,28 +53,22 @@ mod tests {
 
     use super::*;
 
-    /// A cooldown of 400 ms, and one that is over.
-    async fn cooldowns() -> (Cooldown, Cooldown) {
-        let start = Instant::now();
-        sleep(Duration::from_millis(100)).await;
-        (Cooldown::after(start), Cooldown::after(Instant::now()))
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn a_waiting_operation_ends_the_cooldown_and_one_that_has_ended_does_not() {
+    async fn a_waiting_operation_ends_the_debounce_and_one_that_has_ended_does_not() {
         let pacing = Pacing::default();
-        let (usual, shortest) = cooldowns().await;
         let start = Instant::now();
+        let cooldown = Cooldown::after(start);
+        let delay = Duration::from_millis(5);
         let operation = async {
-            sleep(Duration::from_millis(50)).await;
+            sleep(delay).await;
             pacing.hurry(std::future::pending::<()>()).await;
         };
         tokio::select! {
-            () = pacing.wait(usual, shortest) => {}
+            () = pacing.wait(cooldown) => {}
             () = operation => {}
         }
-        assert_eq!(start.elapsed(), Duration::from_millis(50));
-        pacing.wait(usual, shortest).await;
-        assert_eq!(start.elapsed(), Duration::from_millis(400));
+        assert_eq!(start.elapsed(), delay);
+        pacing.wait(cooldown).await;
+        assert_eq!(start.elapsed(), delay + DEBOUNCE);
     }
 }

@@ -151,9 +151,9 @@ pub(super) fn runtime_published_ports(
     topology: &TopologyView<'_>,
     me: NodeId,
 ) -> BTreeSet<(Protocol, u16)> {
-    let containers = view.state.containers().filter(|container| {
+    let containers = view.state.containers_on(me).filter(|container| {
         let uses_overlay = view.state.uses_overlay(&container.service.project);
-        container.node == me && uses_overlay && !topology.addresses().contains_key(&container.id)
+        uses_overlay && !topology.addresses().contains_key(&container.id)
     });
     let ports =
         containers.flat_map(|container| container.ports.iter().map(PublishedPort::from_observed));

@@ -35,19 +35,18 @@ impl ZoneHandle {
         self.replace(Box::new(|| zone));
     }
 
-    /// Replaces the zone. If the previous one had queries, `build_now` builds it, so that those of a busy server don't
-    /// wait. Otherwise `build_later` does when a query needs it, which on an idle server may be never.
+    /// Replaces the zone by one that `build` returns when a query needs it, which on an idle server may be never. If the
+    /// previous zone had queries, `prepare` is called first, so that those of a busy server don't wait.
     #[doc(hidden)]
     pub fn set_with(
         &self,
-        build_now: impl FnOnce() -> Arc<Zone>,
-        build_later: impl FnOnce() -> Arc<Zone> + Send + 'static,
+        prepare: impl FnOnce(),
+        build: impl FnOnce() -> Arc<Zone> + Send + 'static,
     ) {
         if self.current().was_queried.load(Ordering::Relaxed) {
-            self.set(build_now());
-        } else {
-            self.replace(Box::new(build_later));
+            prepare();
         }
+        self.replace(Box::new(build));
     }
 
     fn replace(&self, build: Build) {

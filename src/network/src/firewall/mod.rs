@@ -4,6 +4,7 @@
 //! never missing, and open connections continue. A packet passes only if no other table drops it, such as Docker's.
 
 mod bridged;
+mod element;
 pub(crate) mod fixed_addresses;
 mod forwarding;
 mod host_firewalls;
@@ -11,6 +12,7 @@ mod imports;
 mod presence;
 mod rules;
 mod table;
+mod transaction;
 
 use std::{
     fs, io,
@@ -19,7 +21,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
+use rtnetlink::sys::Socket;
+use tokio::{io::AsyncWriteExt, process::Command, task::spawn_blocking, time::timeout};
 
 pub use forwarding::{Forwarding, ForwardingError};
 pub use host_firewalls::{accept_in_host_firewalls, remove_from_host_firewalls};
@@ -29,6 +32,7 @@ pub use rules::Rules;
 pub use table::Table;
 
 use crate::Namespace;
+use transaction::Transaction;
 
 /// The longest wait for a program: `nft` may wait for another process that changes tables, and `firewall-cmd` for its daemon.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,22 +63,56 @@ pub enum FirewallError {
 
 /// Replaces this node's table.
 pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
-    load(&rules.table(&[]), None).await
+    commit(&rules.text()).await
 }
 
-/// Loads this node's table. If the kernel is known to have the `current` one, only the elements that differ are changed
-/// where that suffices: every container of a shared network changes the tables of all nodes.
+/// Loads this node's table again and again. It keeps its socket, as closing one after a transaction waits until no
+/// processor uses the old elements any more.
+#[derive(Debug, Default)]
 #[doc(hidden)]
-pub async fn load(table: &Table, current: Option<&Table>) -> Result<(), FirewallError> {
-    if let Some(update) = current.and_then(|current| table.update_from(current)) {
-        match commit(&update).await {
-            Ok(()) => return Ok(()),
-            Err(error) => {
-                tracing::debug!(%error, "can't update the firewall's table; replacing it")
+pub struct TableLoader {
+    socket: Option<Socket>,
+}
+
+impl TableLoader {
+    /// Loads a table. If the kernel is known to have the `current` one, only the elements that differ are changed where
+    /// that suffices: every container of a shared network changes the tables of all nodes.
+    pub async fn load(
+        &mut self,
+        table: &Table,
+        current: Option<&Table>,
+    ) -> Result<(), FirewallError> {
+        if let Some(updates) = current.and_then(|current| table.update_from(current)) {
+            match self.commit_elements(Transaction::new(&updates)).await {
+                Ok(()) => return Ok(()),
+                Err(error) => {
+                    tracing::debug!(%error, "can't update the firewall's table; replacing it")
+                }
             }
         }
+        commit(&table.replacement()).await
     }
-    commit(&table.replacement()).await
+
+    /// The same as [`generation`].
+    pub fn generation(&mut self) -> io::Result<u32> {
+        let socket = self.take_socket()?;
+        let generation = presence::generation_at(&socket)?;
+        self.socket = Some(socket);
+        Ok(generation)
+    }
+
+    async fn commit_elements(&mut self, transaction: Transaction) -> io::Result<()> {
+        let socket = self.take_socket()?;
+        let commit = spawn_blocking(move || transaction.commit(&socket).map(|()| socket));
+        self.socket = Some(commit.await??);
+        OWN_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The socket is put back only after a success, as it may otherwise have unread answers.
+    fn take_socket(&mut self) -> io::Result<Socket> {
+        self.socket.take().map_or_else(presence::connect, Ok)
+    }
 }
 
 /// Removes this node's table, if it exists.

@@ -47,7 +47,7 @@ pub fn table_exists() -> io::Result<bool> {
         &[0; 3],
     ]
     .concat();
-    match send_request(GET_TABLE, FAMILY_INET, &attribute) {
+    match send_request(&connect()?, GET_TABLE, FAMILY_INET, &attribute) {
         Ok(_) => Ok(true),
         Err(error) if error.raw_os_error() == Some(ENOENT) => Ok(false),
         Err(error) => Err(error),
@@ -56,29 +56,45 @@ pub fn table_exists() -> io::Result<bool> {
 
 /// The generation of the ruleset, which changes with each change to any table of nftables.
 pub fn generation() -> io::Result<u32> {
-    let response = send_request(GET_GENERATION, 0, &[])?;
+    generation_at(&connect()?)
+}
+
+pub(super) fn generation_at(socket: &Socket) -> io::Result<u32> {
+    let response = send_request(socket, GET_GENERATION, 0, &[])?;
     let number = response.get(GENERATION_OFFSET..).and_then(|bytes| bytes.first_chunk().copied());
     number.map(u32::from_be_bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
+/// Opens a socket to netfilter in this thread's network namespace.
+pub(super) fn connect() -> io::Result<Socket> {
+    let mut socket = Socket::new(NETLINK_NETFILTER)?;
+    socket.bind_auto()?;
+    socket.connect(&SocketAddr::new(0, 0))?;
+    Ok(socket)
+}
+
 /// Sends a request to the subsystem nftables, and returns the kernel's response.
-fn send_request(message_type: u16, family: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
+fn send_request(
+    socket: &Socket,
+    message_type: u16,
+    family: u8,
+    attributes: &[u8],
+) -> io::Result<Vec<u8>> {
     // The header of the message and that of the subsystem have 20 bytes together.
     let length = 20 + attributes.len() as u32;
     let header =
         [&length.to_ne_bytes()[..], &message_type.to_ne_bytes(), &NLM_F_REQUEST.to_ne_bytes()];
     let request = [&header.concat()[..], &[0; 8], &[family, 0, 0, 0], attributes].concat();
-    let mut socket = Socket::new(NETLINK_NETFILTER)?;
-    socket.bind_auto()?;
-    socket.connect(&SocketAddr::new(0, 0))?;
     socket.send(&request, 0)?;
     let mut response = Vec::with_capacity(RESPONSE_BYTES_MAX);
     // The kernel has responded when `send` returns.
     socket.recv(&mut response, MSG_DONTWAIT)?;
-    let message_type = response.get(TYPE_OFFSET..).and_then(|bytes| bytes.first_chunk().copied());
-    if message_type.map(u16::from_ne_bytes) != Some(NLMSG_ERROR) {
-        return Ok(response);
-    }
-    let error_number = response.get(ERROR_OFFSET..).and_then(|bytes| bytes.first_chunk().copied());
-    Err(io::Error::from_raw_os_error(-error_number.map_or(0, i32::from_ne_bytes)))
+    error_of(&response).map_or(Ok(response), Err)
+}
+
+/// The error that a response reports. An acknowledgement is the report of error 0.
+pub(super) fn error_of(response: &[u8]) -> Option<io::Error> {
+    let message_type = u16::from_ne_bytes(*response.get(TYPE_OFFSET..)?.first_chunk()?);
+    let number = i32::from_ne_bytes(*response.get(ERROR_OFFSET..)?.first_chunk()?);
+    (message_type == NLMSG_ERROR && number != 0).then(|| io::Error::from_raw_os_error(-number))
 }

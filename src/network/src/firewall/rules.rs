@@ -7,6 +7,7 @@ use std::{
     fmt::Write,
     net::{IpAddr, Ipv4Addr},
     ops::RangeInclusive,
+    sync::Arc,
 };
 
 use fizz_cluster::topology::{
@@ -17,8 +18,9 @@ use ipnet::IpNet;
 
 use super::{
     bridged,
+    element::Element,
     imports::{self, ImportRule},
-    table::{Table, elements},
+    table::{IP_VERSIONS, Set, Table, address_in, elements},
 };
 use crate::dns;
 
@@ -102,38 +104,33 @@ impl Rules {
             self.nat_chains(),
             deferral(deferred),
         ];
-        let mut table = Table::new(body.concat());
-        self.add_container_sets(&mut table, 4, &|address| address.to_string());
-        self.add_container_sets(&mut table, 6, &|address| self.plan.v6(*address).to_string());
-        table
+        let sets = IP_VERSIONS.into_iter().flat_map(|version| self.container_sets(version));
+        let networks = self.isolation.networks.iter();
+        let networks = networks.map(|(name, members)| (name.clone(), Arc::new(members.clone())));
+        Table::new(self.plan, body.concat(), sets.collect(), networks.collect())
     }
 
-    /// Adds the sets and maps that list containers, for one IP version. `text` gives a container's address in it.
-    fn add_container_sets(
-        &self,
-        table: &mut Table,
-        version: u8,
-        text: &dyn Fn(&Ipv4Addr) -> String,
-    ) {
-        let mut add =
-            |name: &str, element_type: &str, elements: &mut dyn Iterator<Item = String>| {
-                let element_type = element_type.replace("ADDRESS", &format!("ipv{version}_addr"));
-                table.add_set(format!("{name}{version}"), element_type, elements);
-            };
-        let Isolation { networks, local_containers, internal_only, .. } = &self.isolation;
-        for (index, containers) in networks.values().enumerate() {
-            add(&format!("net{index}_"), "ADDRESS", &mut containers.iter().map(text));
-        }
-        add("internal", "ADDRESS", &mut internal_only.iter().map(text));
-        let mut links = self.links.iter().map(|(it, link)| format!("\"{link}\" . {}", text(it)));
-        add("antispoof", "ifname . ADDRESS", &mut links);
-        let mut pairs = local_containers.keys().map(|address| format!("{0} . {0}", text(address)));
-        add("hairpin", "ADDRESS . ADDRESS", &mut pairs);
+    /// The sets and maps that list this node's containers, for one IP version.
+    fn container_sets(&self, version: u8) -> [(String, Set); 4] {
+        let address = |container: &Ipv4Addr| address_in(version, &self.plan, *container);
+        let set = |name: &str, element_type: &str, elements: BTreeSet<Element>| {
+            let element_type = element_type.replace("ADDRESS", &format!("ipv{version}_addr"));
+            (format!("{name}{version}"), Set { element_type, elements })
+        };
+        let Isolation { local_containers, internal_only, .. } = &self.isolation;
+        let internal = internal_only.iter().map(|it| Element::Address(address(it)));
+        let links = self.links.iter().map(|(it, link)| Element::OnLink(link.clone(), address(it)));
+        let pairs = local_containers.keys().map(|it| Element::Pair(address(it)));
         let chains = self.isolation_chains();
-        let mut verdicts = local_containers.iter().filter_map(|(address, network_set)| {
-            Some(format!("{} : jump isolate{}", text(address), chains.get(network_set)?))
+        let verdicts = local_containers.iter().filter_map(|(it, network_set)| {
+            Some(Element::Jump(address(it), format!("isolate{}", chains.get(network_set)?)))
         });
-        add("local", "ADDRESS : verdict", &mut verdicts);
+        [
+            set("internal", "ADDRESS", internal.collect()),
+            set("antispoof", "ifname . ADDRESS", links.collect()),
+            set("hairpin", "ADDRESS . ADDRESS", pairs.collect()),
+            set("local", "ADDRESS : verdict", verdicts.collect()),
+        ]
     }
 
     /// Drops packets with a spoofed source address: a container may send only from its own addresses, and no host outside

@@ -1,73 +1,147 @@
-//! The content of the table `fizz`, and the commands of nft(8) that load or update it.
+//! The content of the table `fizz`, the commands of nft(8) that load it, and the differences between two of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
 };
+
+use fizz_cluster::topology::{AddressLayout, MemberSets, zone::NetworkName};
+
+use super::element::Element;
 
 /// Deletes the table. Creating it first avoids an error if it does not exist.
 pub(super) const DELETION: &str = "table inet fizz\ndelete table inet fizz\n";
 
-/// The content of this node's table.
-#[derive(Debug, PartialEq, Eq)]
+/// The versions of IP. Each set exists for both, and its name ends with the version.
+pub(super) const IP_VERSIONS: [u8; 2] = [4, 6];
+
+/// The content of this node's table. Copies share their parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Table {
-    /// Everything except `sets`.
-    body: String,
-    /// The sets and maps that change with each container, by their names.
-    sets: BTreeMap<String, Set>,
+    plan: AddressLayout,
+    /// Everything except the following sets.
+    body: Arc<String>,
+    /// The sets and maps that change with this node's containers, by their names.
+    sets: Arc<BTreeMap<String, Set>>,
+    /// The members of the networks. The sets of the first one are `net0_4` and `net0_6`.
+    networks: MemberSets,
 }
 
+/// A set, or a map if its type has the form `KEY : VALUE`.
 #[derive(Debug, PartialEq, Eq)]
-struct Set {
-    element_type: String,
-    elements: BTreeSet<String>,
+pub(super) struct Set {
+    pub(super) element_type: String,
+    pub(super) elements: BTreeSet<Element>,
+}
+
+/// The changes of one set.
+#[derive(Debug)]
+pub(super) struct SetUpdate {
+    pub(super) name: String,
+    pub(super) removed: Vec<Element>,
+    pub(super) added: Vec<Element>,
 }
 
 impl Table {
-    pub(super) fn new(body: String) -> Self {
-        Self { body, sets: BTreeMap::new() }
+    pub(super) fn new(
+        plan: AddressLayout,
+        body: String,
+        sets: BTreeMap<String, Set>,
+        networks: MemberSets,
+    ) -> Self {
+        Self { plan, body: Arc::new(body), sets: Arc::new(sets), networks }
     }
 
-    /// Adds a set, or a map if the type and the elements have the form `KEY : VALUE`.
-    pub(super) fn add_set(
-        &mut self,
-        name: String,
-        element_type: String,
-        elements: impl Iterator<Item = String>,
-    ) {
-        self.sets.insert(name, Set { element_type, elements: elements.collect() });
+    /// The same table with other members in its networks. `members_of` gets the names of these.
+    #[must_use]
+    pub fn with_members(&self, members_of: impl FnOnce(&[&NetworkName]) -> MemberSets) -> Self {
+        let names: Vec<&NetworkName> = self.networks.keys().collect();
+        let mut members = members_of(&names);
+        // The rules refer to the networks by their positions, so none may be added or left out.
+        let networks =
+            names.into_iter().map(|name| (name.clone(), members.remove(name).unwrap_or_default()));
+        Self {
+            plan: self.plan,
+            body: Arc::clone(&self.body),
+            sets: Arc::clone(&self.sets),
+            networks: networks.collect(),
+        }
     }
 
     /// The commands that replace the table as a whole.
     pub(super) fn replacement(&self) -> String {
         let mut text = format!("{DELETION}table inet fizz {{\n");
-        for (name, set) in &self.sets {
-            let kind = if set.element_type.contains(" : ") { "map" } else { "set" };
-            let elements = elements(set.elements.iter().cloned());
-            let _ = writeln!(text, "  {kind} {name} {{ type {}; {elements} }}", set.element_type);
+        for (index, members) in self.networks.values().enumerate() {
+            for version in IP_VERSIONS {
+                let set = Set {
+                    element_type: format!("ipv{version}_addr"),
+                    elements: self.address_elements(members.iter(), version).into_iter().collect(),
+                };
+                set.declare(&network_set(index, version), &mut text);
+            }
+        }
+        for (name, set) in self.sets.iter() {
+            set.declare(name, &mut text);
         }
         text + &self.body + "}\n"
     }
 
-    /// The commands that turn the `current` table into this one, if only elements differ.
-    pub(super) fn update_from(&self, current: &Self) -> Option<String> {
-        if self.body != current.body || !self.sets.keys().eq(current.sets.keys()) {
+    /// The changes that turn the `current` table into this one, if only elements differ.
+    pub(super) fn update_from(&self, current: &Self) -> Option<Vec<SetUpdate>> {
+        let has_same_rules = (self.plan, &self.body) == (current.plan, &current.body)
+            && self.sets.keys().eq(current.sets.keys())
+            && self.networks.len() == current.networks.len();
+        if !has_same_rules {
             return None;
         }
-        let mut text = String::new();
-        for ((name, new), old) in self.sets.iter().zip(current.sets.values()) {
-            let removed = old.elements.difference(&new.elements);
-            let removed = removed.filter_map(|element| element.split(" : ").next()).collect();
-            let added = new.elements.difference(&old.elements).map(String::as_str).collect();
-            let commands: [(_, Vec<&str>); 2] = [("delete", removed), ("add", added)];
-            for (verb, items) in commands.iter().filter(|(_, items)| !items.is_empty()) {
-                let _ =
-                    writeln!(text, "{verb} element inet fizz {name} {{ {} }}", items.join(", "));
+        let mut updates = vec![];
+        if self.sets != current.sets {
+            for ((name, new), old) in self.sets.iter().zip(current.sets.values()) {
+                updates.push(SetUpdate {
+                    name: name.clone(),
+                    removed: old.elements.difference(&new.elements).cloned().collect(),
+                    added: new.elements.difference(&old.elements).cloned().collect(),
+                });
             }
         }
-        Some(text)
+        let networks = self.networks.values().zip(current.networks.values()).enumerate();
+        for (index, (new, old)) in networks.filter(|(_, (new, old))| new != old) {
+            updates.extend(IP_VERSIONS.map(|version| SetUpdate {
+                name: network_set(index, version),
+                removed: self.address_elements(old.difference(new), version),
+                added: self.address_elements(new.difference(old), version),
+            }));
+        }
+        Some(updates)
     }
+
+    fn address_elements<'a>(
+        &self,
+        containers: impl Iterator<Item = &'a Ipv4Addr>,
+        version: u8,
+    ) -> Vec<Element> {
+        containers.map(|it| Element::Address(address_in(version, &self.plan, *it))).collect()
+    }
+}
+
+impl Set {
+    fn declare(&self, name: &str, text: &mut String) {
+        let kind = if self.element_type.contains(" : ") { "map" } else { "set" };
+        let elements = elements(self.elements.iter().map(ToString::to_string));
+        let _ = writeln!(text, "  {kind} {name} {{ type {}; {elements} }}", self.element_type);
+    }
+}
+
+/// A container's address in a version of IP.
+pub(super) fn address_in(version: u8, plan: &AddressLayout, container: Ipv4Addr) -> IpAddr {
+    if version == 4 { container.into() } else { plan.v6(container).into() }
+}
+
+fn network_set(index: usize, version: u8) -> String {
+    format!("net{index}_{version}")
 }
 
 /// The elements in a set's declaration; empty sets have no `elements`.

@@ -147,6 +147,9 @@ impl Programs {
         &mut self,
         desired: &BTreeSet<AttachPoint>,
     ) -> Result<(), IngressError> {
+        if !desired.is_empty() && self.attached == *desired {
+            return Ok(());
+        }
         for attach_point in self.attached.difference(desired) {
             if !supports_tcx() {
                 remove_filter(&attach_point.name);

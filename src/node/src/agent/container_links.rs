@@ -43,7 +43,7 @@ impl ContainerAgent {
         let owner_states = local_container.namespace_owners.iter().map(|owner| {
             let owner = store
                 .state
-                .containers()
+                .containers_on(store.me)
                 .find(|container| container.runtime_id.as_ref() == Some(owner));
             let Some(owner) = owner else { return missing_owner_state };
             let has_restarted = self.containers.get(&owner.id).is_some_and(|owner| {

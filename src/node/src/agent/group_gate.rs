@@ -62,9 +62,10 @@ impl ContainerAgent {
         ids: &[RuntimeId],
         now: Now,
     ) -> Result<Response, Refusal> {
-        let asked = store.state.containers().filter(|it| {
-            it.node == store.me && it.runtime_id.as_ref().is_some_and(|id| ids.contains(id))
-        });
+        let asked = store
+            .state
+            .containers_on(store.me)
+            .filter(|it| it.runtime_id.as_ref().is_some_and(|id| ids.contains(id)));
         let members: Vec<_> = asked.filter(|it| group_name(store, it).is_some()).cloned().collect();
         let mut awaited = None;
         for container in &members {

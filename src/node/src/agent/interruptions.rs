@@ -22,7 +22,7 @@ impl ContainerAgent {
         if self.outage != Some(Outage::Machine) {
             return;
         }
-        let own = store.state.containers().filter(|it| it.node == store.me && it.state.is_up());
+        let own = store.state.containers_on(store.me).filter(|it| it.state.is_up());
         let ended = own.filter(|it| is_interrupted(store, it, 0));
         for id in ended.map(|container| container.id).collect::<Vec<_>>() {
             record_interruption(store, id, Outage::Machine, UNKNOWN_STATUS, now);

@@ -73,10 +73,8 @@ impl ContainerAgent {
         if runtime_is_back {
             self.reattach_to_overlay_network(store);
         }
-        let missing = store
-            .state
-            .containers()
-            .filter(|container| container.node == store.me && !listed.contains(&container.id));
+        let missing =
+            store.state.containers_on(store.me).filter(|container| !listed.contains(&container.id));
         let inspections = missing.filter_map(|container| {
             Some(Effect::Inspect(container.id, container.runtime_id.clone()?))
         });
@@ -518,10 +516,10 @@ impl ContainerAgent {
 /// Fails containers of `fizz run` that were waiting for a client to attach when the daemon stopped. That client is
 /// gone, and they must not run without one.
 fn fail_unattached_one_offs(store: &mut Store, now: Now) {
-    let waiting = store.state.containers().filter(|container| {
+    let waiting = store.state.containers_on(store.me).filter(|container| {
         let waits_for_attach =
             container.one_off.as_ref().is_some_and(|one_off| one_off.waits_for_attach);
-        container.node == store.me && waits_for_attach && container.state == ContainerState::Pending
+        waits_for_attach && container.state == ContainerState::Pending
     });
     let waiting: Vec<ContainerId> = waiting.map(|container| container.id).collect();
     for id in waiting {

@@ -46,7 +46,7 @@ pub(super) fn record_outside_stop(store: &mut Store, id: ContainerId, status: i6
 /// Starts the containers again that another tool had stopped before the machine rebooted. That tool has ended, or was part
 /// of the shutdown.
 pub(super) fn end_outside_stops(store: &mut Store, now: Now) {
-    let own = store.state.containers().filter(|it| it.node == store.me && it.one_off.is_none());
+    let own = store.state.containers_on(store.me).filter(|it| it.one_off.is_none());
     let stopped = own.filter(|it| it.was_stopped_outside()).filter(|it| {
         let spec = store.projects.spec_of_template(&it.service, it.template_hash);
         spec.is_some_and(|spec| {

@@ -115,7 +115,7 @@ fn condition_of_emptied(
 /// Removes this node's records that protect nothing, and updates the services of the others.
 fn update_records(store: &mut Store, missing: &BTreeSet<String>, now: Now) {
     let users = DataUsers::new(store);
-    let own_containers = store.state.containers().filter(|container| container.node == store.me);
+    let own_containers = store.state.containers_on(store.me);
     let mounted: BTreeSet<String> = own_containers
         .flat_map(|container| data_of_container(store, container))
         .map(|data| data.name)
@@ -163,7 +163,7 @@ fn record_existing_data(
     project_volumes: BTreeMap<String, ProjectName>,
     now: Now,
 ) {
-    let own = store.state.containers().filter(|container| container.node == store.me);
+    let own = store.state.containers_on(store.me);
     let created: Vec<_> = own.filter(|container| container.runtime_id.is_some()).cloned().collect();
     for container in created {
         record_mounted_data(store, &container, false, now);

@@ -388,7 +388,7 @@ fn plan_replicas(
 /// the restart policy does not start it again, as with Docker. Signals are not replicated, so containers on other
 /// nodes must be signalled through those nodes.
 fn kill(store: &mut Store, key: &ServiceKey, signal: &str, now: Now) {
-    let containers = store.state.containers().filter(|container| container.node == store.me);
+    let containers = store.state.containers_on(store.me);
     let running =
         containers.filter(|container| container.service == *key && container.state.is_up());
     let running: Vec<_> = running

@@ -1,10 +1,10 @@
 //! The state of federation as one node sees it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use fizz_cluster::{
     state::{GATEWAYS, LinkSide, NeighbourRecord, Pairing},
-    topology::{FederationView, ImportRoute, TopologyView, deployed_imports},
+    topology::{FederationView, ImportRoute, deployed_imports},
 };
 use fizz_model::{NeighbourName, NodeId, ServiceKey, WallTime};
 
@@ -97,14 +97,7 @@ impl NodeView {
 
     /// Calls a function with the exports and imports of the topology, if this node is in the mesh.
     pub fn with_federation<T>(&self, read: impl FnOnce(&FederationView<'_>) -> T) -> Option<T> {
-        let unreachable: BTreeSet<NodeId> = self.unreachable().collect();
-        let topology = TopologyView::new(
-            self.address_plan?,
-            self.me,
-            &self.state,
-            &self.projects,
-            &unreachable,
-        );
-        Some(read(&FederationView::new(&topology)))
+        let inputs = self.topology_inputs(self.address_plan?);
+        Some(read(&FederationView::new(&inputs.local_view())))
     }
 }

@@ -76,8 +76,8 @@ impl GarbageCollector {
             return;
         }
         let nodes = store.state.nodes();
-        let ownerless =
-            store.state.containers().filter(|container| nodes.get(&container.node).is_none());
+        let unknown = store.state.nodes_with_containers().filter(|node| nodes.get(node).is_none());
+        let ownerless = unknown.flat_map(|node| store.state.containers_on(node));
         let ownerless = ownerless.map(|container| container.id);
         let expired = self.timers.ownerless_containers.expired(ownerless, now.monotonic);
         if !expired.is_empty() {

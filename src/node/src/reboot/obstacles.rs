@@ -51,7 +51,7 @@ pub(super) fn running_container(store: &Store, view: &NodeView) -> Option<String
 }
 
 fn own_containers(store: &Store) -> impl Iterator<Item = &ContainerRecord> {
-    store.state.containers().map(AsRef::as_ref).filter(|it| it.node == store.me)
+    store.state.containers_on(store.me).map(AsRef::as_ref)
 }
 
 /// Data in use that has standby copies must move. Otherwise a copy would take over while this node is down.

@@ -135,9 +135,10 @@ impl NodeView {
         {
             return None;
         }
-        let mut own = self.state.containers().filter(|it| {
-            it.service == *key && it.one_off.is_none() && it.matches_template(&record.template)
-        });
+        let mut own = self
+            .state
+            .containers_of(key)
+            .filter(|it| it.one_off.is_none() && it.matches_template(&record.template));
         let failing = own.find(|it| {
             it.state == ContainerState::Unhealthy || it.consecutive_restarts >= RESTARTS_MAX
         })?;

@@ -26,9 +26,8 @@ impl Store {
 
     /// The data paths of this node's containers.
     fn paths_in_use(&self) -> BTreeSet<String> {
-        let containers = self.state.containers();
-        let containers = containers
-            .filter(|container| container.node == self.me && container.runtime_id.is_some());
+        let containers = self.state.containers_on(self.me);
+        let containers = containers.filter(|container| container.runtime_id.is_some());
         let templates: BTreeSet<(&ServiceKey, TemplateHash)> =
             containers.map(|container| (&container.service, container.template_hash)).collect();
         templates

@@ -84,9 +84,8 @@ impl BackupSource {
         let services: Vec<_> =
             view.projects.values().flat_map(|project| self.services(project)).collect();
         let replica = self.replica(view);
-        let users = view.state.containers().filter(|container| {
-            container.node == view.me
-                && container.one_off.is_none()
+        let users = view.state.containers_on(view.me).filter(|container| {
+            container.one_off.is_none()
                 && services.contains(&container.service)
                 && replica.is_none_or(|slot| slot == container.slot)
         });

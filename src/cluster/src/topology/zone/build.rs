@@ -17,20 +17,17 @@ use super::{
     name::fits_into_dns,
 };
 
-/// The zone while it is built.
-struct Builder<'a> {
-    zone: Zone,
-    network_indexes: BTreeMap<&'a NetworkName, NetworkIndex>,
-    services: BTreeMap<&'a ServiceKey, usize>,
-}
-
 pub(super) fn build(inputs: &ZoneInputs) -> Zone {
-    let zone = Zone {
+    let mut zone = Zone {
         me: inputs.me,
         order: inputs.order,
         ranges: inputs.ranges.clone(),
         replicas: Vec::with_capacity(inputs.replicas.len()),
+        unused_replicas: vec![],
         services: vec![],
+        service_indexes: BTreeMap::new(),
+        network_indexes: BTreeMap::new(),
+        internal_networks: inputs.internal_networks.clone(),
         hosts: vec![],
         names: BTreeMap::new(),
         nodes: BTreeMap::new(),
@@ -44,38 +41,37 @@ pub(super) fn build(inputs: &ZoneInputs) -> Zone {
             .collect(),
         overlong_names: BTreeSet::new(),
     };
-    let mut builder = Builder { zone, network_indexes: BTreeMap::new(), services: BTreeMap::new() };
-    builder.add_hosts(inputs);
-    let networks = builder.number_networks(inputs);
+    zone.add_hosts(inputs);
+    let networks = zone.number_networks(inputs);
     // An import comes first, as a service of the same name is one that the project has dropped.
-    inputs.imports.iter().for_each(|import| builder.add_import(import));
-    builder.add_services(inputs, networks);
-    builder.add_replicas(inputs);
-    builder.add_host_names(inputs);
-    builder.add_roles(inputs);
-    builder.zone
+    inputs.imports.iter().for_each(|import| zone.add_import(import));
+    zone.add_services(inputs, networks);
+    zone.add_replicas(&inputs.replicas);
+    zone.add_host_names(inputs);
+    zone.add_roles(inputs);
+    zone.mark_plain_services(inputs);
+    zone
 }
 
-impl<'a> Builder<'a> {
+impl Zone {
     fn add_hosts(&mut self, inputs: &ZoneInputs) {
         for host in &inputs.hosts {
-            let index = self.zone.hosts.len();
+            let index = self.hosts.len();
             let name = host.name.as_str().to_ascii_lowercase();
             let fqdn = self.fqdn(&name);
             if fqdn.is_some() {
-                self.zone.nodes.insert(name.into(), index);
+                self.nodes.insert(name.into(), index);
             }
             let addresses: BTreeSet<IpAddr> =
                 host.addresses.iter().map(IpAddr::to_canonical).collect();
-            self.zone
-                .address_owners
+            self.address_owners
                 .extend(addresses.iter().map(|address| (*address, Owner::Node(index))));
-            self.zone.hosts.push(HostEntry { fqdn, addresses });
+            self.hosts.push(HostEntry { fqdn, addresses });
         }
     }
 
     /// Assigns indexes to the networks and the services. Returns the networks of each service.
-    fn number_networks(&mut self, inputs: &'a ZoneInputs) -> Vec<BTreeSet<NetworkIndex>> {
+    fn number_networks(&mut self, inputs: &ZoneInputs) -> Vec<BTreeSet<NetworkIndex>> {
         let mut networks: Vec<BTreeSet<NetworkIndex>> = vec![];
         let declared =
             inputs.services.iter().map(|service| (&service.key, service.networks.keys().collect()));
@@ -83,37 +79,38 @@ impl<'a> Builder<'a> {
             inputs.replicas.iter().map(|replica| (&replica.key, replica.networks.keys().collect()));
         for (key, names) in declared.chain(actual) {
             let names: Vec<&NetworkName> = names;
-            let next_index = self.services.len();
-            let index = *self.services.entry(key).or_insert(next_index);
+            let next_index = self.service_indexes.len();
+            let index = *self.service_indexes.entry(key.clone()).or_insert(next_index);
             if index == next_index {
-                self.zone.services.push(ServiceEntry::default());
+                self.services.push(ServiceEntry::default());
                 networks.push(BTreeSet::new());
             }
             for name in names {
                 let next_index = self.network_indexes.len();
-                networks[index].insert(*self.network_indexes.entry(name).or_insert(next_index));
+                networks[index]
+                    .insert(*self.network_indexes.entry(name.clone()).or_insert(next_index));
             }
         }
-        self.zone.aliases.resize_with(self.network_indexes.len(), BTreeMap::new);
+        self.aliases.resize_with(self.network_indexes.len(), BTreeMap::new);
         networks
     }
 
-    fn add_services(&mut self, inputs: &'a ZoneInputs, networks: Vec<BTreeSet<NetworkIndex>>) {
-        let services = std::mem::take(&mut self.services);
+    fn add_services(&mut self, inputs: &ZoneInputs, networks: Vec<BTreeSet<NetworkIndex>>) {
+        let services = std::mem::take(&mut self.service_indexes);
         for (key, index) in &services {
             let name = name_in_domain(key);
             if self.fqdn(&name).is_some() {
                 self.insert_name(&name, &networks[*index], NameTarget::Service(*index));
                 let plain_name = key.service.as_str().to_ascii_lowercase();
-                self.zone.plain_names.entry(plain_name.into()).or_default().push(*index);
+                self.plain_names.entry(plain_name.into()).or_default().push(*index);
             }
         }
-        self.services = services;
-        for (service, networks) in self.zone.services.iter_mut().zip(&networks) {
+        self.service_indexes = services;
+        for (service, networks) in self.services.iter_mut().zip(&networks) {
             service.networks.clone_from(networks);
         }
         for service in &inputs.services {
-            let Some(index) = self.services.get(&service.key).copied() else { continue };
+            let Some(index) = self.service_indexes.get(&service.key).copied() else { continue };
             self.add_aliases(service, index);
             self.set_client_settings(service, index);
             for port in &service.ports {
@@ -143,9 +140,9 @@ impl<'a> Builder<'a> {
         let ready: Vec<ReadyReplica> = import.addresses.iter().map(ready).collect();
         let known = import.networks.iter().filter_map(|name| self.network_indexes.get(name));
         let networks: BTreeSet<NetworkIndex> = known.copied().collect();
-        self.insert_name(&name, &networks, NameTarget::Service(self.zone.services.len()));
+        self.insert_name(&name, &networks, NameTarget::Service(self.services.len()));
         let ready = networks.into_iter().map(|network| (network, ready.clone())).collect();
-        self.zone.services.push(ServiceEntry { ready, ..ServiceEntry::default() });
+        self.services.push(ServiceEntry { ready, ..ServiceEntry::default() });
     }
 
     fn add_aliases(&mut self, service: &Service, index: usize) {
@@ -154,7 +151,7 @@ impl<'a> Builder<'a> {
             for name in names {
                 let name = name.to_ascii_lowercase().into_boxed_str();
                 if self.fqdn(&name).is_some() {
-                    self.zone.aliases[network].entry(name).or_default().push(index);
+                    self.aliases[network].entry(name).or_default().push(index);
                 }
             }
         }
@@ -164,25 +161,25 @@ impl<'a> Builder<'a> {
     fn set_client_settings(&mut self, service: &Service, index: usize) {
         let links = service.links.iter().filter_map(|(name, to)| {
             let key = ServiceKey { project: service.key.project.clone(), service: to.clone() };
-            let target = self.services.get(&key).copied()?;
+            let target = self.service_indexes.get(&key).copied()?;
             Some((name.to_ascii_lowercase().into_boxed_str(), target))
         });
         let links = links.collect();
         let resolvers = service.resolvers.as_slice();
-        let entry = &mut self.zone.services[index];
+        let entry = &mut self.services[index];
         entry.links = links;
         entry.resolvers = (!resolvers.is_empty()).then(|| resolvers.into());
         entry.search_domains =
             service.search_domains.iter().map(|text| DnsName::from_text(text)).collect();
     }
 
-    fn add_replicas(&mut self, inputs: &ZoneInputs) {
-        let available =
-            inputs.replicas.iter().filter(|replica| replica.healthy && replica.reachable);
+    /// Adds replicas, which must be all of their services.
+    pub(super) fn add_replicas(&mut self, replicas: &[Replica]) {
+        let available = replicas.iter().filter(|replica| replica.healthy && replica.reachable);
         let available_services: BTreeSet<&ServiceKey> =
             available.filter_map(|replica| replica.slot.and(Some(&replica.key))).collect();
-        for replica in &inputs.replicas {
-            let index = self.zone.replicas.len();
+        for replica in replicas {
+            let index = self.unused_replicas.pop().unwrap_or(self.replicas.len());
             let mut addresses: Vec<(NetworkIndex, Addresses)> = vec![];
             for (name, in_network) in &replica.networks {
                 if let Some(network) = self.network_indexes.get(name) {
@@ -197,18 +194,16 @@ impl<'a> Builder<'a> {
             let ready = (replica.healthy || is_fallback) && replica.reachable;
             let networks: BTreeSet<NetworkIndex> = addresses.iter().map(|entry| entry.0).collect();
             let internal_only =
-                replica.networks.keys().all(|network| inputs.internal_networks.contains(network));
-            let service = self.services.get(&replica.key).copied();
+                replica.networks.keys().all(|network| self.internal_networks.contains(network));
+            let service = self.service_indexes.get(&replica.key).copied();
             let mut fqdn = None;
-            // The slot is the replica's number. Containers of `fizz run` have none.
-            if let Some(slot) = replica.slot {
-                let name = format!("{slot}.{}", name_in_domain(&replica.key));
+            if let Some(name) = slot_name(replica) {
                 fqdn = self.fqdn(&name);
                 if fqdn.is_some() {
                     self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
                 }
                 if ready && let Some(service) = service {
-                    let ready_replicas = &mut self.zone.services[service].ready;
+                    let ready_replicas = &mut self.services[service].ready;
                     for (network, addresses) in &addresses {
                         let ready_replica = ReadyReplica {
                             replica: Some(index),
@@ -219,15 +214,16 @@ impl<'a> Builder<'a> {
                     }
                 }
             }
-            let name = replica.name.as_str().to_ascii_lowercase();
+            let name = container_name(replica);
             let reverse = fqdn.clone().unwrap_or_else(|| name.as_str().into());
             if self.fqdn(&name).is_some() {
-                self.zone.containers.entry(name.into()).or_default().push(index);
+                self.containers.entry(name.as_str().into()).or_default().push(index);
             }
             let project = replica.key.project.as_str().into();
             let node = replica.node;
             let container_entry = ContainerEntry {
                 node,
+                name: name.into(),
                 project,
                 service,
                 addresses,
@@ -237,7 +233,24 @@ impl<'a> Builder<'a> {
                 fqdn,
                 reverse,
             };
-            self.zone.replicas.push(container_entry);
+            match self.replicas.get_mut(index) {
+                Some(unused) => *unused = container_entry,
+                None => self.replicas.push(container_entry),
+            }
+            if let Some(service) = service {
+                self.services[service].replicas.push(index);
+            }
+        }
+    }
+
+    fn mark_plain_services(&mut self, inputs: &ZoneInputs) {
+        for service in &inputs.services {
+            let Some(index) = self.service_indexes.get(&service.key) else { continue };
+            let entry = &mut self.services[*index];
+            // The indexes of a new zone are those of its inputs.
+            entry.has_only_plain_replicas = service.primary_scope.is_none()
+                && entry.networks.len() == service.networks.len()
+                && entry.replicas.iter().all(|replica| is_plain(&inputs.replicas[*replica]));
         }
     }
 
@@ -249,13 +262,13 @@ impl<'a> Builder<'a> {
             }
             for host in &replica.member.host_names {
                 let name = format!("{host}.{}", replica.key.project).to_ascii_lowercase();
-                if let Some(entry) = self.zone.names.get_mut(name.as_str())
+                if let Some(entry) = self.names.get_mut(name.as_str())
                     && matches!(entry.target, NameTarget::Service(_))
                     && host == replica.key.service.as_str()
                 {
                     entry.target = NameTarget::Replicas(vec![]);
                 }
-                let networks = self.zone.replicas[index].addresses.iter().map(|it| it.0).collect();
+                let networks = self.replicas[index].addresses.iter().map(|it| it.0).collect();
                 if self.fqdn(&name).is_some() {
                     self.insert_name(&name, &networks, NameTarget::Replicas(vec![index]));
                 }
@@ -272,8 +285,8 @@ impl<'a> Builder<'a> {
             }
         }
         for ((project, scope), keys) in scopes {
-            let services = keys.iter().filter_map(|key| self.services.get(key));
-            let networks = services.flat_map(|index| &self.zone.services[*index].networks);
+            let services = keys.iter().filter_map(|key| self.service_indexes.get(*key));
+            let networks = services.flat_map(|index| &self.services[*index].networks);
             let networks: BTreeSet<NetworkIndex> = networks.copied().collect();
             for (label, role) in [("primary", Role::Primary), ("replicas", Role::Replica)] {
                 let mut replicas = vec![];
@@ -300,7 +313,7 @@ impl<'a> Builder<'a> {
 
     /// Makes a container the owner of an address. If the address has another owner already, it is disputed.
     fn set_owner(&mut self, address: IpAddr, container: usize) {
-        match self.zone.address_owners.entry(address) {
+        match self.address_owners.entry(address) {
             btree_map::Entry::Vacant(entry) => {
                 entry.insert(Owner::Container(container));
             }
@@ -314,10 +327,11 @@ impl<'a> Builder<'a> {
 
     /// Inserts a name, and the names between it and the domain. Containers on these networks may resolve them.
     fn insert_name(&mut self, name: &str, networks: &BTreeSet<NetworkIndex>, target: NameTarget) {
-        match self.zone.names.get_mut(name) {
+        match self.names.get_mut(name) {
             None => {
-                let entry = NameEntry { networks: networks.clone(), target };
-                self.zone.names.insert(name.into(), entry);
+                let entry =
+                    NameEntry { networks: networks.clone(), target, has_names_below: false };
+                self.names.insert(name.into(), entry);
             }
             Some(entry) => {
                 entry.networks.extend(networks);
@@ -339,16 +353,20 @@ impl<'a> Builder<'a> {
         }
         let mut suffix = name;
         while let Some((_, parent)) = suffix.split_once('.') {
-            if let Some(entry) = self.zone.names.get_mut(parent) {
+            if let Some(entry) = self.names.get_mut(parent) {
+                entry.has_names_below = true;
                 // The names above it have these networks already, too.
                 if networks.is_subset(&entry.networks) {
                     return;
                 }
                 entry.networks.extend(networks);
             } else {
-                let entry =
-                    NameEntry { networks: networks.clone(), target: NameTarget::EmptyNonTerminal };
-                self.zone.names.insert(parent.into(), entry);
+                let entry = NameEntry {
+                    networks: networks.clone(),
+                    target: NameTarget::EmptyNonTerminal,
+                    has_names_below: true,
+                };
+                self.names.insert(parent.into(), entry);
             }
             suffix = parent;
         }
@@ -359,7 +377,7 @@ impl<'a> Builder<'a> {
         if fits_into_dns(prefix) {
             return Some(format!("{prefix}.{DOMAIN}").into());
         }
-        self.zone.overlong_names.insert(prefix.to_owned());
+        self.overlong_names.insert(prefix.to_owned());
         None
     }
 }
@@ -367,4 +385,20 @@ impl<'a> Builder<'a> {
 /// The name of a service in the domain, without the domain.
 fn name_in_domain(key: &ServiceKey) -> String {
     format!("{}.{}", key.service, key.project).to_ascii_lowercase()
+}
+
+/// The name of a replica by its number, without the domain. Containers of `fizz run` have none.
+pub(super) fn slot_name(replica: &Replica) -> Option<String> {
+    Some(format!("{}.{}", replica.slot?, name_in_domain(&replica.key)))
+}
+
+fn container_name(replica: &Replica) -> String {
+    replica.name.as_str().to_ascii_lowercase()
+}
+
+/// Whether a replica has only the usual names, and all of them fit into DNS.
+pub(super) fn is_plain(replica: &Replica) -> bool {
+    replica.member.host_names.is_empty()
+        && fits_into_dns(&container_name(replica))
+        && slot_name(replica).is_none_or(|name| fits_into_dns(&name))
 }

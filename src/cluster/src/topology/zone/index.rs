@@ -6,22 +6,27 @@ use std::{
     sync::Arc,
 };
 
-use fizz_model::NodeId;
+use fizz_model::{NodeId, ServiceKey};
 use ipnet::IpNet;
 
 use super::{
-    inputs::{AddressOrder, Addresses},
+    inputs::{AddressOrder, Addresses, NetworkName},
     name::DnsName,
 };
 
 /// The DNS zone of a cluster, as one node serves it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Zone {
     pub(super) me: NodeId,
     pub(super) order: AddressOrder,
     pub(super) ranges: Vec<IpNet>,
     pub(super) replicas: Vec<ContainerEntry>,
+    /// The entries of `replicas` that nothing refers to any more.
+    pub(super) unused_replicas: Vec<usize>,
     pub(super) services: Vec<ServiceEntry>,
+    pub(super) service_indexes: BTreeMap<ServiceKey, usize>,
+    pub(super) network_indexes: BTreeMap<NetworkName, NetworkIndex>,
+    pub(super) internal_networks: BTreeSet<NetworkName>,
     pub(super) hosts: Vec<HostEntry>,
     /// The names in the domain, without the domain. Nodes are in a map of their own, as a node and a project may have the same
     /// name.
@@ -40,9 +45,11 @@ pub struct Zone {
 pub(super) type NetworkIndex = usize;
 
 /// A container.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ContainerEntry {
     pub(super) node: NodeId,
+    /// Its name in the runtime, in lower case.
+    pub(super) name: Box<str>,
     pub(super) project: Box<str>,
     pub(super) service: Option<usize>,
     /// The addresses on each network.
@@ -60,9 +67,14 @@ pub(super) struct ContainerEntry {
 }
 
 /// A service.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ServiceEntry {
     pub(super) networks: BTreeSet<NetworkIndex>,
+    /// All its containers.
+    pub(super) replicas: Vec<usize>,
+    /// Whether it is deployed, and its containers have only their usual names and only networks of the service. Then the
+    /// rest of the zone does not depend on them.
+    pub(super) has_only_plain_replicas: bool,
     /// The ready replicas on each network.
     pub(super) ready: BTreeMap<NetworkIndex, Vec<ReadyReplica>>,
     /// The services by the names of Compose's `links`, which its own containers can resolve.
@@ -80,21 +92,22 @@ pub(super) struct ReadyReplica {
     pub(super) addresses: Addresses,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct HostEntry {
     pub(super) fqdn: Option<Arc<str>>,
     pub(super) addresses: BTreeSet<IpAddr>,
 }
 
 /// A name in the domain.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct NameEntry {
     /// A container may resolve the name if it is on one of these networks.
     pub(super) networks: BTreeSet<NetworkIndex>,
     pub(super) target: NameTarget,
+    pub(super) has_names_below: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum NameTarget {
     /// The name has no records, but names below it exist (RFC 8020).
     EmptyNonTerminal,

@@ -14,7 +14,7 @@ use ipnet::IpNet;
 pub struct NetworkName(pub Arc<str>);
 
 /// The inputs of a node's zone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneInputs {
     /// The node whose zone it is.
     pub me: NodeId,
@@ -39,7 +39,7 @@ pub struct ZoneInputs {
 }
 
 /// A service that a project imports from other clusters.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Import {
     /// The project, and the import's name there.
     pub key: ServiceKey,
@@ -60,7 +60,7 @@ pub enum AddressOrder {
 }
 
 /// A node of the cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     /// The node's id.
     pub id: NodeId,
@@ -71,7 +71,7 @@ pub struct Host {
 }
 
 /// A deployed service.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// The service's key.
     pub key: ServiceKey,
@@ -101,7 +101,7 @@ pub struct ServicePort {
 }
 
 /// A container.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// The service that it belongs to.
     pub key: ServiceKey,
@@ -125,7 +125,7 @@ pub struct Replica {
 }
 
 /// What decides about the names of a single replica.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
     /// Names that resolve in its project as its number does.

@@ -1,6 +1,6 @@
 //! The DNS zone of the cluster as a pure function: the names, and which clients may resolve them.
 //!
-//! A [`Zone`] is built from [`ZoneInputs`] and never changes; a new one replaces it. The answer depends on the client. A
+//! A [`Zone`] is built from [`ZoneInputs`] and does not change while it is shared. The answer depends on the client. A
 //! container resolves the services of its own project by their names alone. It gets only replicas that share a network with
 //! it, with their addresses on that network. A node resolves all names, but only full ones. Questions and answers are values
 //! here; messages are encoded elsewhere.
@@ -24,6 +24,7 @@ mod inputs;
 mod index;
 mod name;
 mod question;
+mod replace;
 #[cfg(test)]
 mod tests;
 

@@ -1,5 +1,7 @@
 //! Tests of the ingress: the backends of published ports, and their shares of the connections.
 
+mod incremental;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
