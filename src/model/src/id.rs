@@ -222,6 +222,17 @@ hex_id! {
     ContainerId, "a container id"
 }
 
+impl ContainerId {
+    /// The id of a new container. Its short form is the default host name, so it gets a letter: resolvers take a name
+    /// of decimal digits for an address (inet_aton(3)).
+    #[must_use]
+    #[doc(hidden)]
+    pub fn from_random(random: u128) -> Self {
+        let is_number = Self(random).short().bytes().all(|digit| digit.is_ascii_digit());
+        if is_number { Self(random | (0xf << 80)) } else { Self(random) }
+    }
+}
+
 hex_id! {
     /// The hash of a container template: the first 128 bits of the SHA-256 of everything in a service's definition that
     /// cannot be changed in a running container.
@@ -324,6 +335,12 @@ mod tests {
         assert!("".parse::<ServiceName>().is_err());
         assert!("-x".parse::<ProjectName>().is_err());
         assert!("x".repeat(129).parse::<ProjectName>().is_err());
+    }
+
+    #[test]
+    fn the_short_id_of_a_new_container_is_no_number() {
+        assert_eq!(ContainerId::from_random(0x1234_5678_9012 << 80).short(), "12345678901f");
+        assert_eq!(ContainerId::from_random(0xa << 100), ContainerId(0xa << 100));
     }
 
     #[test]

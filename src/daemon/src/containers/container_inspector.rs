@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{devices::DeviceDiscovery, sandbox, taken_ports_and_names};
+use super::{creations::Creations, devices::DeviceDiscovery, sandbox, taken_ports_and_names};
 use crate::{
     config::Config,
     data::data_paths::{self, PathStatus},
@@ -56,17 +56,22 @@ pub(crate) struct ContainerInspector {
     image_presence: Mutex<BTreeMap<ImageId, (Instant, Option<bool>)>>,
     /// A cache of the images' health checks.
     image_health: Mutex<BTreeMap<ImageId, Option<HealthSpec>>>,
+    /// The containers that the executor is about to inspect.
+    pub(super) creations: Creations,
 }
 
 impl ContainerInspector {
     pub(crate) fn new(config: &Config, runtime: Arc<dyn Runtime>, node: &NodeHandle) -> Self {
-        let view = node.views.clone();
-        let runtime_requests = node.runtime_requests.clone();
-        let path_status = Mutex::default();
-        let image_presence = Mutex::default();
-        let image_health = Mutex::default();
-        let devices = DeviceDiscovery::new(config.devices.clone());
-        Self { runtime, view, runtime_requests, devices, path_status, image_presence, image_health }
+        Self {
+            runtime,
+            view: node.views.clone(),
+            runtime_requests: node.runtime_requests.clone(),
+            devices: DeviceDiscovery::new(config.devices.clone()),
+            path_status: Mutex::default(),
+            image_presence: Mutex::default(),
+            image_health: Mutex::default(),
+            creations: Creations::default(),
+        }
     }
 
     /// Inspects one container.
@@ -81,7 +86,7 @@ impl ContainerInspector {
             // forward no more packets of the container.
             sandbox::reset_connections(&*self.runtime, container.container).await;
         }
-        self.report_request(&container).await;
+        self.report_request(&container).await?;
         let image_health = self.image_health_check(&container.image).await?;
         Ok(Observation { container: Some(Box::new(container)), image_health })
     }
@@ -90,17 +95,14 @@ impl ContainerInspector {
         container.networks.is_none() && self.view.borrow().address_plan.is_some()
     }
 
-    /// Tells the node if a program has stopped a container that should run, or has failed to start it again.
-    async fn report_request(&self, container: &ObservedContainer) {
-        match self.find_request(container).await {
+    /// Tells the node if a program has stopped a container that should run, or has failed to start it again. After an
+    /// error the node must not learn that the container has exited, as it would restart it.
+    async fn report_request(&self, container: &ObservedContainer) -> Result<(), RuntimeError> {
+        if let Some(request) = self.find_request(container).await? {
             // The node no longer receives this when the daemon stops.
-            Ok(Some(request)) => {
-                let _ = self.runtime_requests.send((container.container, request)).await;
-            }
-            Ok(None) => {}
-            // An engine that shuts down does not answer, and its containers must start again.
-            Err(error) => tracing::debug!(%error, "can't tell whether a container was stopped"),
+            let _ = self.runtime_requests.send((container.container, request)).await;
         }
+        Ok(())
     }
 
     async fn find_request(
@@ -136,7 +138,7 @@ impl ContainerInspector {
         let containers = self.runtime.list_containers(node).await?;
         let mut health = BTreeMap::new();
         for container in &containers {
-            self.report_request(container).await;
+            self.report_request(container).await?;
             if let Some(spec) = self.image_health_check(&container.image).await? {
                 health.insert(container.image.clone(), spec);
             }

@@ -6,6 +6,7 @@ pub(crate) mod commands;
 pub(crate) mod container_inspector;
 pub(crate) mod container_runtime;
 pub(crate) mod counters;
+mod creations;
 pub(crate) mod devices;
 pub(crate) mod executor;
 pub(crate) mod file_servers;

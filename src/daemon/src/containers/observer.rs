@@ -3,7 +3,9 @@
 //! It also sends a short request every ten seconds, to detect a runtime that hangs. And it inspects each running container
 //! once a minute, as Docker drops events on an overloaded machine (moby/moby#36928).
 
-use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, convert::Infallible, future::ready, pin::pin, sync::Arc, time::Duration,
+};
 
 use fizz_cluster::state::ContainerRecord;
 use fizz_io::tick;
@@ -142,6 +144,13 @@ impl Observer {
                 evidence.lock().record_oom_kill(*container);
             }
         });
+        let inspector = Arc::clone(&self.inspector);
+        let events = events.filter(move |event| {
+            ready(match event {
+                Ok(event) => inspector.creations.record(event),
+                Err(_) => true,
+            })
+        });
         let mut stream = events.boxed();
         let mut pending = BTreeMap::new();
         // A runtime counts as available only once it has listed its containers.
@@ -253,7 +262,7 @@ impl Observer {
         is_selected: fn(&ContainerRecord) -> bool,
     ) -> BTreeMap<ContainerId, RuntimeId> {
         let view = Arc::clone(&self.views.borrow());
-        let selected = view.state.containers().filter(|it| it.node == self.node && is_selected(it));
+        let selected = view.state.containers_on(self.node).filter(|it| is_selected(it));
         selected.filter_map(|it| Some((it.id, it.runtime_id.clone()?))).collect()
     }
 

@@ -57,8 +57,7 @@ fn container_uses(container: &ContainerSummary) -> impl Iterator<Item = TakenPor
 /// The host ports that must be free for services. Excludes the ports of services with a running or restarting container
 /// on this node, as their own processes may listen on them.
 fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<HostPort> {
-    let local_services =
-        view.state.containers().filter(|container| may_listen_here(view, container));
+    let local_services = view.state.containers_on(view.me).filter(|it| may_listen(it));
     let local_services: BTreeSet<&ServiceKey> =
         local_services.map(|container| &container.service).collect();
     let mut local_service_ports = BTreeSet::new();
@@ -81,9 +80,9 @@ fn required_ports(view: &NodeView, planned: Option<&ProjectSpec>) -> BTreeSet<Ho
     required_ports
 }
 
-fn may_listen_here(view: &NodeView, container: &ContainerRecord) -> bool {
+fn may_listen(container: &ContainerRecord) -> bool {
     let restarts = container.state == ContainerState::Pending && container.has_run();
-    container.node == view.me && (container.state.is_up() || restarts)
+    container.state.is_up() || restarts
 }
 
 fn host_ports(container: &ContainerSpec, uses_overlay: bool) -> impl Iterator<Item = HostPort> {

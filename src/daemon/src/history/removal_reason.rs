@@ -54,9 +54,8 @@ pub(super) fn successor<'a>(
     view: &'a NodeView,
     container: &ContainerRecord,
 ) -> Option<&'a ContainerRecord> {
-    let replica = (&container.service, container.slot);
-    let mut others = view.state.containers().filter(|other| other.one_off.is_none());
+    let mut others = view.state.containers_of(&container.service).filter(|it| it.one_off.is_none());
     others
-        .find(|other| (&other.service, other.slot) == replica && container.created < other.created)
+        .find(|other| other.slot == container.slot && container.created < other.created)
         .map(AsRef::as_ref)
 }

@@ -55,7 +55,7 @@ impl ContainerAgent {
         };
         let Some(spec) = store.projects.spec_of_template(key, template.hash) else { return };
         let Ok(name) = definition::container_name(key, slot, spec) else { return };
-        let id = ContainerId(store.random.next_u128());
+        let id = ContainerId::from_random(store.random.next_u128());
         let mut record = new_container_record(store, id, key, &service, template, now);
         let replaced = store.containers.of_service(key).filter(|container| {
             let is_same_replica = container.slot == slot && container.matches_template(template);

@@ -50,7 +50,7 @@ impl ContainerAgent {
             let services = [(key.service.clone(), &*definition)];
             definition::decode_deployment(&deployment.model, services.into_iter())?;
         }
-        let id = ContainerId(store.random.next_u128());
+        let id = ContainerId::from_random(store.random.next_u128());
         let default_name = format!("{}-{}-run-{}", key.project, key.service, id.short());
         let name: ContainerName = match request.name {
             Some(name) => name,

@@ -4,7 +4,7 @@ use std::{fmt::Write, fs, io, net::IpAddr, path::Path};
 
 use fizz_model::spec::ContainerSpec;
 
-use super::modes;
+use crate::modes;
 
 /// The files' names, in the container's directory and in its `/etc`.
 pub(super) const FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];

@@ -25,7 +25,6 @@ mod images;
 mod lifecycle;
 mod log;
 mod logs;
-mod modes;
 mod mounts;
 mod observe;
 mod oci;

@@ -25,11 +25,11 @@ use super::{
     cifs::Credentials,
     connect::Connection,
     errors::{error_context, unsupported},
-    metadata, modes, mounts,
+    metadata, mounts,
     rootfs::{self, Rootfs},
 };
 use crate::{
-    RuntimeError, VolumeInfo,
+    RuntimeError, VolumeInfo, modes,
     mount_point::is_mount_point,
     options::{differing_options, mount_options},
 };

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     connect::{CHANGE_TIMEOUT, Engine},
-    containers,
+    containers::{self, inspect_existing},
     errors::error_context,
     flavour::Flavour,
     listing::list_containers,
@@ -134,6 +134,15 @@ pub(super) async fn list(
     Ok(found)
 }
 
+/// Whether a container of any project is set aside.
+pub(super) async fn has_any_set_aside(engine: &Engine) -> Result<bool, RuntimeError> {
+    let listed = list_containers(engine, Some(("label", PROJECT_LABEL))).await;
+    let listed = listed
+        .map_err(|error| engine.error(error, error_context("list", "containers of", "the node")))?;
+    let mut names = listed.into_iter().flat_map(|container| container.names.unwrap_or_default());
+    Ok(names.any(|name| name.contains(SET_ASIDE_MARK)))
+}
+
 fn describe(id: String, container: ContainerInspectResponse) -> ComposeContainer {
     let labels = container.config.as_ref().and_then(|config| config.labels.as_ref());
     let label = |name: &str| labels.and_then(|all| all.get(name)).map_or("", String::as_str);
@@ -177,7 +186,7 @@ pub(super) async fn change(
     id: &str,
     change: ComposeChange,
 ) -> Result<(), RuntimeError> {
-    let container = inspect(engine, id).await?;
+    let container = inspect_existing(engine, id).await?;
     match (change, Before::from_name(name_of(&container))) {
         (ComposeChange::SetAside, before) => {
             if before.is_none() {
@@ -186,7 +195,7 @@ pub(super) async fn change(
             // With most policies the engine starts a stopped container again when the machine boots.
             set_restart_policy(engine, id, RestartPolicyNameEnum::NO, 0).await?;
             containers::stop(engine, id, None).await?;
-            if is_running(&inspect(engine, id).await?) {
+            if is_running(&inspect_existing(engine, id).await?) {
                 let operation = format!("stop container {}", name_of(&container));
                 return Err(RuntimeError::Failed { operation, why: "still running".to_owned() });
             }
@@ -209,11 +218,6 @@ pub(super) async fn change(
         }
         (ComposeChange::Restore { .. }, None) => Ok(()),
     }
-}
-
-async fn inspect(engine: &Engine, id: &str) -> Result<ContainerInspectResponse, RuntimeError> {
-    let inspected = containers::inspect(engine, id).await;
-    inspected.map_err(|error| engine.error(error, error_context("inspect", "container", id)))
 }
 
 /// Renames a container, and returns whether it had to be stopped for that: Docker does not rename one that waits to be
@@ -253,7 +257,7 @@ async fn set_restart_policy(
 async fn wait_for_health_check(engine: &Engine, id: &str) -> Result<(), RuntimeError> {
     let deadline = Instant::now() + HEALTH_TIMEOUT;
     while Instant::now() < deadline {
-        let container = inspect(engine, id).await?;
+        let container = inspect_existing(engine, id).await?;
         let status = container.state.as_ref().and_then(|state| state.health.as_ref()?.status);
         if !is_running(&container) || status != Some(HealthStatusEnum::STARTING) {
             break;

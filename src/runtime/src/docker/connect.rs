@@ -5,6 +5,7 @@
 //! crate, and the engines that every call needs are in this file, too.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     path::{Path, PathBuf},
     sync::{
@@ -16,6 +17,7 @@ use std::{
 
 use bollard::{BollardRequest, ClientVersion, models::HostConfigLogConfig};
 use fizz_io::lock;
+use fizz_model::ImageId;
 use tokio::sync::OnceCell;
 use tracing::info;
 
@@ -23,6 +25,7 @@ use super::{
     errors::{CallError, EngineIdentity, ErrorContext},
     flavour::{EngineSelector, EngineVersion, Flavour},
     http_client,
+    presence::Presence,
 };
 use crate::RuntimeError;
 
@@ -84,20 +87,34 @@ pub(super) struct Engine {
     pub(super) has_used_buildkit: AtomicBool,
     /// Whether new containers should use the [hook](super::hook), once that is known.
     pub(super) is_hook_usable: tokio::sync::Mutex<Option<bool>>,
+    /// Whether images declare volumes. An entry never expires, as an image's id is the hash of its content.
+    pub(super) declares_volumes: Mutex<BTreeMap<ImageId, bool>>,
     /// Whether the engine has failed to answer since, so that its version must be queried again.
     stale: AtomicBool,
 }
 
-/// The criteria for an engine, and the engine that was found.
+/// The criteria for an engine, the engine that was found, and what stays known about it after an outage.
 #[derive(Debug)]
 pub(super) struct Connection {
     selector: EngineSelector,
     engine: Mutex<Option<Arc<Engine>>>,
+    /// Whether it may have pause containers.
+    pub(super) pause_containers: Presence,
+    /// Whether it may have containers of Docker Compose that are set aside.
+    pub(super) set_aside: Presence,
+    /// Whether the last attempt to read its recent events was given up.
+    pub(super) are_events_unreadable: AtomicBool,
 }
 
 impl Connection {
     pub(super) fn new(selector: EngineSelector) -> Self {
-        Self { selector, engine: Mutex::new(None) }
+        Self {
+            selector,
+            engine: Mutex::new(None),
+            pause_containers: Presence::default(),
+            set_aside: Presence::default(),
+            are_events_unreadable: AtomicBool::new(false),
+        }
     }
 
     /// The engine. Its version is queried if it is unknown or the engine did not answer. The first engine found stays
@@ -302,6 +319,7 @@ async fn connect(socket: &Path, selector: &EngineSelector) -> Result<Engine, Run
         socket: socket.to_owned(),
         default_log_config,
         is_hook_usable: tokio::sync::Mutex::default(),
+        declares_volumes: Mutex::default(),
         has_used_buildkit: AtomicBool::new(false),
         stale,
     })

@@ -21,7 +21,7 @@ use super::{
     flavour::Flavour,
     images,
     listing::list_containers,
-    observed::observed_container,
+    observed::{InspectedContainer, has_hook_device, observed_container},
     podman, podman_limits,
 };
 use crate::{
@@ -56,6 +56,30 @@ pub(super) async fn inspect(
             response.map_err(|error| CallError::failed(format!("invalid response: {error}")))
         }
     }
+}
+
+/// Inspects a container. It is an error if it does not exist.
+pub(super) async fn inspect_existing(
+    engine: &Engine,
+    id: &str,
+) -> Result<ContainerInspectResponse, RuntimeError> {
+    inspect(engine, id).await.map_err(|error| inspection_error(engine, id, error))
+}
+
+/// Inspects a container. `None` if it does not exist.
+pub(super) async fn inspect_if_exists(
+    engine: &Engine,
+    id: &str,
+) -> Result<Option<ContainerInspectResponse>, RuntimeError> {
+    match inspect(engine, id).await {
+        Ok(response) => Ok(Some(response)),
+        Err(error) if error.is_missing() => Ok(None),
+        Err(error) => Err(inspection_error(engine, id, error)),
+    }
+}
+
+fn inspection_error(engine: &Engine, id: &str, error: CallError) -> RuntimeError {
+    engine.error(error, error_context("inspect", "container", id))
 }
 
 /// The engine's description of a container, as JSON.
@@ -114,33 +138,27 @@ pub(super) async fn observe(
     engine: &Engine,
     id: &str,
 ) -> Result<Option<ObservedContainer>, RuntimeError> {
-    let response = match inspect(engine, id).await {
-        Ok(response) => response,
-        Err(error) if error.is_missing() => return Ok(None),
-        Err(error) => {
-            return Err(engine.error(error, error_context("inspect", "container", id)));
-        }
-    };
+    Ok(observe_with_hook(engine, id).await?.map(|container| container.observed))
+}
+
+pub(super) async fn observe_with_hook(
+    engine: &Engine,
+    id: &str,
+) -> Result<Option<InspectedContainer>, RuntimeError> {
+    let Some(response) = inspect_if_exists(engine, id).await? else { return Ok(None) };
+    let runs_hook = response.host_config.as_ref().is_some_and(has_hook_device);
     let labels = response.config.as_ref().and_then(|config| config.labels.as_ref());
     let sandbox = labels.and_then(|label| label.get(labels::SANDBOX)).cloned();
     let mut container = observed_container(response);
     if let (Some(container), Some(sandbox)) = (&mut container, sandbox)
         && !matches!(container.state, RuntimeState::Running { .. })
-        && is_missing(engine, &sandbox).await?
+        && inspect_if_exists(engine, &sandbox).await?.is_none()
     {
         // The pause container (the sandbox) is gone, and with it the network namespace. A running process would keep
         // the namespace, but a stopped container cannot be started in it again.
         container.namespace_owners.push(RuntimeId(sandbox.into()));
     }
-    Ok(container)
-}
-
-async fn is_missing(engine: &Engine, id: &str) -> Result<bool, RuntimeError> {
-    match inspect(engine, id).await {
-        Ok(_) => Ok(false),
-        Err(error) if error.is_missing() => Ok(true),
-        Err(error) => Err(engine.error(error, error_context("inspect", "container", id))),
-    }
+    Ok(container.map(|observed| InspectedContainer { observed, runs_hook }))
 }
 
 pub(super) async fn create(
@@ -248,11 +266,7 @@ async fn resolve_name_conflict(
     endpoints: &[Endpoint],
 ) -> Result<Option<RuntimeId>, RuntimeError> {
     let name = request.name.as_str();
-    let response = match inspect(engine, name).await {
-        Ok(response) => response,
-        Err(error) if error.is_missing() => return Ok(None),
-        Err(error) => return Err(engine.error(error, error_context("inspect", "container", name))),
-    };
+    let Some(response) = inspect_if_exists(engine, name).await? else { return Ok(None) };
     let networks =
         response.network_settings.as_ref().and_then(|settings| settings.networks.clone());
     let connected: BTreeSet<String> = networks.unwrap_or_default().into_keys().collect();
@@ -278,9 +292,7 @@ pub(super) async fn connect(
     id: &str,
     request: &CreateContainer,
 ) -> Result<(), RuntimeError> {
-    let response = inspect(engine, id).await;
-    let response =
-        response.map_err(|error| engine.error(error, error_context("inspect", "container", id)))?;
+    let response = inspect_existing(engine, id).await?;
     let networks = response.network_settings.and_then(|settings| settings.networks);
     let connected: BTreeSet<String> = networks.unwrap_or_default().into_keys().collect();
     connect_endpoints(engine, id, &create::networks(engine, request)?, &connected).await
@@ -392,9 +404,13 @@ pub(super) async fn rename(
     else {
         return Ok(());
     };
-    let current = inspect(engine, id).await.ok().and_then(|response| response.name);
-    if current.is_some_and(|current| current.trim_start_matches('/') == name.as_str()) {
-        return Ok(());
+    // Docker answers 409 if another container has the name, and 400 if this one has it already.
+    let is_taken = engine.flavour == Flavour::Docker && error.status() == Some(409);
+    if !is_taken {
+        let current = inspect(engine, id).await.ok().and_then(|response| response.name);
+        if current.is_some_and(|current| current.trim_start_matches('/') == name.as_str()) {
+            return Ok(());
+        }
     }
     Err(engine.error(error, error_context("rename", "container", id)))
 }
@@ -404,8 +420,7 @@ pub(super) async fn inspect_raw(
     id: &str,
 ) -> Result<serde_json::Value, RuntimeError> {
     let response = description(engine, id).await;
-    let response =
-        response.map_err(|error| engine.error(error, error_context("inspect", "container", id)))?;
+    let response = response.map_err(|error| inspection_error(engine, id, error))?;
     serde_json::from_slice(&response).map_err(|error| RuntimeError::Failed {
         operation: format!("inspect container {id}"),
         why: format!("invalid response from the engine: {error}"),
@@ -447,9 +462,7 @@ pub(super) async fn probe_address(
     let mut id = id.to_owned();
     // A container in the network namespace of another has the other's address. The engine forbids longer chains.
     for _ in 0..2 {
-        let response = inspect(engine, &id).await;
-        let response = response
-            .map_err(|error| engine.error(error, error_context("inspect", "container", &id)))?;
+        let response = inspect_existing(engine, &id).await?;
         let mode = response.host_config.and_then(|host| host.network_mode).unwrap_or_default();
         if mode == "host" {
             return Ok(Some(IpAddr::from([127, 0, 0, 1])));

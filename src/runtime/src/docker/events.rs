@@ -95,8 +95,12 @@ async fn disconnection(
 ) -> Option<RuntimeEvent> {
     let actor = message.actor?;
     // The event's subject, its `Actor`: Docker's is the network, Podman's the container.
-    let container_id = actor.attributes.and_then(|mut attributes| attributes.remove("container"));
-    let id = container_id.or(actor.id)?;
+    let mut attributes = actor.attributes.unwrap_or_default();
+    // A container with the hook leaves the network `none`, whose driver this is, whenever it ends.
+    if attributes.get("type").is_some_and(|driver| driver == "null") {
+        return None;
+    }
+    let id = attributes.remove("container").or(actor.id)?;
     // If the container was removed meanwhile, its removal is an event, too.
     let labels = containers::inspect(engine, &id).await.ok()?.config?.labels?;
     if labels.get(labels::NODE) != Some(&node.to_string()) {

@@ -6,13 +6,17 @@
 
 use std::{
     fs, io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use bollard::models::SystemInfo;
-use fizz_io::atomic_file;
-use fizz_model::spec::{ContainerSpec, DeviceSpec};
+use fizz_io::{atomic_file, lock};
+use fizz_model::{
+    ImageId,
+    spec::{ContainerSpec, DeviceSpec},
+};
 use serde_json::json;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -24,11 +28,12 @@ use super::{
     create::SHIM_GROUP,
     errors::error_context,
     images,
-    observed::{HOOK_DEVICE, has_hook_device},
+    observed::{HOOK_DEVICE, InspectedContainer},
 };
 use crate::{
     RuntimeError, RuntimeId,
     cdi::{DYNAMIC_DIR, HOOK_FILE},
+    modes,
 };
 
 /// The kind of [`HOOK_DEVICE`].
@@ -46,6 +51,9 @@ const UNTESTED_SECURITY_OPTIONS: [&str; 3] = ["name=rootless", "name=selinux", "
 
 /// The time after which the OCI runtime kills the hook.
 const TIMEOUT_SECONDS: u32 = 30;
+
+/// The most images of which it is remembered whether they declare volumes.
+const KNOWN_IMAGES_MAX: usize = 1024;
 
 /// The prefix of the sysctls of `eth0`. Docker refuses them unless they are written with slashes.
 const LINK_SYSCTL_PREFIXES: [&str; 4] =
@@ -88,8 +96,10 @@ impl Hook {
             "kind": KIND,
             "devices": [{"name": "link", "containerEdits": {"hooks": [hook]}}],
         });
-        fs::create_dir_all(DYNAMIC_DIR)?;
-        atomic_file::write_durably(&spec_path(), spec.to_string().as_bytes(), 0o644)
+        // Rootless engines read all specs of this directory.
+        modes::create_directory(Path::new(DYNAMIC_DIR))?;
+        atomic_file::write_durably(&spec_path(), spec.to_string().as_bytes(), 0o644)?;
+        fs::set_permissions(spec_path(), fs::Permissions::from_mode(0o644))
     }
 }
 
@@ -119,17 +129,14 @@ impl Docker {
         Ok(is_usable.unwrap_or_else(|| engine.supports(DISCOVERY_API)))
     }
 
-    /// Whether a container runs the hook at its start.
+    /// Like [`crate::Runtime::observe`], but also tells whether the container runs the hook.
     #[doc(hidden)]
-    pub async fn runs_hook(&self, id: &RuntimeId) -> Result<bool, RuntimeError> {
+    pub async fn observe_with_hook(
+        &self,
+        id: &RuntimeId,
+    ) -> Result<Option<InspectedContainer>, RuntimeError> {
         let engine = self.connection.engine().await?;
-        if !engine.supports(DISCOVERY_API) {
-            return Ok(false);
-        }
-        let container = containers::inspect(&engine, &id.0).await.map_err(|error| {
-            engine.error(error, error_context("inspect", "container", id.to_string()))
-        })?;
-        Ok(container.host_config.as_ref().is_some_and(has_hook_device))
+        containers::observe_with_hook(&engine, &id.0).await
     }
 
     /// Makes a container share its containerd shim with all others of this name, unless its image declares volumes. An idle
@@ -138,12 +145,11 @@ impl Docker {
     pub async fn share_shim(
         &self,
         spec: &mut ContainerSpec,
+        image: &ImageId,
         name: String,
     ) -> Result<(), RuntimeError> {
         let engine = self.connection.engine().await?;
-        // The creation reports an image that can't be inspected.
-        let Ok(image) = images::inspect(&engine, &spec.image).await else { return Ok(()) };
-        if image.config.and_then(|config| config.volumes).is_none_or(|it| it.is_empty()) {
+        if !may_declare_volumes(&engine, image).await {
             spec.annotations.entry(SHIM_GROUP.to_owned()).or_insert(name);
         }
         Ok(())
@@ -154,6 +160,23 @@ impl Docker {
     pub fn remove_hook() -> io::Result<()> {
         atomic_file::remove(&spec_path())
     }
+}
+
+async fn may_declare_volumes(engine: &Engine, id: &ImageId) -> bool {
+    let known = lock(&engine.declares_volumes).get(id).copied();
+    if let Some(declares_volumes) = known {
+        return declares_volumes;
+    }
+    // The creation reports an image that can't be inspected.
+    let Ok(image) = images::inspect(engine, &id.0).await else { return true };
+    let volumes = image.config.and_then(|config| config.volumes);
+    let declares_volumes = volumes.is_some_and(|volumes| !volumes.is_empty());
+    let mut known = lock(&engine.declares_volumes);
+    if known.len() >= KNOWN_IMAGES_MAX {
+        known.clear();
+    }
+    known.insert(id.clone(), declares_volumes);
+    declares_volumes
 }
 
 fn spec_path() -> PathBuf {

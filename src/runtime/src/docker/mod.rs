@@ -25,6 +25,7 @@ mod images;
 mod listing;
 mod log_config;
 mod logs;
+mod lookups;
 mod neighbours;
 mod networks;
 mod observed;
@@ -33,6 +34,7 @@ mod podman;
 mod podman_cdi;
 mod podman_limits;
 mod podman_transfer;
+mod presence;
 mod sandbox;
 mod sessions;
 mod stats;
@@ -63,7 +65,7 @@ use super::{
     VolumeInfo, cdi::CdiDirs,
 };
 
-pub use self::{flavour::Flavour, hook::Hook, neighbours::Neighbour};
+pub use self::{flavour::Flavour, hook::Hook, neighbours::Neighbour, observed::InspectedContainer};
 
 /// An engine on this node that supports Docker's API: Docker or Podman.
 #[derive(Clone, Debug)]
@@ -157,6 +159,7 @@ impl Runtime for Docker {
     }
 
     fn change_compose_container(&self, id: &RuntimeId, change: ComposeChange) -> Reply<'_, ()> {
+        self.connection.set_aside.note_creation();
         let id = id.clone();
         Box::pin(
             async move { compose::change(&*self.connection.engine().await?, &id.0, change).await },
@@ -455,6 +458,7 @@ impl Runtime for Docker {
             let engine = self.connection.engine().await?;
             match engine.flavour {
                 Flavour::Docker => {
+                    self.connection.pause_containers.note_creation();
                     Ok(Sandbox::PauseContainer(sandbox::ensure(&engine, &request).await?))
                 }
                 Flavour::Podman => Ok(Sandbox::CallerProvided),
@@ -475,10 +479,12 @@ impl Runtime for Docker {
     fn release_sandbox(&self, container: ContainerId) -> Reply<'_, ()> {
         Box::pin(async move {
             let engine = self.connection.engine().await?;
-            match engine.flavour {
-                Flavour::Docker => sandbox::release(&engine, container).await,
-                Flavour::Podman => Ok(()),
+            if engine.flavour == Flavour::Docker
+                && self.connection.pause_containers.is_possible(sandbox::has_any(&engine)).await?
+            {
+                sandbox::release(&engine, container).await?;
             }
+            Ok(())
         })
     }
 

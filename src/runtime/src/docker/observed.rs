@@ -22,6 +22,16 @@ pub(super) fn has_hook_device(host: &HostConfig) -> bool {
     requests.flat_map(|request| request.device_ids.iter().flatten()).any(|id| id == HOOK_DEVICE)
 }
 
+/// The state of a container, and how it gets into the mesh.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct InspectedContainer {
+    /// Its state.
+    pub observed: ObservedContainer,
+    /// Whether it runs the hook at its start.
+    pub runs_hook: bool,
+}
+
 /// The state of a container; `None` if Fizz did not create it.
 pub(super) fn observed_container(response: ContainerInspectResponse) -> Option<ObservedContainer> {
     let config = response.config.unwrap_or_default();

@@ -5,7 +5,6 @@ use fizz_model::{ContainerId, Millis};
 use super::{
     Docker, containers,
     create::network_settings,
-    errors::error_context,
     sandbox::{container_name, create, find},
 };
 use crate::{CreateContainer, RuntimeError, RuntimeId, SandboxRequest};
@@ -20,12 +19,11 @@ impl Docker {
         container: &CreateContainer,
     ) -> Result<RuntimeId, RuntimeError> {
         let engine = self.connection.engine().await?;
+        self.connection.pause_containers.note_creation();
         create(&engine, request, Some(network_settings(&engine, container)?)).await?;
         let name = container_name(request.container);
         containers::connect(&engine, &name, container).await?;
-        let found = containers::inspect(&engine, &name).await;
-        let found = found
-            .map_err(|error| engine.error(error, error_context("inspect", "container", &name)))?;
+        let found = containers::inspect_existing(&engine, &name).await?;
         Ok(RuntimeId(found.id.unwrap_or(name).into()))
     }
 

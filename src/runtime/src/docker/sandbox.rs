@@ -20,6 +20,7 @@ use super::{
     containers,
     create::NetworkSettings,
     errors::{CallError, error_context},
+    listing::list_containers,
 };
 use crate::{PauseContainer, RuntimeError, RuntimeId, SandboxRequest, labels};
 
@@ -152,17 +153,12 @@ pub(super) async fn find(
     container: ContainerId,
 ) -> Result<Option<PauseContainer>, RuntimeError> {
     let name = container_name(container);
-    match containers::inspect(engine, &name).await {
-        Ok(found) => {
-            let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid != 0);
-            Ok(pid.zip(found.id).map(|(pid, id)| PauseContainer {
-                id: RuntimeId(id.into()),
-                namespace: format!("/proc/{pid}/ns/net").into(),
-            }))
-        }
-        Err(error) if error.is_missing() => Ok(None),
-        Err(error) => Err(engine.error(error, error_context("inspect", "container", name))),
-    }
+    let Some(found) = containers::inspect_if_exists(engine, &name).await? else { return Ok(None) };
+    let pid = found.state.and_then(|state| state.pid).filter(|pid| *pid != 0);
+    Ok(pid.zip(found.id).map(|(pid, id)| PauseContainer {
+        id: RuntimeId(id.into()),
+        namespace: format!("/proc/{pid}/ns/net").into(),
+    }))
 }
 
 async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
@@ -246,6 +242,14 @@ async fn load(engine: &Engine) -> Result<(), RuntimeError> {
         tracing::debug!(output = ?step.stream, "loading image {IMAGE}");
     }
     Ok(())
+}
+
+/// Whether the engine has any pause container, running or not.
+pub(super) async fn has_any(engine: &Engine) -> Result<bool, RuntimeError> {
+    let listed = list_containers(engine, Some(("label", labels::SANDBOX_OF))).await;
+    let listed = listed
+        .map_err(|error| engine.error(error, error_context("list", "containers of", "the node")))?;
+    Ok(!listed.is_empty())
 }
 
 /// Removes the pause container of a container.

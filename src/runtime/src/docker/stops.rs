@@ -3,9 +3,13 @@
 //! The description of a container does not say that, but the engine's recent events do. They are read over a new
 //! connection. An engine that shuts down stops its containers in the same way, but accepts no connections by then, and
 //! Docker has forgotten these events when it returns.
+//!
+//! A stop that is taken for a crash restarts a database while a backup tool copies its files. So a request that fails is
+//! repeated, and given up only if the engine answers others but refuses this one, or keeps failing it.
 
 use std::{
     collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -14,7 +18,8 @@ use fizz_model::{WallTime, url::percent_encode};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use super::{
     Docker,
@@ -28,6 +33,16 @@ use crate::{RuntimeError, RuntimeId};
 /// How long the event `stop` may be delayed after the end of the process, and how often it is looked for.
 const EVENT_DELAY_MAX: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long, and how often, a request for the events is repeated while the engine answers others.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The timeout of the only attempt that is made after an earlier request was given up.
+const SINGLE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The HTTP statuses by which an engine, or a proxy in front of it, says that it will never serve a request.
+const REFUSALS: [u16; 6] = [400, 401, 403, 404, 405, 501];
 
 /// How long before the end of a process its stop may have begun. Podman keeps all older events.
 const STOP_TIME_MAX: Duration = Duration::from_secs(3_600);
@@ -64,7 +79,8 @@ enum LastRun {
 }
 
 impl Docker {
-    /// Whether the last run of a container has ended because somebody stopped it, as with `docker stop`.
+    /// Whether the last run of a container has ended because somebody stopped it, as with `docker stop`. An error if
+    /// the engine does not answer, and false if it does not provide its recent events.
     #[doc(hidden)]
     pub async fn was_stopped(
         &self,
@@ -76,8 +92,14 @@ impl Docker {
         let since = Duration::from_millis(ended_at.0).saturating_sub(STOP_TIME_MAX);
         let deadline =
             Instant::now() + EVENT_DELAY_MAX.saturating_sub(end.elapsed().unwrap_or_default());
+        let are_unreadable = &self.connection.are_events_unreadable;
         loop {
-            let events = engine.with_timeout(QUERY_TIMEOUT, read_events(&engine, id, since)).await;
+            let events = read_with_retries(
+                are_unreadable,
+                || read_events(&engine, id, since),
+                || ping(&engine),
+            )
+            .await;
             let events = events.map_err(|error| {
                 engine
                     .error(error, error_context("read the events of", "container", id.to_string()))
@@ -94,11 +116,54 @@ impl Docker {
     #[doc(hidden)]
     pub async fn has_failed_to_start(&self, id: &RuntimeId) -> Result<bool, RuntimeError> {
         let engine = self.connection.engine().await?;
-        let container = containers::inspect(&engine, &id.0).await.map_err(|error| {
-            engine.error(error, error_context("inspect", "container", id.to_string()))
-        })?;
-        Ok(container.state.and_then(|state| state.error).is_some_and(|error| !error.is_empty()))
+        let inspected = containers::inspect_if_exists(&engine, &id.0).await?;
+        let state = inspected.and_then(|container| container.state);
+        Ok(state.and_then(|state| state.error).is_some_and(|error| !error.is_empty()))
     }
+}
+
+/// Repeats `read` until it succeeds, or the engine does not answer `ping` either. Returns no events if it gives up.
+async fn read_with_retries<Read, Ping>(
+    are_unreadable: &AtomicBool,
+    read: impl Fn() -> Read,
+    ping: impl Fn() -> Ping,
+) -> Result<Vec<Event>, CallError>
+where
+    Read: Future<Output = Result<Vec<Event>, CallError>>,
+    Ping: Future<Output = Result<(), CallError>>,
+{
+    let deadline = Instant::now() + RETRY_TIME_MAX;
+    loop {
+        let was_given_up = are_unreadable.load(Ordering::Relaxed);
+        let limit = if was_given_up { SINGLE_ATTEMPT_TIMEOUT } else { QUERY_TIMEOUT };
+        let error = match timeout(limit, read()).await {
+            Ok(Ok(events)) => {
+                are_unreadable.store(false, Ordering::Relaxed);
+                return Ok(events);
+            }
+            Ok(Err(error)) => error,
+            Err(_) => CallError::Unavailable(format!("no response in {} s", limit.as_secs())),
+        };
+        if let Err(outage @ CallError::Unavailable(_)) = ping().await {
+            return Err(outage);
+        }
+        let is_refused = error.status().is_some_and(|status| REFUSALS.contains(&status));
+        if was_given_up || is_refused || Instant::now() >= deadline {
+            if !are_unreadable.swap(true, Ordering::Relaxed) {
+                warn!(
+                    why = error.message(),
+                    "can't read the engine's recent events, so `docker stop` counts as a crash and the container is \
+                     restarted; allow `GET /events` on the engine's socket, or use `fizz stop`"
+                );
+            }
+            return Ok(Vec::new());
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn ping(engine: &Engine) -> Result<(), CallError> {
+    engine.with_timeout(QUERY_TIMEOUT, http_client::ping(&engine.socket)).await.map(drop)
 }
 
 async fn read_events(
@@ -119,7 +184,9 @@ async fn read_events(
     let stream = http_client::stream(&engine.socket, &path).await?;
     let chunks: Vec<Bytes> = stream.take(CHUNKS_MAX).try_collect().await?;
     let bytes = chunks.concat();
-    Ok(serde_json::Deserializer::from_slice(&bytes).into_iter().map_while(Result::ok).collect())
+    let events: serde_json::Result<Vec<Event>> =
+        serde_json::Deserializer::from_slice(&bytes).into_iter::<Event>().collect();
+    events.map_err(|error| CallError::failed(format!("invalid response: {error}")))
 }
 
 fn last_run(events: &[Event]) -> LastRun {
@@ -139,6 +206,8 @@ fn last_run(events: &[Event]) -> LastRun {
 
 #[cfg(test)]
 mod tests {
+    use std::future::{pending, ready};
+
     use super::*;
 
     fn last_run_of(actions: &str) -> LastRun {
@@ -149,6 +218,44 @@ mod tests {
             Event { action: action.unwrap_or(word).to_owned(), actor }
         });
         last_run(&events.collect::<Vec<_>>())
+    }
+
+    /// The number of events, and the seconds until that is known, if requests fail with this status for some seconds.
+    async fn read_from_failing_engine(
+        are_unreadable: &AtomicBool,
+        status: u16,
+        seconds: u64,
+    ) -> (usize, u64) {
+        let start = Instant::now();
+        let read = || {
+            ready(if start.elapsed().as_secs() < seconds {
+                Err(CallError::Failed { status, message: String::new() })
+            } else {
+                Ok(vec![Event { action: "stop".to_owned(), actor: Actor::default() }])
+            })
+        };
+        let events = read_with_retries(are_unreadable, read, || ready(Ok(()))).await.unwrap();
+        (events.len(), start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failing_request_is_repeated_but_does_not_delay_every_restart() {
+        let are_unreadable = AtomicBool::new(false);
+        assert_eq!(read_from_failing_engine(&are_unreadable, 500, 5).await, (1, 5));
+        assert_eq!(read_from_failing_engine(&are_unreadable, 500, 999).await, (0, 120));
+        assert_eq!(read_from_failing_engine(&are_unreadable, 500, 999).await, (0, 0));
+        // A success brings the retries back.
+        assert_eq!(read_from_failing_engine(&are_unreadable, 500, 0).await, (1, 0));
+        assert_eq!(read_from_failing_engine(&are_unreadable, 500, 5).await, (1, 5));
+        assert_eq!(read_from_failing_engine(&are_unreadable, 403, 999).await, (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_engine_that_does_not_answer_is_an_error() {
+        let are_unreadable = AtomicBool::new(false);
+        let ping = || ready(Err(CallError::Unavailable(String::new())));
+        assert!(read_with_retries(&are_unreadable, pending, ping).await.is_err());
+        assert!(!are_unreadable.load(Ordering::Relaxed));
     }
 
     #[test]

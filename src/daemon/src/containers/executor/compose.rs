@@ -3,7 +3,10 @@
 
 use std::path::Path;
 
-use fizz_model::{RuntimeId, spec::MountKind};
+use fizz_model::{
+    ObservedContainer, RuntimeId,
+    spec::{ContainerSpec, MountKind},
+};
 use fizz_node::{Failure, Launch};
 use fizz_runtime::{ComposeContainer, ComposeMount, ComposeMountKind};
 
@@ -15,13 +18,26 @@ impl ExecutorState {
         &self,
         launch: &Launch,
     ) -> Result<Option<RuntimeId>, Failure> {
+        if let Some(docker) = self.runtime.as_docker()
+            && !docker.may_have_set_aside().await.map_err(runtime_failure)?
+        {
+            return Ok(None);
+        }
         let containers = self.compose_containers(launch).await?;
         let adopted = containers.into_iter().find(|old| is_replaced_by(old, launch));
         Ok(adopted.map(|container| container.id))
     }
 
     /// Fails while a container of Docker Compose runs on data that the launched container mounts.
-    pub(super) async fn refuse_second_writer(&self, launch: &Launch) -> Result<(), Failure> {
+    pub(super) async fn refuse_second_writer(
+        &self,
+        launch: &Launch,
+        container: &ObservedContainer,
+    ) -> Result<(), Failure> {
+        // The spec lacks the volumes that the container has inherited, and those of its image.
+        if !container.writes_volumes && !mounts_data(&launch.spec) {
+            return Ok(());
+        }
         let containers = self.compose_containers(launch).await?;
         let shares_data = |old: &&ComposeContainer| {
             is_replaced_by(old, launch) || old.mounts.iter().any(|mount| is_shared(mount, launch))
@@ -40,6 +56,13 @@ impl ExecutorState {
         let listed = self.runtime.compose_containers(&launch.service.project).await;
         listed.map_err(runtime_failure)
     }
+}
+
+fn mounts_data(spec: &ContainerSpec) -> bool {
+    spec.mounts.iter().any(|mount| match mount.kind {
+        MountKind::Volume { .. } | MountKind::Bind(_) => true,
+        MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
+    })
 }
 
 fn is_replaced_by(old: &ComposeContainer, launch: &Launch) -> bool {

@@ -74,8 +74,7 @@ impl ExecutorState {
     fn has_other_serving_replica(&self, container: ContainerId) -> bool {
         let view = self.node.views.borrow();
         let Some(record) = view.state.container(container) else { return false };
-        let mut replicas =
-            view.state.containers().filter(|replica| replica.service == record.service);
+        let mut replicas = view.state.containers_of(&record.service);
         let is_serving =
             |replica: &ContainerRecord| replica.one_off.is_none() && view.is_serving(replica);
         replicas.any(|replica| replica.id != container && is_serving(replica))

@@ -8,13 +8,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use fizz_cluster::state::DesiredState;
 use fizz_model::{ContainerName, RuntimeId, spec::MountKind};
 use fizz_node::{Activity, Event, Failure, Launch, NodeView};
-use fizz_runtime::{RuntimeError, RuntimeState, labels};
+use fizz_runtime::{InspectedContainer, RuntimeError, RuntimeState, labels};
 use tokio::sync::SemaphorePermit;
 use tracing::debug;
 
 use super::{
     ExecutorState,
     failure::{permanent_failure, runtime_failure},
+    pull::LaunchImage,
     request, secrets,
 };
 use crate::{host::port_holders, tasks};
@@ -44,6 +45,7 @@ impl ExecutorState {
             return Ok(());
         }
         self.report_activity(launch, Activity::Creating).await;
+        let _creation = self.inspector.creations.begin(launch.container);
         let created = self.create(launch, image).await?;
         *id = Some(created.clone());
         // Without the permit, the start would wait until all other pending containers are created.
@@ -71,25 +73,21 @@ impl ExecutorState {
                 return Ok(());
             }
             self.report_activity(launch, Activity::Starting).await;
-            let observed = self.runtime.observe(id).await.map_err(runtime_failure)?;
-            let is_running = observed
-                .as_ref()
-                .is_some_and(|container| matches!(container.state, RuntimeState::Running { .. }));
+            let InspectedContainer { observed, runs_hook } = self.inspect_before_start(id).await?;
+            let is_running = matches!(observed.state, RuntimeState::Running { .. });
             if !is_running {
                 servers_reachable?;
-                self.refuse_second_writer(launch).await?;
+                self.refuse_second_writer(launch, &observed).await?;
                 self.verify_data(launch).await?;
-                if launch.address.is_none()
-                    && let Some(container) = &observed
-                    && container.lacks_network(&launch.project, &launch.spec)
+                if launch.address.is_none() && observed.lacks_network(&launch.project, &launch.spec)
                 {
                     self.connect(launch, id).await?;
                 }
                 self.write_files(launch).await?;
-                if observed.is_some_and(|container| container.name != launch.name.as_str()) {
+                if observed.name != launch.name.as_str() {
                     self.claim_name(launch, id).await?;
                 }
-                self.attach_to_mesh(launch, id).await?;
+                self.attach_to_mesh(launch, runs_hook).await?;
                 if let Err(error) = self.runtime.start(id).await {
                     return Err(with_port_users(launch, runtime_failure(error)).await);
                 }
@@ -104,6 +102,19 @@ impl ExecutorState {
             result = self.run_post_start_hooks(launch, id) => result,
             () = self.until_stopped_or_updated(launch) => Ok(()),
         }
+    }
+
+    async fn inspect_before_start(&self, id: &RuntimeId) -> Result<InspectedContainer, Failure> {
+        let inspected = match self.runtime.as_docker() {
+            Some(docker) => docker.observe_with_hook(id).await.map_err(runtime_failure)?,
+            None => {
+                let observed = self.runtime.observe(id).await.map_err(runtime_failure)?;
+                observed.map(|observed| InspectedContainer { observed, runs_hook: false })
+            }
+        };
+        inspected.ok_or_else(|| {
+            runtime_failure(RuntimeError::NotFound { kind: "container", name: id.to_string() })
+        })
     }
 
     /// Connects a container to the runtime's networks, if it was disconnected from any.
@@ -122,7 +133,7 @@ impl ExecutorState {
         if launch.no_start { Ok(()) } else { self.start(launch, id, permit).await }
     }
 
-    async fn create(&self, launch: &Launch, image: Option<String>) -> Result<RuntimeId, Failure> {
+    async fn create(&self, launch: &Launch, image: LaunchImage) -> Result<RuntimeId, Failure> {
         self.verify_data(launch).await?;
         self.ensure_networks(launch).await?;
         self.ensure_volumes(launch).await?;
@@ -131,9 +142,7 @@ impl ExecutorState {
         secrets::fill_in(&mut request.spec.environment, launch, &self.node.view(), &self.vault)?;
         let options = &mut request.spec.security.options;
         self.files.write_seccomp_profile(launch.container, options).await?;
-        if let Some(image) = image {
-            request.spec.image = image;
-        }
+        request.spec.image = image.name;
         if launch.has_temporary_name {
             request.name = temporary_name(launch)?;
         }
@@ -154,7 +163,7 @@ impl ExecutorState {
             request::inherit_volume(&mut request, &volume, &target);
         }
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
-        self.set_network_namespace(launch, &mut request).await?;
+        self.set_network_namespace(launch, &image.id, &mut request).await?;
         // The runtime would create a volume that was removed while the network was prepared.
         self.verify_data(launch).await?;
         self.runtime.create(&request).await.map_err(runtime_failure)

@@ -280,13 +280,7 @@ impl ExecutorState {
         let runtime = &self.runtime;
         let id = match id {
             Some(id) => Some(id),
-            None => {
-                let containers = runtime.list_containers(self.me).await.map_err(runtime_failure)?;
-                containers
-                    .into_iter()
-                    .find(|observed| observed.container == container)
-                    .map(|observed| observed.runtime_id)
-            }
+            None => self.find_container(container).await.map_err(runtime_failure)?,
         };
         if let Some(id) = id {
             let removal = if volumes {
@@ -298,6 +292,19 @@ impl ExecutorState {
         }
         self.release_network_namespace(container).await?;
         self.files.remove(container).await
+    }
+
+    /// The runtime's id of a container, if it exists.
+    async fn find_container(
+        &self,
+        container: ContainerId,
+    ) -> Result<Option<RuntimeId>, RuntimeError> {
+        if let Some(docker) = self.runtime.as_docker() {
+            return docker.find_container(self.me, container).await;
+        }
+        let containers = self.runtime.list_containers(self.me).await?;
+        let found = containers.into_iter().find(|observed| observed.container == container);
+        Ok(found.map(|observed| observed.runtime_id))
     }
 
     /// Reports this machine's inventory to the node: volumes, images, and the ports and names that other programs use.

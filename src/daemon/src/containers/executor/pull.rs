@@ -13,7 +13,7 @@ use fizz_model::{
 };
 use fizz_node::{Activity, Failure, Launch};
 use fizz_registry::engine_name;
-use fizz_runtime::Progress;
+use fizz_runtime::{ImageInfo, Progress};
 use fizz_wire as wire;
 use futures_util::FutureExt;
 use tokio::{
@@ -46,13 +46,19 @@ enum Source {
     Cluster(BlobDigest),
 }
 
+/// The image of a container to create, which the runtime has.
+pub(super) struct LaunchImage {
+    /// The specified reference, or another one if that refers to a different image now.
+    pub(super) name: String,
+    pub(super) id: ImageId,
+}
+
 impl ExecutorState {
-    /// Makes sure that the images of the container to create (`launch`) are present. Returns another reference for the
-    /// container's image if the specified one refers to a different image now.
+    /// Makes sure that the images of the container to create (`launch`) are present.
     pub(super) async fn ensure_images(
         self: &Arc<Self>,
         launch: &Launch,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<LaunchImage, Failure> {
         for mount in &launch.spec.mounts {
             if let MountKind::Image { image, .. } = &mount.kind
                 && self.find_image(image).await?.is_none()
@@ -63,18 +69,26 @@ impl ExecutorState {
         let reference = &launch.spec.image;
         if let Some(image) = launch.image.as_ref().and_then(ClusterImage::from_image_id) {
             let name = engine_name(reference, image.digest, launch.spec.platform.as_deref());
-            if self.find_image(&name).await?.is_none() {
-                self.pull_from(launch, &name, Source::Cluster(image.digest)).await?;
-            }
-            return Ok(Some(name));
+            let id = match self.find_image(&name).await? {
+                Some(id) => id,
+                None => self.pull_from(launch, &name, Source::Cluster(image.digest)).await?,
+            };
+            return Ok(LaunchImage { name, id });
         }
+        let current = self.runtime.image(reference).await.map_err(runtime_failure)?;
         if let Some(deployed) = &launch.image {
-            let current = self.find_image(reference).await?;
-            if let Some((name, id)) = self.find_deployed_image(&deployed.0).await? {
-                return Ok((current != Some(id)).then_some(name));
+            if let Some(current) = &current
+                && is_deployed(current, deployed)
+            {
+                return Ok(LaunchImage { name: reference.clone(), id: current.id.clone() });
             }
-            if self.pull_by_digest(launch, &deployed.0, current.is_some()).await? {
-                return Ok(Some(deployed.to_string()));
+            if let Some((name, id)) = self.find_deployed_image(&deployed.0).await? {
+                let is_current = current.as_ref().is_some_and(|current| current.id == id);
+                let name = if is_current { reference.clone() } else { name };
+                return Ok(LaunchImage { name, id });
+            }
+            if let Some(id) = self.pull_by_digest(launch, &deployed.0, current.is_some()).await? {
+                return Ok(LaunchImage { name: deployed.to_string(), id });
             }
             if launch.requires_exact_image {
                 return Err(permanent_failure(format!(
@@ -84,10 +98,12 @@ impl ExecutorState {
             }
             warn!(image = reference, %deployed, "the deployed image is unavailable; using the image with the same name");
         }
-        if self.must_pull(launch).await? {
-            self.pull(launch, reference).await?;
-        }
-        Ok(None)
+        let must_pull = self.must_pull(launch, current.is_some()).await?;
+        let id = match current {
+            Some(current) if !must_pull => current.id,
+            Some(_) | None => self.pull(launch, reference).await?,
+        };
+        Ok(LaunchImage { name: reference.clone(), id })
     }
 
     /// Pulls the images of a service that this node may soon run. A launch then joins the pull, or finds the images.
@@ -102,26 +118,26 @@ impl ExecutorState {
         }
     }
 
-    /// Pulls exactly the deployed image. Returns false if that is impossible: the pull policy forbids it, the image is
+    /// Pulls exactly the deployed image. Returns `None` if that is impossible: the pull policy forbids it, the image is
     /// known only by its local id, or the pull fails and the node has another image to use (`has_fallback`).
     async fn pull_by_digest(
         self: &Arc<Self>,
         launch: &Launch,
         deployed: &str,
         has_fallback: bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Option<ImageId>, Failure> {
         let may_pull = match launch.pull {
             PullPolicy::Always | PullPolicy::Missing | PullPolicy::OlderThanSeconds(_) => true,
             PullPolicy::Never | PullPolicy::Build => false,
         };
         if !may_pull || !deployed.contains('@') {
-            return Ok(false);
+            return Ok(None);
         }
         match self.pull(launch, deployed).await {
-            Ok(_) => Ok(true),
+            Ok(id) => Ok(Some(id)),
             Err(failure) if has_fallback => {
                 warn!(image = deployed, reason = %failure.reason, "can't pull the image");
-                Ok(false)
+                Ok(None)
             }
             Err(failure) => Err(failure),
         }
@@ -149,9 +165,8 @@ impl ExecutorState {
         Ok(image.map(|image| image.id))
     }
 
-    async fn must_pull(&self, launch: &Launch) -> Result<bool, Failure> {
+    async fn must_pull(&self, launch: &Launch, is_present: bool) -> Result<bool, Failure> {
         let reference = &launch.spec.image;
-        let is_present = self.find_image(reference).await?.is_some();
         match launch.pull {
             PullPolicy::Always => Ok(true),
             PullPolicy::Missing => Ok(!is_present),
@@ -284,6 +299,12 @@ impl ExecutorState {
             ..wire::Event::default()
         });
     }
+}
+
+/// Whether an image has the id or the digest that a service is pinned to.
+fn is_deployed(image: &ImageInfo, deployed: &ImageId) -> bool {
+    let name: &str = &deployed.0;
+    image.id == *deployed || image.digests.iter().any(|digest| digest == name)
 }
 
 /// Whether an image with these names may be from a repository: it has a name there, or no name at all.

@@ -10,7 +10,7 @@ use std::{net::Ipv4Addr, path::PathBuf};
 
 use fizz_cluster::topology::RESOLVER;
 use fizz_model::{
-    ContainerId, RuntimeId,
+    ContainerId, ImageId, RuntimeId,
     spec::{ContainerSpec, MountKind, NetworkMode},
 };
 use fizz_network::Namespace;
@@ -58,6 +58,7 @@ impl ExecutorState {
     pub(super) async fn set_network_namespace(
         &self,
         launch: &Launch,
+        image: &ImageId,
         request: &mut CreateContainer,
     ) -> Result<(), Failure> {
         let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
@@ -70,7 +71,7 @@ impl ExecutorState {
                 && may_share_shim(launch, &request.spec)
             {
                 let name = format!("fizz/{}", launch.service);
-                docker.share_shim(&mut request.spec, name).await.map_err(runtime_failure)?;
+                docker.share_shim(&mut request.spec, image, name).await.map_err(runtime_failure)?;
             }
             set_names(&mut request.spec, sandbox);
         } else if link.is_beside_engine {
@@ -99,18 +100,20 @@ impl ExecutorState {
     pub(super) async fn attach_to_mesh(
         &self,
         launch: &Launch,
-        id: &RuntimeId,
+        runs_hook: bool,
     ) -> Result<(), Failure> {
-        let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
-        let DesiredSandbox { request, address, link, mesh } = desired;
-        if let Some((docker, hook)) = self.runtime.as_docker().zip(self.hook.as_ref())
-            && docker.runs_hook(id).await.map_err(runtime_failure)?
+        if runs_hook
+            && let Some(address) = launch.address
+            && let Some(mesh) = &self.mesh
+            && let Some(hook) = &self.hook
         {
             hook.install().await.map_err(runtime_failure)?;
             // A hook that waits would block the other containers of its shim.
             let configured = mesh.attachments().wait_until_configured(address).await;
             return configured.map(drop).map_err(transient_failure);
         }
+        let Some(desired) = self.desired_sandbox(launch).await? else { return Ok(()) };
+        let DesiredSandbox { request, address, link, mesh } = desired;
         if launch.spec.has_fixed_engine_address() {
             self.take_addresses_of_predecessors(launch).await?;
         }
@@ -184,9 +187,8 @@ impl ExecutorState {
     async fn take_addresses_of_predecessors(&self, launch: &Launch) -> Result<(), Failure> {
         let Some(docker) = self.docker().await? else { return Ok(()) };
         let view = self.node.view();
-        let ended = view.state.containers().filter(|it| {
-            it.node == self.me && it.service == launch.service && it.state.has_ended()
-        });
+        let replicas = view.state.containers_of(&launch.service);
+        let ended = replicas.filter(|it| it.node == self.me && it.state.has_ended());
         let ended: Vec<ContainerId> = ended.map(|container| container.id).collect();
         for container in ended.into_iter().filter(|id| *id != launch.container) {
             docker.stop_pause_container(container).await.map_err(runtime_failure)?;

@@ -58,7 +58,7 @@ impl ExecutorState {
         // A daemon that was killed may have left one.
         self.remove_trial_container(&launch).await?;
         let trial = Launch { spec: Arc::new(trial_spec(&launch.spec)), ..launch };
-        let created = self.create_trial_container(&trial, image).await;
+        let created = self.create_trial_container(&trial, image.name).await;
         created.and(self.remove_trial_container(&trial).await)
     }
 
@@ -96,18 +96,12 @@ impl ExecutorState {
         Ok(())
     }
 
-    async fn create_trial_container(
-        &self,
-        launch: &Launch,
-        image: Option<String>,
-    ) -> Result<(), Failure> {
+    async fn create_trial_container(&self, launch: &Launch, image: String) -> Result<(), Failure> {
         let files = self.write_files(launch).await?;
         let mut request = request::container_request(self.trial_owner(), launch, files)?;
         let options = &mut request.spec.security.options;
         self.files.write_seccomp_profile(launch.container, options).await?;
-        if let Some(image) = image {
-            request.spec.image = image;
-        }
+        request.spec.image = image;
         let _devices_guard = self.assign_devices(launch, &mut request).await?;
         self.runtime.create(&request).await.map(drop).map_err(runtime_failure)
     }

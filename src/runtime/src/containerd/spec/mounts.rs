@@ -5,8 +5,8 @@ use std::path::Path;
 use fizz_model::spec::{BindMount, ContainerSpec, Mount, NamespaceMode, Propagation};
 use serde_json::{Value, json};
 
-use super::super::{errors::unsupported, modes};
-use crate::RuntimeError;
+use super::super::errors::unsupported;
+use crate::{RuntimeError, modes};
 
 /// The default size of `/dev/shm` in bytes, as in Docker.
 const DEFAULT_SHM_BYTES: u64 = 64 << 20;

@@ -1,4 +1,4 @@
-//! Creates files and directories that the users of containers can read. Their modes are set explicitly, because the
+//! Creates files and directories that other users can read, such as those of containers. Their modes are set explicitly, because the
 //! daemon's umask allows access only to root.
 
 use std::{
@@ -9,13 +9,13 @@ use std::{
 };
 
 /// Writes a file that everybody may read.
-pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::write(path, text)?;
     fs::set_permissions(path, Permissions::from_mode(0o644))
 }
 
 /// Creates a directory that everybody may enter, and its missing parents.
-pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
