@@ -2,4 +2,5 @@
 
 mod destinations;
 mod outages;
+mod outside_stops;
 mod turns;

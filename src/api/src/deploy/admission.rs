@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::{
     compose_checks, engine_networks, existing_volumes::ExistingVolumes, http_checks, moving_in,
-    networks, preflight, request::deploy_request, shadowed_names,
+    neighbours::Neighbourhood, networks, preflight, request::deploy_request, shadowed_names,
 };
 use crate::{
     app::App,
@@ -66,11 +66,13 @@ async fn admit(
     pin_secret_versions(state, project, &mut request.model, &request.secrets);
     let routes_warning = http_checks::leave_out_derived_routes(state, &mut request.model);
     let placeholders_warning = super::placeholders::enable(state, &mut request);
-    let engine_warnings = match trust {
-        Trust::Trusted => engine_networks::decide(app, &mut request).await,
+    let neighbourhood = Neighbourhood::new(trust);
+    let engine_findings = match trust {
+        Trust::Trusted => engine_networks::decide(app, &neighbourhood, &mut request).await,
         // It may not use external networks.
-        Trust::Confined => vec![],
+        Trust::Confined => engine_networks::Findings::default(),
     };
+    refuse_undecided(app, &request, &engine_findings.undecided).await?;
     // If the model cannot be parsed, the node reports that together with all other errors.
     let parsed_compose = ParsedCompose::parse(&request.model).ok().map(Arc::new);
     let spec = parsed_compose.as_ref().map(|parsed_compose| &parsed_compose.project);
@@ -91,7 +93,7 @@ async fn admit(
     }
     let moving_errors = match spec {
         Some(spec) if violations.is_empty() => {
-            moving_in::errors(app, spec, &request, trust, adopt).await?
+            moving_in::errors(app, &neighbourhood, spec, &request, adopt).await?
         }
         Some(_) | None => vec![],
     };
@@ -130,9 +132,10 @@ async fn admit(
         None
     };
     if planned.overlay {
-        warnings.extend(engine_warnings);
+        warnings.extend(engine_findings.warnings);
         if let Some(spec) = spec.filter(|_| violations.is_empty() && moving_errors.is_empty()) {
-            warnings.extend(shadowed_names::warnings(app, spec, trust).await);
+            warnings.extend(shadowed_names::warnings(app, &neighbourhood, spec).await);
+            engine_networks::correct_image_nodes(&app.backend.view(), spec, &mut planned);
         }
     }
     planned.errors.extend(violations.into_iter().chain(source_error).chain(moving_errors));
@@ -148,6 +151,19 @@ async fn admit(
         .chain(warnings);
     plan.warnings.extend(warnings.map(render::plan_error));
     Ok(wire::Deployed { version, plan, event })
+}
+
+/// Refuses a deployment to the mesh whose external networks can't be decided now. That includes a dry run: Git sources give
+/// up after an error in a plan, but try again if the node is not ready.
+async fn refuse_undecided(
+    app: &App,
+    request: &DeployRequest,
+    undecided: &[FieldError],
+) -> ApiResult<()> {
+    if undecided.is_empty() || !moving_in::will_be_in_mesh(app, request).await? {
+        return Ok(());
+    }
+    Err(ApiError::NotReady(undecided.iter().map(ToString::to_string).collect()))
 }
 
 /// Keeps users from deploying a project that has an active source, whose next change would undo theirs. A dry run gets an

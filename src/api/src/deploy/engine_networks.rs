@@ -4,90 +4,65 @@
 //! An external network is one if a node has it, and no project of Fizz creates it. Once a service runs in the mesh, its
 //! decision stays: neither a new network nor a node that is down replaces its containers.
 
-use std::{collections::BTreeSet, time::Duration};
-
 use fizz_model::{
     ProjectName,
     spec::{NetworkAttachment, NetworkSpec, ProjectSpec, ServiceSpec},
 };
-use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, NodeView, ParsedCompose};
-use fizz_runtime::Flavour;
-use fizz_scheduler::NodeDevices;
-use serde_json::json;
-use tokio::time::timeout;
+use fizz_node::{
+    DeployRequest, DeploymentPlan, ENGINE_NETWORKS, FieldError, NodeView, ParsedCompose,
+    PlannedAction,
+};
+use serde_json::{Value, json};
 
+use super::{
+    existing_networks::{ExistingNetworks, devices_of, unknown_network},
+    neighbours::Neighbourhood,
+};
 use crate::app::App;
 
 const KEY: &str = "engine_networks";
 
-/// How long the engine may take to list its networks, and this node to advertise them.
-const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most networks that a node advertises. The daemon's `container_inspector` enforces it.
+const ADVERTISED_NETWORKS_MAX: usize = 256;
 
-/// The networks that the nodes' engines have.
-#[derive(Default)]
-pub(super) struct ExistingNetworks {
-    /// Those that containers of the mesh can join.
-    joinable: BTreeSet<String>,
-    /// Those of this node's engine, whichever it is.
-    pub(super) local: BTreeSet<String>,
+/// The problems of a project's external networks. They apply only if it will be in the mesh.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) warnings: Vec<FieldError>,
+    /// The networks that can't be decided now. A guess would stay, so the deployment must be refused.
+    pub(super) undecided: Vec<FieldError>,
 }
 
-impl ExistingNetworks {
-    /// Finds those that a project names as external.
-    pub(super) async fn find(app: &App, project: &ProjectSpec) -> Self {
-        let external = project.networks.values().filter(|network| network.external);
-        let names: BTreeSet<String> = external.map(|network| network.name.clone()).collect();
-        let mut existing = Self::default();
-        if names.is_empty() {
-            return existing;
-        }
-        // A node whose engine does not answer has advertised what it had.
-        let _ = timeout(RUNTIME_TIMEOUT, existing.ask_engine(app, &names)).await;
-        for (_, node) in app.backend.view().state.members() {
-            let advertised = NodeDevices::from_resources(&node.local_resources);
-            let found = names.iter().filter(|name| advertised.has_engine_network(name));
-            existing.joinable.extend(found.cloned());
-        }
-        existing
-    }
-
-    async fn ask_engine(&mut self, app: &App, names: &BTreeSet<String>) -> Option<()> {
-        let docker = app.backend.runtime.as_docker()?;
-        self.local = &docker.local_networks().await.ok()? & names;
-        if docker.flavour().await.ok()? == Flavour::Docker {
-            self.joinable.clone_from(&self.local);
-            // Placement needs a network that was created a moment ago.
-            let mut views = app.backend.view.clone();
-            views.wait_for(|view| self.are_advertised(view)).await.ok()?;
-        }
-        Some(())
-    }
-
-    fn are_advertised(&self, view: &NodeView) -> bool {
-        let Some(me) = view.state.nodes().get(&view.me) else { return true };
-        let advertised = NodeDevices::from_resources(&me.local_resources);
-        view.address_plan.is_none() || self.local.iter().all(|it| advertised.has_engine_network(it))
-    }
-}
-
-/// Adds `x-fizz.engine_networks` to the services of a request that lack it. Returns the warnings for a project that will
-/// be in the mesh. The rotation of a secret leaves the deployed definitions as they are.
-pub(super) async fn decide(app: &App, request: &mut DeployRequest) -> Vec<FieldError> {
+/// Adds `x-fizz.engine_networks` to the services of a request that lack it. The rotation of a secret leaves the deployed
+/// definitions as they are.
+pub(super) async fn decide(
+    app: &App,
+    neighbourhood: &Neighbourhood,
+    request: &mut DeployRequest,
+) -> Findings {
     let mut networks = request.model["networks"].as_object().into_iter().flat_map(|it| it.values());
     let has_external = networks.any(|network| !network["external"].is_null());
     if request.only_secrets || !has_external {
-        return vec![];
+        return Findings::default();
     }
     // If the model cannot be parsed, the node reports that together with all other errors.
     let Ok(ParsedCompose { project, .. }) = ParsedCompose::parse(&request.model) else {
-        return vec![];
+        return Findings::default();
     };
-    let existing = ExistingNetworks::find(app, &project).await;
-    let view = app.backend.view();
-    let mut warnings = vec![];
+    let existing = neighbourhood.networks(app, &project).await;
+    record_decisions(&app.backend.view(), &project, existing, &mut request.model)
+}
+
+fn record_decisions(
+    view: &NodeView,
+    project: &ProjectSpec,
+    existing: &ExistingNetworks,
+    model: &mut Value,
+) -> Findings {
+    let mut findings = Findings::default();
     for service in project.services.values() {
         // An init container gets the setting of its service.
-        let Some(definition) = request.model["services"].get_mut(service.name.as_str()) else {
+        let Some(definition) = model["services"].get_mut(service.name.as_str()) else {
             continue;
         };
         let is_given = !definition["x-fizz"][KEY].is_null();
@@ -96,28 +71,80 @@ pub(super) async fn decide(app: &App, request: &mut DeployRequest) -> Vec<FieldE
             let Some(network) = project.networks.get(key).filter(|it| it.external) else {
                 continue;
             };
-            let question = Question { view: &view, project: &project.name, service, network };
+            let question = Question { view, project: &project.name, service, network };
             let answer =
-                if is_given { Answer::given(attachment) } else { question.answer(&existing) };
+                if is_given { Answer::given(attachment) } else { question.answer(existing) };
             match answer {
-                Answer::Engine => keys.push(key),
+                Answer::Engine => {
+                    keys.push(key);
+                    if existing.unadvertised.contains(&network.name) {
+                        push_once(&mut findings.warnings, unadvertised_network(key, network));
+                    }
+                }
                 Answer::Mesh => {}
                 Answer::MeshWithWarning(why) => {
-                    let warning = FieldError::new(&["networks", key], why);
-                    if !warnings.contains(&warning) {
-                        warnings.push(warning);
-                    }
+                    push_once(&mut findings.warnings, FieldError::new(&["networks", key], why));
+                }
+                Answer::Unknown(why) => {
+                    push_once(&mut findings.undecided, unknown_network(key, &network.name, &why));
                 }
             }
             if !keys.contains(&key) {
-                warnings.extend(ignored_settings(service, key, attachment));
+                findings.warnings.extend(ignored_settings(service, key, attachment));
             }
         }
         if !is_given && !keys.is_empty() {
             definition["x-fizz"][KEY] = json!(keys);
         }
     }
-    warnings
+    findings
+}
+
+fn push_once(problems: &mut Vec<FieldError>, problem: FieldError) {
+    if !problems.contains(&problem) {
+        problems.push(problem);
+    }
+}
+
+fn unadvertised_network(key: &str, network: &NetworkSpec) -> FieldError {
+    let message = format!(
+        "this node has not advertised Docker's network `{}`, and runs no new replicas that join it until it has; a node \
+         advertises at most {ADVERTISED_NETWORKS_MAX} networks, so if `docker network ls` shows more, remove unused ones",
+        network.name
+    );
+    FieldError::new(&["networks", key], message)
+}
+
+/// Keeps a plan from saying that a service runs on the node with its image, if that node lacks one of the service's engine
+/// networks. A service that gets new containers has a warning instead.
+pub(super) fn correct_image_nodes(
+    view: &NodeView,
+    project: &ProjectSpec,
+    plan: &mut DeploymentPlan,
+) {
+    for bound in &mut plan.node_bound_services {
+        let Some(node) = bound.image else { continue };
+        let Some(service) = project.services.get(&bound.service) else { continue };
+        let Some(devices) = devices_of(view, node) else { continue };
+        let mut networks = service.container.engine_networks(project);
+        let Some(missing) = networks.find(|it| !devices.has_engine_network(&it.name)) else {
+            continue;
+        };
+        bound.image = None;
+        let gets_containers = plan.services.iter().any(|it| {
+            it.service == service.name
+                && matches!(it.action, PlannedAction::Create | PlannedAction::Replace)
+        });
+        if gets_containers {
+            let node = view.name_of(node);
+            let message = format!(
+                "runs only on nodes that have both its image and Docker's network `{}`, and {node} has only the image; \
+                 `fizz image push` copies it to all nodes",
+                missing.name
+            );
+            plan.warnings.push(FieldError::new(&["services", service.name.as_str()], message));
+        }
+    }
 }
 
 /// Whether a service joins an external network in the engine.
@@ -132,6 +159,8 @@ enum Answer {
     Engine,
     Mesh,
     MeshWithWarning(String),
+    /// It depends on this node's engine, which has not listed its networks for this reason.
+    Unknown(String),
 }
 
 impl Answer {
@@ -157,7 +186,7 @@ impl Question<'_> {
             ));
         }
         let is_settled = was_in_engine.is_some() && self.view.state.uses_overlay(self.project);
-        let why = if existing.joinable.contains(name) {
+        let why = if existing.in_docker.contains(name) {
             match self.view.state.supports(ENGINE_NETWORKS) {
                 Ok(()) if !is_settled => return Answer::Engine,
                 Ok(()) => format!(
@@ -171,6 +200,13 @@ impl Question<'_> {
                 "containers do not join Podman's network `{name}`, so they reach only Fizz's containers on it; that \
                  needs Docker"
             )
+        } else if !is_settled && let Some(failure) = &existing.failure {
+            match self.view.state.supports(ENGINE_NETWORKS) {
+                Ok(()) => return Answer::Unknown(failure.clone()),
+                Err(error) => {
+                    format!("containers do not join `{name}` even if Docker has it: {error}")
+                }
+            }
         } else if is_settled || self.is_used_by_others() {
             return Answer::Mesh;
         } else {
@@ -243,4 +279,115 @@ fn ignored_settings(
         set.join("`, `")
     );
     Some(FieldError::new(&["services", service.name.as_str(), "networks", key], message))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeSet, sync::Arc};
+
+    use fizz_cluster::state::{ClusterState, EncodingVersion, NodeRecord, WriterId};
+    use fizz_model::{NodeId, NodeState, WallTime};
+    use fizz_node::Node;
+
+    use super::*;
+
+    fn new_view() -> NodeView {
+        let record = NodeRecord {
+            writer: WriterId(1),
+            version: EncodingVersion::NEWEST.advertised_version("0"),
+            ..NodeRecord::without_machine_facts("a".parse().unwrap(), NodeState::Alive, WallTime(0))
+        };
+        Node::new(NodeId(1), record, ClusterState::new(WriterId(1)), 1).view()
+    }
+
+    /// A project with two services on the external network `proxy`.
+    fn shop() -> Value {
+        let service = json!({"image": "app", "networks": {"proxy": null}});
+        json!({
+            "name": "shop",
+            "services": {"api": service, "web": service},
+            "networks": {"proxy": {"name": "proxy", "external": true}},
+        })
+    }
+
+    fn shop_with(keys: &[&str]) -> Value {
+        let mut model = shop();
+        for service in ["api", "web"] {
+            model["services"][service]["x-fizz"][KEY] = json!(keys);
+        }
+        model
+    }
+
+    fn parse(model: &Value) -> Arc<ProjectSpec> {
+        ParsedCompose::parse(model).unwrap().project
+    }
+
+    fn decide_for(view: &NodeView, existing: &ExistingNetworks, model: &mut Value) -> Findings {
+        let project = parse(model);
+        record_decisions(view, &project, existing, model)
+    }
+
+    fn silent_engine() -> ExistingNetworks {
+        ExistingNetworks::failed("no answer".to_owned())
+    }
+
+    fn only_proxy() -> BTreeSet<String> {
+        BTreeSet::from(["proxy".to_owned()])
+    }
+
+    #[test]
+    fn a_network_that_no_engine_has_is_in_the_mesh_with_a_warning() {
+        let mut model = shop();
+        let findings = decide_for(&new_view(), &ExistingNetworks::default(), &mut model);
+        assert_eq!(model, shop());
+        assert!(findings.undecided.is_empty(), "{findings:?}");
+        assert_eq!(findings.warnings.len(), 1, "{findings:?}");
+        assert!(findings.warnings[0].message.starts_with("no node and no project"));
+    }
+
+    #[test]
+    fn a_new_network_is_not_decided_while_the_engine_does_not_answer() {
+        let findings = decide_for(&new_view(), &silent_engine(), &mut shop());
+        assert!(findings.warnings.is_empty(), "{findings:?}");
+        assert_eq!(findings.undecided, [unknown_network("proxy", "proxy", "no answer")]);
+    }
+
+    #[test]
+    fn the_engine_need_not_answer_if_a_node_advertises_the_network() {
+        let existing = ExistingNetworks { in_docker: only_proxy(), ..silent_engine() };
+        let mut model = shop();
+        let findings = decide_for(&new_view(), &existing, &mut model);
+        assert!(findings.undecided.is_empty(), "{findings:?}");
+        assert_eq!(model, shop_with(&["proxy"]));
+    }
+
+    #[test]
+    fn the_engine_need_not_answer_if_the_decision_is_given_or_recorded() {
+        let mut view = new_view();
+        for mut model in [shop_with(&[]), shop_with(&["proxy"])] {
+            let findings = decide_for(&view, &silent_engine(), &mut model);
+            assert!(findings.undecided.is_empty(), "{findings:?}");
+        }
+        let deployed = parse(&shop_with(&["proxy"]));
+        view.projects.insert(deployed.name.clone(), deployed);
+        let mut model = shop();
+        let findings = decide_for(&view, &silent_engine(), &mut model);
+        assert!(findings.undecided.is_empty(), "{findings:?}");
+        assert_eq!(model, shop_with(&["proxy"]));
+    }
+
+    #[test]
+    fn a_network_that_this_node_does_not_advertise_has_one_warning() {
+        let existing = ExistingNetworks {
+            in_docker: only_proxy(),
+            local: only_proxy(),
+            unadvertised: only_proxy(),
+            failure: None,
+        };
+        let mut model = shop();
+        let findings = decide_for(&new_view(), &existing, &mut model);
+        assert_eq!(model, shop_with(&["proxy"]));
+        assert_eq!(findings.warnings.len(), 1, "{findings:?}");
+        assert!(findings.warnings[0].message.contains("at most 256 networks"));
+    }
 }

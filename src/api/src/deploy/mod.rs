@@ -5,6 +5,7 @@ pub(crate) mod admission;
 mod compose_checks;
 pub(crate) mod deployer;
 mod engine_networks;
+mod existing_networks;
 mod existing_volumes;
 mod generated_secrets;
 mod http_checks;

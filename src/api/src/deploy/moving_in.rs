@@ -5,21 +5,27 @@
 
 use std::collections::BTreeSet;
 
+use fizz_cluster::state::ClusterState;
 use fizz_model::{
     registry::proxy_of_image,
     spec::{NetworkMode, NetworkSpec, ProjectSpec, ServiceSpec, ThirdPartyProxy},
 };
-use fizz_node::{DeployRequest, FieldError, Refusal, Request, Response};
+use fizz_node::{DeployRequest, ENGINE_NETWORKS, FieldError, Refusal, Request, Response};
 use fizz_runtime::{Neighbour, labels};
 
-use super::{engine_networks::ExistingNetworks, neighbours::neighbours_of, shadowed_names};
-use crate::{app::App, confinement::Trust, problem::ApiResult};
+use super::{existing_networks::unknown_network, neighbours::Neighbourhood, shadowed_names};
+use crate::{
+    app::App,
+    confinement::Trust,
+    problem::{ApiError, ApiResult},
+};
 
 /// The drivers whose containers have addresses on the local network.
 const LAN_DRIVERS: [&str; 2] = ["ipvlan", "macvlan"];
 
 /// How containers get the hook.
-const AVOID_PAUSE: &str = "use Docker 28.2 or later with its default settings";
+const AVOID_PAUSE: &str =
+    "use Docker 28.2 or later with its default settings and finish any upgrade of Fizz";
 
 /// The largest number of containers that a message names.
 const NAMES_MAX: usize = 5;
@@ -28,7 +34,7 @@ const NAMES_MAX: usize = 5;
 struct Move<'a> {
     project: &'a ProjectSpec,
     /// The running containers of other projects and tools.
-    neighbours: Vec<Neighbour>,
+    neighbours: &'a [Neighbour],
     /// Whether containers join networks themselves, and not through a pause container.
     has_hook: bool,
 }
@@ -37,9 +43,9 @@ struct Move<'a> {
 /// if there are any.
 pub(super) async fn errors(
     app: &App,
+    neighbourhood: &Neighbourhood,
     project: &ProjectSpec,
     request: &DeployRequest,
-    trust: Trust,
     adopt: bool,
 ) -> ApiResult<Vec<FieldError>> {
     let view = app.backend.view();
@@ -47,9 +53,17 @@ pub(super) async fn errors(
     if view.address_plan.is_none() || !deployed.map_or(adopt, |deployment| !deployment.overlay) {
         return Ok(vec![]);
     }
+    if !will_be_in_mesh(app, request).await? {
+        return Ok(vec![]);
+    }
+    refuse_losses(find_losses(app, neighbourhood, project).await?, request.dry_run)
+}
+
+/// Whether a project is in the mesh after this request. Only the node can tell, so it plans the request.
+pub(super) async fn will_be_in_mesh(app: &App, request: &DeployRequest) -> ApiResult<bool> {
     let plan = Request::Deploy(Box::new(DeployRequest { dry_run: true, ..request.clone() }));
-    let Response::Planned(planned) = app.send_request(plan).await? else { return Ok(vec![]) };
-    if planned.overlay { check(app, project, trust, request.dry_run).await } else { Ok(vec![]) }
+    let response = app.send_request(plan).await?;
+    Ok(matches!(response, Response::Planned(planned) if planned.overlay))
 }
 
 /// The reasons not to move a project to the mesh. Unless it is a dry run, they are a refusal.
@@ -59,7 +73,11 @@ pub(crate) async fn check(
     trust: Trust,
     dry_run: bool,
 ) -> ApiResult<Vec<FieldError>> {
-    let errors = find_losses(app, project, trust).await?;
+    let neighbourhood = Neighbourhood::new(trust);
+    refuse_losses(find_losses(app, &neighbourhood, project).await?, dry_run)
+}
+
+fn refuse_losses(errors: Vec<FieldError>, dry_run: bool) -> ApiResult<Vec<FieldError>> {
     if dry_run || errors.is_empty() {
         return Ok(errors);
     }
@@ -67,13 +85,25 @@ pub(crate) async fn check(
     Err(Refusal::Conflict(lines.join("\n")).into())
 }
 
-async fn find_losses(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<FieldError>> {
+/// Whether new containers may get the hook, if the engine has it. As in the daemon's `may_use_hook`, they do not while there
+/// are older members, or during the trial of an upgrade from an older version.
+fn cluster_allows_hook(state: &ClusterState) -> bool {
+    state.supports(ENGINE_NETWORKS).is_ok()
+        && state.encoding_version_max() >= ENGINE_NETWORKS.encoding_version
+}
+
+async fn find_losses(
+    app: &App,
+    neighbourhood: &Neighbourhood,
+    project: &ProjectSpec,
+) -> ApiResult<Vec<FieldError>> {
     let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
-    let neighbours = neighbours_of(app, project, trust).await?;
-    let mut errors = shadowed_names::find(project, &neighbours);
-    let planned = Move { project, neighbours, has_hook: docker.has_hook().await? };
-    let existing = ExistingNetworks::find(app, project).await;
+    let neighbours = neighbourhood.containers(app, project).await?;
+    let existing = neighbourhood.networks(app, project).await;
     let view = app.backend.view();
+    let has_hook = docker.has_hook().await? && cluster_allows_hook(&view.state);
+    let planned = Move { project, neighbours, has_hook };
+    let mut errors = shadowed_names::find(project, neighbours);
     for (key, network) in &project.networks {
         let is_of_other_project = view
             .projects
@@ -81,8 +111,15 @@ async fn find_losses(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResul
             .any(|other| other.networks.values().any(|it| it.name == network.name && !it.external));
         let message = if !network.external {
             planned.loss_of_own_network(key, network)
-        } else if existing.local.contains(&network.name) && !is_of_other_project {
+        } else if is_of_other_project {
+            None
+        } else if existing.local.contains(&network.name) {
             planned.loss_of_external_network(key, network)
+        } else if let Some(why) = &existing.failure
+            && planned.loss_of_external_network(key, network).is_some()
+        {
+            let error = unknown_network(key, &network.name, why);
+            return Err(ApiError::NotReady(vec![error.to_string()]));
         } else {
             None
         };
@@ -202,4 +239,29 @@ fn proxy_named_by(service: &ServiceSpec) -> Option<ThirdPartyProxy> {
 fn names_traefik_port(service: &ServiceSpec) -> bool {
     let mut labels = service.container.labels.keys();
     labels.any(|name| name.to_ascii_lowercase().ends_with(".loadbalancer.server.port"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fizz_cluster::state::{Change, EncodingVersion, NodeRecord, WriterId};
+    use fizz_model::{NodeId, NodeState, WallTime};
+
+    use super::*;
+
+    #[test]
+    fn containers_get_no_hook_while_an_older_version_may_run() {
+        let older = EncodingVersion(ENGINE_NETWORKS.encoding_version.0 - 1);
+        let mut state = ClusterState::new(WriterId(1));
+        assert!(cluster_allows_hook(&state));
+        let in_trial = ClusterState::new(WriterId(1)).with_encoding_version_max(older);
+        assert!(!cluster_allows_hook(&in_trial));
+        let member = NodeRecord {
+            version: older.advertised_version("0"),
+            ..NodeRecord::without_machine_facts("b".parse().unwrap(), NodeState::Alive, WallTime(0))
+        };
+        drop(state.write(Change::Node(NodeId(2), Some(Arc::new(member))), WallTime(1)));
+        assert!(!cluster_allows_hook(&state));
+    }
 }

@@ -7,19 +7,36 @@ use fizz_model::spec::{ProjectSpec, ServiceSpec};
 use fizz_node::FieldError;
 use fizz_runtime::{Neighbour, labels};
 
-use super::neighbours::neighbours_of;
-use crate::{app::App, confinement::Trust};
+use super::neighbours::Neighbourhood;
+use crate::{app::App, problem::ApiResult};
 
 /// The labels in which Compose and Fizz name a container's service, which is one of its names on all its networks.
 const SERVICE_LABELS: [&str; 2] = ["com.docker.compose.service", labels::SERVICE];
 
 /// The warnings for a project in the mesh, as far as this node's engine tells.
-pub(super) async fn warnings(app: &App, project: &ProjectSpec, trust: Trust) -> Vec<FieldError> {
+pub(super) async fn warnings(
+    app: &App,
+    neighbourhood: &Neighbourhood,
+    project: &ProjectSpec,
+) -> Vec<FieldError> {
     let mut services = project.services.values();
     if services.all(|service| service.container.engine_network_keys().next().is_none()) {
         return vec![];
     }
-    find(project, &neighbours_of(app, project, trust).await.unwrap_or_default())
+    warnings_for(project, neighbourhood.containers(app, project).await)
+}
+
+fn warnings_for(project: &ProjectSpec, listed: ApiResult<&[Neighbour]>) -> Vec<FieldError> {
+    match listed {
+        Ok(neighbours) => find(project, neighbours),
+        Err(error) => {
+            let message = format!(
+                "could not check whether other containers on Docker's networks hide the names of this project's services \
+                 ({error}); run `fizz up --dry-run` once `docker ps` works on this node"
+            );
+            vec![FieldError::new(&["networks"], message)]
+        }
+    }
 }
 
 /// The names that these other containers take from the project's services.
@@ -59,4 +76,45 @@ fn share_mesh_network(client: &ServiceSpec, server: &ServiceSpec) -> bool {
 fn has_name(container: &Neighbour, name: &str) -> bool {
     let mut services = SERVICE_LABELS.iter().filter_map(|label| container.labels.get(*label));
     container.name == name || services.any(|service| service == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use fizz_node::ParsedCompose;
+    use serde_json::json;
+
+    use super::*;
+    use crate::problem::ApiError;
+
+    #[test]
+    fn a_hidden_name_and_a_failed_check_are_both_warnings() {
+        let model = json!({
+            "name": "shop",
+            "services": {
+                "db": {"image": "db", "networks": {"default": null}},
+                "web": {"image": "web", "networks": {"default": null, "proxy": null},
+                        "x-fizz": {"engine_networks": ["proxy"]}},
+            },
+            "networks": {
+                "default": {"name": "shop_default"},
+                "proxy": {"name": "proxy", "external": true},
+            },
+        });
+        let project = ParsedCompose::parse(&model).unwrap().project;
+        let neighbours = [Neighbour {
+            name: "db".to_owned(),
+            image: "other".to_owned(),
+            labels: BTreeMap::new(),
+            networks: BTreeSet::from(["proxy".to_owned()]),
+        }];
+        let hidden = warnings_for(&project, Ok(neighbours.as_slice()));
+        assert_eq!(hidden.len(), 1, "{hidden:?}");
+        assert!(hidden[0].message.starts_with("`db` leads to container db"), "{hidden:?}");
+        let failed = warnings_for(&project, Err(ApiError::Conflict("no answer".to_owned())));
+        assert_eq!(failed.len(), 1, "{failed:?}");
+        assert!(failed[0].message.starts_with("could not check"), "{failed:?}");
+        assert!(failed[0].message.contains("no answer"), "{failed:?}");
+    }
 }
