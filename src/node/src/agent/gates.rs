@@ -11,7 +11,7 @@ use fizz_reconcile::Plan;
 use super::{
     ContainerAgent, bootstrap_gate, dependency_gate,
     hold::{Hold, Scope},
-    partition_gate, reboot_gate, undo_gate, update_gate, volume_gate, writer_gate,
+    ipv6_gate, partition_gate, reboot_gate, undo_gate, update_gate, volume_gate, writer_gate,
 };
 use crate::{Now, store::Store};
 
@@ -51,6 +51,14 @@ impl ContainerAgent {
                 applied.push(hold);
             }
         };
+        // Before the gates that stop containers, as it must not delay their stops.
+        let scope = Scope { store, project, services, local, now };
+        let holds = ipv6_gate::last_ipv6_replicas(&scope, plan);
+        if !holds.is_empty() {
+            plan.wake = plan.wake.into_iter().chain([ipv6_gate::RECHECK_INTERVAL]).min();
+        }
+        apply(store, holds, plan);
+
         for gate in GATES {
             let holds = gate(&Scope { store, project, services, local, now }, plan);
             apply(store, holds, plan);

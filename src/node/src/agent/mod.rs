@@ -16,6 +16,7 @@ mod group_memory;
 mod health_checks;
 mod hold;
 mod interruptions;
+mod ipv6_gate;
 mod job;
 mod local_container;
 mod local_containers;

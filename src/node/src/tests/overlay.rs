@@ -133,9 +133,67 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
     let _update = state.write(Change::Container(launch.container, None), now.wall);
     let _update = state.write(Change::IpAllocation(allocation, None), now.wall);
     let mut restored = Node::new(ME, own_record, state, 2).with_cluster(cluster_config(), now);
-    let stopped = ObservedContainer {
+    let exited = RuntimeState::Exited { code: 255, oom_killed: false, finished_at: now.wall };
+    let stopped = observed(&launch, exited, now);
+    let events = [
+        Event::RuntimeFound("docker 28".into()),
+        Event::ContainersListed(vec![stopped], BTreeMap::new()),
+    ];
+    let start = first_launch(&mut restored, events, &mut now);
+    assert_eq!(start.container, launch.container);
+    assert!(start.address.is_some());
+}
+
+#[test]
+fn a_replica_that_serves_over_ipv6_stays_until_its_successor_does_or_has_had_the_time() {
+    let time_until_stop = |has_ipv6: bool, detected_after: Option<u64>| {
+        let mut now = Now { monotonic: MonotonicTime(1_000), wall: WallTime(1_000_000) };
+        let mut node = node(&mut now);
+        node.handle(Event::RuntimeFound("docker 28".into()), now);
+        node.handle(Event::ContainersListed(vec![], BTreeMap::new()), now);
+        let (old, started) = launch_version(&mut node, "web:1", &mut now);
+        node.handle(started, now);
+        node.handle(Event::Ipv6SupportChanged(old, has_ipv6), now);
+        let (new, started) = launch_version(&mut node, "web:2", &mut now);
+        let mut effects = node.handle(started, now);
+        for elapsed in (0..10_000).step_by(10) {
+            if effects
+                .iter()
+                .any(|it| matches!(it, Effect::Stop { container, .. } if *container == old))
+            {
+                return elapsed;
+            }
+            now.monotonic.0 += 10;
+            now.wall.0 += 10;
+            if detected_after == Some(elapsed) {
+                node.handle(Event::Ipv6SupportChanged(new, true), now);
+            }
+            effects = node.handle(Event::Tick, now);
+        }
+        panic!("the old replica is never stopped");
+    };
+    assert!(time_until_stop(false, None) < 100);
+    assert!((500..700).contains(&time_until_stop(true, Some(500))));
+    assert!((3_000..3_200).contains(&time_until_stop(true, None)));
+}
+
+/// Deploys a service that is updated start-first. Returns its new container, and the event that reports its start.
+fn launch_version(node: &mut Node, image: &str, now: &mut Now) -> (ContainerId, Event) {
+    let model = json!({"name": "blog", "networks": {"default": {"name": "blog_default"}},
+        "services": {"web": {"image": image, "networks": {"default": null},
+            "deploy": {"update_config": {"order": "start-first", "monitor": "0s"}}}}});
+    let request = Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }));
+    let launch = first_launch(node, [Event::Requested(RequestId(1), request)], now);
+    let running = RuntimeState::Running { started_at: now.wall, paused: false };
+    let container = Some(Box::new(observed(&launch, running, *now)));
+    let observation = Observation { container, image_health: None };
+    (launch.container, Event::OperationFinished(launch.container, Ok(()), Some(observation)))
+}
+
+fn observed(launch: &Launch, state: RuntimeState, now: Now) -> ObservedContainer {
+    ObservedContainer {
         writes_volumes: false,
-        runtime_id: RuntimeId("db".into()),
+        runtime_id: RuntimeId(launch.container.to_string().into()),
         name: launch.name.to_string(),
         container: launch.container,
         project: launch.service.project.clone(),
@@ -145,20 +203,13 @@ fn a_stopped_container_whose_address_is_recorded_nowhere_gets_one_before_it_star
         one_off: false,
         image: ImageId("db".into()),
         command: String::new(),
-        state: RuntimeState::Exited { code: 255, oom_killed: false, finished_at: now.wall },
+        state,
         created: now.wall,
         addresses: BTreeMap::new(),
         networks: None,
         ports: vec![],
         namespace_owners: vec![],
-    };
-    let events = [
-        Event::RuntimeFound("docker 28".into()),
-        Event::ContainersListed(vec![stopped], BTreeMap::new()),
-    ];
-    let start = first_launch(&mut restored, events, &mut now);
-    assert_eq!(start.container, launch.container);
-    assert!(start.address.is_some());
+    }
 }
 
 /// Passes events and then time to a node, until it creates or starts a container.
