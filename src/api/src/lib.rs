@@ -68,7 +68,9 @@ pub use deploy::deployer::Deployer;
 pub use events::EventLog;
 pub use exposition::serve_metrics;
 pub use fizz_wire as wire;
-pub use member::{get_from_member, post_bytes_to_member, post_to_member, request_member};
+pub use member::{
+    MemberConnection, get_from_member, post_bytes_to_member, post_to_member, request_member,
+};
 pub use metrics::Metrics;
 pub use mounts::{ContainerMount, container_mounts};
 pub use plans::{is_deleted_with_project, plan_interruption};

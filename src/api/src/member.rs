@@ -4,8 +4,9 @@
 //! dropped. So when a client disconnects, the requests to other members on its behalf end, too.
 
 use std::{
+    future::poll_fn,
     io,
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,13 +20,18 @@ use fizz_io::{
 use fizz_model::{NodeId, NodeState};
 use fizz_node::NodeView;
 use fizz_wire as wire;
-use futures_util::future::BoxFuture;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Fuse},
+};
 use http_body_util::BodyExt;
 use hyper::{
-    Request, Response,
+    Request, Response, StatusCode,
     body::{Body as HttpBody, Frame, SizeHint},
+    client::conn::http1,
     header,
 };
+use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
@@ -186,8 +192,13 @@ pub(super) async fn successful_body(
     }
     let body = http_body_util::Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    let problem: Option<wire::Problem> = serde_json::from_slice(&body).ok();
-    Err(problem.map_or_else(|| status.to_string(), |problem| problem.detail))
+    Err(failure_reason(status, &body))
+}
+
+/// The reason in a response that reports a problem.
+fn failure_reason(status: StatusCode, body: &[u8]) -> String {
+    let problem: Option<wire::Problem> = serde_json::from_slice(body).ok();
+    problem.map_or_else(|| status.to_string(), |problem| problem.detail)
 }
 
 /// Sends a request, and returns the body of a successful response.
@@ -243,4 +254,84 @@ pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> 
 /// Sends a request without a body to another member. The response's body is ignored if the request succeeds.
 pub async fn request_member(stream: MemberStream, method: &str, path: &str) -> Result<(), String> {
     send(stream, empty_request(method, path)?).await.map(drop)
+}
+
+/// A connection to another member for several requests in a row. It must be dropped after a request that has failed or
+/// was cancelled.
+#[doc(hidden)]
+pub struct MemberConnection {
+    sender: http1::SendRequest<Body>,
+    /// Reads and writes the stream. It is only polled during a request.
+    driver: Fuse<BoxFuture<'static, hyper::Result<()>>>,
+}
+
+impl MemberConnection {
+    /// Begins HTTP on a stream.
+    pub async fn open(stream: MemberStream) -> Result<Self, String> {
+        let handshake = http1::handshake::<_, Body>(TokioIo::new(ClientStream::new(stream)));
+        let (sender, connection) = handshake.await.map_err(|error| error.to_string())?;
+        Ok(Self { sender, driver: FutureExt::boxed(connection).fuse() })
+    }
+
+    /// Sends bytes, and reads the JSON document of the response.
+    pub async fn post_bytes<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        bytes: Bytes,
+    ) -> Result<T, String> {
+        let mut request = empty_request("POST", path)?.map(|_| Body::from(bytes));
+        request.headers_mut().remove(header::CONNECTION);
+        let Self { sender, driver } = self;
+        let mut fetched = pin!(fetch_with(sender, request));
+        let body = poll_fn(|cx| {
+            // A failure of the connection also fails the request.
+            let _ = driver.poll_unpin(cx);
+            fetched.as_mut().poll(cx)
+        });
+        parse_json(&body.await?)
+    }
+}
+
+/// Like [`fetch`], on a connection that the caller polls.
+async fn fetch_with(
+    sender: &mut http1::SendRequest<Body>,
+    request: Request<Body>,
+) -> Result<Bytes, String> {
+    sender.ready().await.map_err(|error| error.to_string())?;
+    let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+    let status = response.status();
+    let body = http_body_util::Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
+    let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+    if status.is_success() { Ok(body) } else { Err(failure_reason(status, &body)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_carries_requests_until_the_member_closes_it() {
+        let (client, mut server) = duplex(1024);
+        let serve = async move {
+            for number in 1..=2 {
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\nbatch") {
+                    request.push(server.read_u8().await.unwrap());
+                }
+                assert!(!String::from_utf8(request).unwrap().contains("close"));
+                let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}");
+                server.write_all(response.as_bytes()).await.unwrap();
+            }
+        };
+        let post = async {
+            let mut connection = MemberConnection::open(Box::new(client)).await.unwrap();
+            for expected in [Some(1), Some(2), None] {
+                let answer = connection.post_bytes::<u32>("/", Bytes::from_static(b"batch")).await;
+                assert_eq!(answer.ok(), expected);
+            }
+        };
+        tokio::join!(serve, post);
+    }
 }

@@ -167,6 +167,7 @@ fn shared_services(
             volumes: Arc::clone(&volumes),
             images: images.clone(),
             creation_mutex: Arc::default(),
+            reused_streams: Arc::default(),
             start_checks,
         },
         node,

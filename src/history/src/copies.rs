@@ -11,7 +11,7 @@ use rusqlite::{Connection, params};
 use crate::{
     Error, History, Kind,
     database::{Durability, FORMAT_VERSION, integer},
-    entries::{self, StoredEntry, last_sequence},
+    entries::{self, EntryWriter, StoredEntry},
     retention,
 };
 
@@ -64,13 +64,14 @@ impl History {
         let durability = if has_audit { Durability::Immediate } else { Durability::Eventual };
         self.write(move |database, now| {
             let cursor = database.transaction(durability, |transaction| {
+                let mut writer = EntryWriter::new(transaction)?;
                 let mut cursor = CopyCursor::new();
                 for kind in COPIED {
                     let lists = batch.iter().filter(|(number, _)| *number == kind as u8);
                     for entry in lists.flat_map(|(_, entries)| entries) {
-                        entries::insert(transaction, kind, origin, entry)?;
+                        writer.insert(kind, origin, entry)?;
                     }
-                    cursor.insert(kind as u8, last_sequence(transaction, kind, origin)?);
+                    cursor.insert(kind as u8, writer.last_sequence(kind, origin)?);
                 }
                 Ok(cursor)
             })?;

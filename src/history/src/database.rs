@@ -88,13 +88,15 @@ pub(crate) struct Database {
     /// When no entry was too old, unless old ones were found since then.
     pub(crate) expired_at: Option<WallTime>,
     connection: Option<Connection>,
+    /// What the connection is set to, once it has had a transaction.
+    durability: Option<Durability>,
     /// The number of transactions that were committed.
     changes: u64,
 }
 
 impl Database {
     pub(crate) fn new(path: PathBuf, size_max: u64) -> Self {
-        Self { path, size_max, expired_at: None, connection: None, changes: 0 }
+        Self { path, size_max, expired_at: None, connection: None, durability: None, changes: 0 }
     }
 
     pub(crate) fn changes(&self) -> u64 {
@@ -106,6 +108,9 @@ impl Database {
     }
 
     pub(crate) fn connection(&mut self) -> Result<&mut Connection, Error> {
+        if self.connection.is_none() {
+            self.durability = None;
+        }
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => open_writer(&self.path).or_else(|error| {
@@ -124,14 +129,22 @@ impl Database {
         durability: Durability,
         work: impl FnOnce(&Transaction<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let connection = self.connection()?;
-        let synchronous = if durability == Durability::Immediate { "FULL" } else { "NORMAL" };
-        connection.pragma_update(None, "synchronous", synchronous)?;
-        let transaction = connection.transaction()?;
+        self.set_durability(durability)?;
+        let transaction = self.connection()?.transaction()?;
         let output = work(&transaction)?;
         transaction.commit()?;
         self.changes += 1;
         Ok(output)
+    }
+
+    fn set_durability(&mut self, durability: Durability) -> Result<(), Error> {
+        self.open()?;
+        if self.durability != Some(durability) {
+            let synchronous = if durability == Durability::Immediate { "FULL" } else { "NORMAL" };
+            self.connection()?.pragma_update(None, "synchronous", synchronous)?;
+            self.durability = Some(durability);
+        }
+        Ok(())
     }
 
     /// Checks the whole file, after a query has met damage. The query may have read a file that is set aside already.

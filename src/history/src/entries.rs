@@ -1,7 +1,7 @@
 //! The rows of the table of entries.
 
 use fizz_model::{NodeId, WallTime};
-use rusqlite::{Connection, Row, params};
+use rusqlite::{Connection, Row, Statement, params};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{Database, Durability, Error, integer};
@@ -55,30 +55,43 @@ pub(crate) fn origin(row: &Row<'_>, column: usize) -> NodeId {
     NodeId(blob(row, column).try_into().map_or(0, u128::from_be_bytes))
 }
 
-/// The highest sequence number of an origin's entries, or 0.
-pub(crate) fn last_sequence(
-    connection: &Connection,
-    kind: Kind,
-    origin: NodeId,
-) -> Result<i64, Error> {
-    let query = "SELECT coalesce(max(sequence), 0) FROM entries WHERE kind = ?1 AND origin = ?2";
-    Ok(connection
-        .query_row(query, params![kind as u8, origin.0.to_be_bytes()], |row| row.get(0))?)
+/// The statements that add entries. They are parsed once for all entries of a transaction.
+pub(crate) struct EntryWriter<'a> {
+    last_sequence: Statement<'a>,
+    insert: Statement<'a>,
 }
 
-/// Stores an entry, in place of one with the same kind, origin and sequence number.
-pub(crate) fn insert(
-    connection: &Connection,
-    kind: Kind,
-    origin: NodeId,
-    entry: &StoredEntry,
-) -> Result<(), Error> {
-    let StoredEntry { sequence, at_ms, project, service, data } = entry;
-    connection.execute(
-        "INSERT OR REPLACE INTO entries (kind, origin, sequence, at_ms, project, service, data) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
-        params![kind as u8, origin.0.to_be_bytes(), sequence, at_ms, project, service, data],
-    )?;
-    Ok(())
+impl<'a> EntryWriter<'a> {
+    pub(crate) fn new(connection: &'a Connection) -> Result<Self, Error> {
+        let last_sequence = connection.prepare(
+            "SELECT coalesce(max(sequence), 0) FROM entries WHERE kind = ?1 AND origin = ?2",
+        )?;
+        let insert = connection.prepare(
+            "INSERT OR REPLACE INTO entries (kind, origin, sequence, at_ms, project, service, data)
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+        )?;
+        Ok(Self { last_sequence, insert })
+    }
+
+    /// The highest sequence number of an origin's entries, or 0.
+    pub(crate) fn last_sequence(&mut self, kind: Kind, origin: NodeId) -> Result<i64, Error> {
+        let origin = origin.0.to_be_bytes();
+        Ok(self.last_sequence.query_row(params![kind as u8, origin], |row| row.get(0))?)
+    }
+
+    /// Stores an entry, in place of one with the same kind, origin and sequence number.
+    pub(crate) fn insert(
+        &mut self,
+        kind: Kind,
+        origin: NodeId,
+        entry: &StoredEntry,
+    ) -> Result<(), Error> {
+        let StoredEntry { sequence, at_ms, project, service, data } = entry;
+        let origin = origin.0.to_be_bytes();
+        self.insert
+            .execute(params![kind as u8, origin, sequence, at_ms, project, service, data])?;
+        Ok(())
+    }
 }
 
 /// Writes entries of this node.
@@ -91,9 +104,11 @@ pub(crate) fn append(
     let has_only_samples = entries.iter().all(|entry| entry.kind == Kind::Sample);
     let durability = if has_only_samples { Durability::Eventual } else { Durability::Immediate };
     database.transaction(durability, |transaction| {
+        let mut writer = EntryWriter::new(transaction)?;
         for Entry { kind, at, project, service, data } in entries {
             // It is at least the time in microseconds, so that a new file continues after the copies of a lost one.
-            let sequence = last_sequence(transaction, *kind, me)?
+            let sequence = writer
+                .last_sequence(*kind, me)?
                 .saturating_add(1)
                 .max(integer(now.0.saturating_mul(1000)));
             let stored = StoredEntry {
@@ -103,7 +118,7 @@ pub(crate) fn append(
                 service: service.clone(),
                 data: data.clone(),
             };
-            insert(transaction, *kind, me, &stored)?;
+            writer.insert(*kind, me, &stored)?;
         }
         Ok(())
     })

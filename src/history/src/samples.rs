@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     database::{Error, integer},
-    entries::{self, Kind, StoredEntry},
+    entries::{self, EntryWriter, Kind, StoredEntry},
 };
 
 /// How long samples are kept before they are rolled up.
@@ -91,6 +91,7 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
     }
     let at_ms = integer(start);
     let has_rolled_up = !totals.is_empty();
+    let mut writer = EntryWriter::new(connection)?;
     for (origin, mut total) in totals {
         // Copies of samples can arrive after others of the same time were rolled up.
         let earlier = "SELECT data FROM entries WHERE kind = ?1 AND origin = ?2 AND sequence = ?3";
@@ -104,7 +105,7 @@ pub(crate) fn roll_up(connection: &Connection, before_ms: u64) -> Result<bool, E
         let series = total.series.iter().map(|(name, values)| (name.as_str(), values));
         let data = encode(&total.node_name, total.samples, series)?;
         let rollup = StoredEntry { sequence: at_ms, at_ms, project: None, service: None, data };
-        entries::insert(connection, Kind::Rollup, origin, &rollup)?;
+        writer.insert(Kind::Rollup, origin, &rollup)?;
     }
     Ok(has_rolled_up)
 }

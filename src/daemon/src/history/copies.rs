@@ -2,7 +2,8 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use fizz_api::{COPIES_PATH, Cluster, post_bytes_to_member};
+use bytes::Bytes;
+use fizz_api::{COPIES_PATH, Cluster, MemberConnection};
 use fizz_history::{CopyCursor, History, Kind};
 use fizz_model::NodeId;
 use fizz_node::{NOTIFICATIONS, NodeView};
@@ -13,13 +14,13 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::cooldown::Cooldown;
+use crate::{cooldown::Cooldown, stream::IdlePool};
 
 /// What the first and the second holder get.
 const KINDS: [&[Kind]; 2] = [&[Kind::Audit, Kind::Exit, Kind::Event, Kind::Sample], &[Kind::Audit]];
 
-/// The pause after a round is a multiple of its time, within limits. Each batch costs a handshake, so a busy node sends fewer
-/// and larger ones.
+/// The pause after a round is a multiple of its time, within limits. Each batch costs its holder a transaction, so a busy
+/// node sends fewer and larger ones.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -36,8 +37,12 @@ pub(crate) async fn run(
     views: watch::Receiver<Arc<NodeView>>,
     cluster: Arc<impl Cluster>,
 ) {
-    let send = |node, kinds, cursor| send_all(&history, &*cluster, node, kinds, cursor);
-    send_rounds(history.written_besides_samples(), views, |view| holders(view), send).await;
+    let idle: IdlePool<NodeId, MemberConnection> = IdlePool::default();
+    let send = |node, kinds, cursor| send_all(&history, &*cluster, &idle, node, kinds, cursor);
+    tokio::select! {
+        () = send_rounds(history.written_besides_samples(), views, |view| holders(view), send) => {}
+        () = idle.close_expired() => {}
+    }
 }
 
 /// Calls `send` after each write, and periodically. Each holder has its own rounds, so that one that hangs does not delay
@@ -105,6 +110,7 @@ fn holders(view: &NodeView) -> Vec<NodeId> {
 async fn send_all(
     history: &History,
     cluster: &impl Cluster,
+    idle: &IdlePool<NodeId, MemberConnection>,
     node: NodeId,
     kinds: &'static [Kind],
     mut cursor: Option<CopyCursor>,
@@ -114,13 +120,31 @@ async fn send_all(
         let Some((batch, after)) = next.map_err(|error| error.to_string())? else {
             return Ok(cursor.unwrap_or_default());
         };
-        let request =
-            async { post_bytes_to_member(cluster.dial(node).await?, COPIES_PATH, batch).await };
+        let request = send_batch(cluster, idle, node, Bytes::from(batch));
         let reported =
             timeout(BATCH_TIMEOUT, request).await.map_err(|_| "no response".to_owned())??;
         // Only the first answer counts. A holder that drops entries for lack of space must not get them again and again.
         cursor = Some(if cursor.is_some() { after } else { reported });
     }
+}
+
+/// Sends a batch on the connection of the previous one, or else on a new one. A batch that arrives twice is stored once.
+async fn send_batch(
+    cluster: &impl Cluster,
+    idle: &IdlePool<NodeId, MemberConnection>,
+    node: NodeId,
+    batch: Bytes,
+) -> Result<CopyCursor, String> {
+    if let Some(mut connection) = idle.take(node)
+        && let Ok(cursor) = connection.post_bytes::<CopyCursor>(COPIES_PATH, batch.clone()).await
+    {
+        idle.put(node, connection);
+        return Ok(cursor);
+    }
+    let mut connection = MemberConnection::open(cluster.dial(node).await?).await?;
+    let cursor = connection.post_bytes(COPIES_PATH, batch).await?;
+    idle.put(node, connection);
+    Ok(cursor)
 }
 
 #[cfg(test)]

@@ -4,15 +4,12 @@
 use std::time::Duration;
 
 use fizz_model::NodeId;
-use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
+use futures_util::{FutureExt, future::join_all};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::{
-    peers::Peers,
-    sync::{receive, send},
-};
+use super::peers::Peers;
 use crate::stream::{Purpose, SecureStream};
 
 /// How long it may take until all nodes have applied a change. The replicated write reaches them within a second or
@@ -49,20 +46,24 @@ impl Peers {
         purpose: Purpose,
         request: &(impl Serialize + Sync),
     ) -> Result<(), String> {
-        let mut stream = self.admin.open_stream(node, purpose).await?;
-        send(&mut stream, request).await?;
-        let Confirmation(is_applied) = receive(&mut stream).await?;
+        // A handshake's future has several KiB, and would be copied into each future that passes it on.
+        let open = Box::pin(self.admin.open_stream(node, purpose));
+        let Confirmation(is_applied) =
+            self.reused_streams.request(node, purpose, request, open).await?;
         if is_applied { Ok(()) } else { Err("it has not applied the change".to_owned()) }
     }
 }
 
-/// Tells a member whether this node has `applied` a change in time.
-pub(super) async fn confirm(
-    stream: &mut SecureStream,
-    applied: impl Future<Output = ()>,
+/// Tells a member for each of its requests whether this node has applied the change in time.
+pub(super) async fn confirm_each<Request: DeserializeOwned, Applied: Future<Output = ()>>(
+    peers: &Peers,
+    stream: SecureStream,
+    member: NodeId,
+    until_applied: impl Fn(Request) -> Applied,
 ) -> Result<(), String> {
-    let confirmation = Confirmation(is_in_time(applied).await);
-    send(stream, &confirmation).await
+    let is_admitted = || peers.admin.is_admitted(member);
+    let confirm = |request: Request| is_in_time(until_applied(request)).map(Confirmation);
+    peers.reused_streams.serve(stream, is_admitted, confirm).await
 }
 
 /// Waits until this node has `applied` a change. Returns false if that takes too long.

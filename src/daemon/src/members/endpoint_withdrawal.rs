@@ -1,14 +1,13 @@
 //! Withdraws a container's endpoints before it stops: the node asks all others to stop routing clients to it.
 
-use fizz_model::ContainerId;
+use fizz_model::{ContainerId, NodeId};
 use fizz_node::NodeView;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{
-    confirmation::{confirm, is_in_time},
+    confirmation::{confirm_each, is_in_time},
     peers::Peers,
-    sync::receive,
 };
 use crate::stream::{Purpose, SecureStream};
 
@@ -50,8 +49,8 @@ impl Peers {
     }
 }
 
-/// Serves another node that is about to stop a container.
-pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
-    let WithdrawalRequest(container) = receive(&mut stream).await?;
-    confirm(&mut stream, peers.until_withdrawn(ContainerId(container))).await
+/// Serves another node that is about to stop containers.
+pub(super) async fn serve(peers: &Peers, stream: SecureStream, node: NodeId) -> Result<(), String> {
+    let withdrawn = |request: WithdrawalRequest| peers.until_withdrawn(ContainerId(request.0));
+    confirm_each(peers, stream, node, withdrawn).await
 }

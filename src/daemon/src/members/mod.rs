@@ -50,7 +50,7 @@ use super::{
     tasks::Tasks,
 };
 
-/// The limit of concurrent streams from other members.
+/// The limit of concurrent streams from other members. Those that wait for a further request come on top.
 const STREAMS_MAX: usize = 256;
 
 /// The limit of concurrent requests of this node to other members.
@@ -220,16 +220,16 @@ impl MemberClient {
 }
 
 impl MemberListener {
-    /// Accepts streams until the daemon stops.
+    /// Accepts streams, and closes the idle ones that this node has opened, until the daemon stops.
     pub(super) async fn run(self, api: mpsc::Sender<(MemberStream, NodeId)>, tasks: Tasks) {
-        let streams = tasks.group(STREAMS_MAX);
+        let streams = tasks.group(STREAMS_MAX + stream::WAITING_STREAMS_MAX);
         let handshakes = Arc::new(Semaphore::new(stream::HANDSHAKES_MAX));
-        join_all(self.listeners.iter().map(|listener| async {
+        let accept = join_all(self.listeners.iter().map(|listener| async {
             loop {
                 accept_next(listener, self.peers.clone(), api.clone(), &streams, &handshakes).await;
             }
-        }))
-        .await;
+        }));
+        tokio::join!(accept, self.peers.reused_streams.close_expired());
     }
 }
 
@@ -278,13 +278,13 @@ async fn serve(
             api.send((stream, peer.id)).await.map_err(|_| "the daemon is stopping".to_owned())
         }
         Purpose::WithdrawEndpoint if admin.is_admitted(peer.id) => {
-            endpoint_withdrawal::serve(&peers, secure_stream).await
+            endpoint_withdrawal::serve(&peers, secure_stream, peer.id).await
         }
         Purpose::Binary if admin.is_admitted(peer.id) => {
             binary_transfer::serve(&peers, secure_stream).await
         }
         Purpose::ConfirmOrder if admin.is_admitted(peer.id) => {
-            order_confirmation::serve(&peers, secure_stream).await
+            order_confirmation::serve(&peers, secure_stream, peer.id).await
         }
         Purpose::Images if admin.is_admitted(peer.id) => {
             peers.images.registry().serve_peer(Box::new(secure_stream)).await;

@@ -5,12 +5,12 @@ use fizz_cluster::{
     state::{CertificateId, OrderAttempt, SecretPath},
     topology::deployed_routes,
 };
-use fizz_model::HostName;
+use fizz_model::{HostName, NodeId};
 use fizz_node::NodeView;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use super::{confirmation::confirm, peers::Peers, sync::receive};
+use super::{confirmation::confirm_each, peers::Peers};
 use crate::stream::{Purpose, SecureStream};
 
 /// A claim, and the account that it orders with.
@@ -60,7 +60,10 @@ impl Peers {
 }
 
 /// Serves a member that is about to order a certificate.
-pub(super) async fn serve(peers: &Peers, mut stream: SecureStream) -> Result<(), String> {
-    let request: ClaimRequest = receive(&mut stream).await?;
-    confirm(&mut stream, peers.http.wait_until_applied(|view| request.is_known_in(view))).await
+pub(super) async fn serve(peers: &Peers, stream: SecureStream, node: NodeId) -> Result<(), String> {
+    confirm_each(peers, stream, node, |request: ClaimRequest| until_known(peers, request)).await
+}
+
+async fn until_known(peers: &Peers, request: ClaimRequest) {
+    peers.http.wait_until_applied(|view| request.is_known_in(view)).await;
 }

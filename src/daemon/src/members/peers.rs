@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use super::cluster_admin::ClusterAdmin;
 use crate::{
     federation::FederationController, http::HttpController, mesh::MeshController,
-    node_handle::NodeHandle,
+    node_handle::NodeHandle, stream::ReusedStreams,
 };
 
 /// Sends requests to other members, and answers theirs. Cheap to clone.
@@ -26,6 +26,8 @@ pub(crate) struct Peers {
     pub(crate) images: NodeImages,
     /// This node's part of the lock for the creation of backup repositories.
     pub(crate) creation_mutex: Arc<Mutex<()>>,
+    /// The streams of confirmations.
+    pub(crate) reused_streams: Arc<ReusedStreams>,
     /// The executor answers these.
     pub(crate) start_checks: mpsc::Sender<StartCheck>,
 }

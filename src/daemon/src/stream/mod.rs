@@ -9,10 +9,12 @@
 
 mod error;
 mod handshake;
+mod idle;
 mod message;
 mod peer;
 mod preamble;
 mod proof;
+mod reuse;
 mod secure;
 #[cfg(test)]
 mod tests;
@@ -22,9 +24,11 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 pub use error::{AcceptError, DialError, DialProblem};
+pub(crate) use idle::IdlePool;
 pub use message::{MessageError, read_message, write_message};
 pub use peer::Peer;
 pub use preamble::{Credential, Preamble, PreambleError, Purpose, Refusal, WIRE_VERSION};
+pub(crate) use reuse::{ReusedStreams, WAITING_STREAMS_MAX};
 pub use secure::{FRAME_BYTES_MAX, SecureStream};
 
 use fizz_cluster::gossip::Key;

@@ -8,8 +8,8 @@
 //! reordered does not decrypt, and breaks the stream for good. An empty frame marks the end of the stream. If the
 //! connection ends without one, reading fails, so a truncated reply is never taken for a complete one.
 //!
-//! Each stream has one frame to send and two receive buffers of a frame's length, so that a slow reader slows the
-//! sender down.
+//! Each stream has one frame to send and two receive buffers of at most a frame's length, so that a slow reader slows
+//! the sender down.
 
 use std::{
     fmt, io,
@@ -35,6 +35,9 @@ pub const FRAME_BYTES_MAX: usize = u16::MAX as usize;
 /// first. Longer frames are accepted, too.
 const SENT_FRAME_BYTES_MAX: usize = 16 << 10;
 
+/// The size of the receive buffer until a frame does not fit. Most streams carry only short messages.
+const FIRST_RECEIVE_BYTES: usize = 4 << 10;
+
 /// An authenticated, encrypted stream to another node. Written data is sent with the next write or flush at the latest.
 /// The stream must be shut down, or the other side reports it as truncated.
 pub struct SecureStream {
@@ -43,7 +46,8 @@ pub struct SecureStream {
     read_state: ReadState,
     write_state: WriteState,
     receive_buffer: ReceiveBuffer,
-    /// The last decrypted frame. It may contain keys, so it is zeroed when dropped.
+    /// The last decrypted frame. It may contain keys, so it is zeroed when dropped. It is replaced and never resized,
+    /// as a reallocation would leave a copy.
     plaintext: Zeroizing<Vec<u8>>,
     /// The range of `plaintext` that was not read yet.
     unread: Range<usize>,
@@ -103,11 +107,8 @@ impl SecureStream {
             noise,
             read_state: ReadState::Open,
             write_state: WriteState::Open,
-            receive_buffer: ReceiveBuffer {
-                bytes: vec![0; LENGTH_BYTES + FRAME_BYTES_MAX],
-                filled: 0..0,
-            },
-            plaintext: Zeroizing::new(vec![0; FRAME_BYTES_MAX]),
+            receive_buffer: ReceiveBuffer { bytes: vec![0; FIRST_RECEIVE_BYTES], filled: 0..0 },
+            plaintext: Zeroizing::new(Vec::new()),
             unread: 0..0,
             send_buffer: SendBuffer::default(),
         }
@@ -128,6 +129,10 @@ impl SecureStream {
     fn open_frame(&mut self) -> io::Result<bool> {
         let Some(frame) = self.receive_buffer.frame() else { return Ok(false) };
         let sealed = self.receive_buffer.bytes.get(frame.clone()).unwrap_or_default();
+        let plaintext_bytes = sealed.len().saturating_sub(TAG_BYTES);
+        if plaintext_bytes > self.plaintext.len() {
+            self.plaintext = Zeroizing::new(vec![0; plaintext_bytes.next_power_of_two()]);
+        }
         let Ok(length) = self.noise.read_message(sealed, &mut self.plaintext) else {
             return Err(self.fail(StreamFailure::Changed));
         };
@@ -233,11 +238,14 @@ impl ReceiveBuffer {
         (length <= rest.len()).then(|| start..start + length)
     }
 
-    /// Receives more bytes, and returns their number. Zero means the end of the connection, never a full buffer: it has
-    /// room for a whole frame, and is only filled while it does not have one.
+    /// Receives more bytes, and returns their number. Zero means the end of the connection, never a full buffer: it grows
+    /// to hold a whole frame, and is only filled while it does not have one.
     fn poll_fill(&mut self, tcp: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.bytes.copy_within(self.filled.clone(), 0);
         self.filled = 0..self.filled.len();
+        if self.filled.end == self.bytes.len() {
+            self.bytes.resize(LENGTH_BYTES + FRAME_BYTES_MAX, 0);
+        }
         let mut free = ReadBuf::new(self.bytes.get_mut(self.filled.end..).unwrap_or_default());
         ready!(Pin::new(tcp).poll_read(cx, &mut free))?;
         let received = free.filled().len();

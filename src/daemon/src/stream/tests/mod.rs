@@ -1,6 +1,7 @@
 //! Streams over loopback: successful and refused handshakes, and connections whose bytes are changed.
 
 mod peers;
+mod reuse;
 
 use std::{io, time::Duration};
 
