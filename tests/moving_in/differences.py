@@ -84,6 +84,15 @@ def node_from_internal_network(difference: Difference, outcome: Outcome) -> bool
     return kind == "request" and target.startswith(f"{outcome.survey.addresses[FIRST]}:") and difference.compose == NO_ANSWER
 
 
+def fixed_address_from_host(difference: Difference, outcome: Outcome) -> bool:
+    if not outcome.is_in_mesh or outcome.service_of(difference.viewpoint) not in outcome.survey.on_host_network():
+        return False
+    kind, target = difference.key
+    services = outcome.survey.scenario.services()
+    fixed = [address for it in services for network in it.networks for address in it.fixed_addresses(network)]
+    return kind == "request" and target.rpartition(":")[0].strip("[]") in fixed and difference.fizz == NO_ANSWER
+
+
 def gateway_of_replica(difference: Difference, outcome: Outcome) -> bool:
     """The warning excuses only that the name leads to the replica's own node, and not that it leads nowhere."""
     kind, target = difference.key
@@ -116,6 +125,7 @@ LISTED_RULES = {
     "published-ports": port_on_every_node,
     "macvlan": port_from_macvlan,
     "internal-networks": node_from_internal_network,
+    "fixed-addresses": fixed_address_from_host,
 }
 ANNOUNCED_RULES = {
     "announced extra_hosts": gateway_of_replica,
