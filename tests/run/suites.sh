@@ -98,6 +98,7 @@ suite_deep_portability() {
 suite_deep_packaging() {
     check "packages" tests/packages.sh
     check "systems" tests/systems.sh
+    check "packaged hook" tests/hook.sh
     check "release" tests/release.sh
 }
 
