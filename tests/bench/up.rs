@@ -1,4 +1,4 @@
-//! `fizz up --wait` compared with `docker-compose up --wait`, and the cost of an idle daemon.
+//! `fizz up --wait` and `fizz down` compared with those of Docker Compose, and the cost of an idle daemon.
 //!
 //!     sudo env PATH="$PATH" cargo bench --bench up
 //!
@@ -13,6 +13,7 @@
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 #![allow(dead_code, unused_imports, reason = "the harness serves other tests too")]
 
+mod binary;
 #[path = "../e2e/harness/mod.rs"]
 mod harness;
 #[path = "../e2e/wait.rs"]
@@ -41,28 +42,34 @@ fn main() {
     let daemon = start_daemon(&fixture);
     let fizz = Tool::fizz(&fixture, &file);
     let docker_compose = Tool::docker_compose(&fixture, &file);
-    let mut times = [vec![], vec![]];
+    let mut up_times = [vec![], vec![]];
+    let mut down_times = [vec![], vec![]];
     for round in 0..ROUNDS {
-        for (tool, times) in [&fizz, &docker_compose].into_iter().zip(&mut times) {
-            let time = tool.up();
-            tool.down();
-            println!("round {round}: {:<16} {:>7.0} ms", tool.name, time.as_secs_f64() * 1000.0);
-            times.push(time);
+        for (index, tool) in [&fizz, &docker_compose].into_iter().enumerate() {
+            let up = tool.up();
+            let down = tool.down();
+            println!("round {round}: {:<16} up {up:>8.2?}, down {down:>8.2?}", tool.name);
+            up_times[index].push(up);
+            down_times[index].push(down);
         }
     }
-    let [fizz_seconds, docker_compose_seconds] = times.map(median);
-    println!("fizz up --wait            {:>7.0} ms (median of {ROUNDS})", fizz_seconds * 1000.0);
-    println!("docker-compose up --wait  {:>7.0} ms", docker_compose_seconds * 1000.0);
-    println!(
-        "ratio                     {:>7.2} (goal: at most 1.1)",
-        fizz_seconds / docker_compose_seconds
-    );
+    compare("up --wait", up_times, 0.5);
+    compare("down", down_times, 0.8);
     fizz.up();
     measure_idle(&fixture, daemon);
     fizz.down();
-    let size = fs::metadata(env!("CARGO_BIN_EXE_fizz")).unwrap().len();
-    println!("binary                    {:>7.1} MB (goal: at most 30)", to_megabytes(size));
+    let size = fs::metadata(binary::path()).unwrap().len();
+    println!("binary                    {:>7.1} MB (goal: at most 50)", to_megabytes(size));
     fixture.engine.shell(&format!("kill -TERM {daemon}"));
+}
+
+/// Prints the medians of Fizz and of Compose for a command, and their ratio.
+fn compare(command: &str, times: [Vec<Duration>; 2], goal: f64) {
+    let [fizz, docker_compose] = times.map(median);
+    let ratio = fizz / docker_compose;
+    println!(
+        "{command}: Fizz {fizz:.2} s, Compose {docker_compose:.2} s, ratio {ratio:.2} (goal: at most {goal})"
+    );
 }
 
 /// Ten services: one with a health check, three that depend on it, and six without dependencies.
@@ -91,7 +98,7 @@ struct Tool<'a> {
 impl<'a> Tool<'a> {
     fn fizz(fixture: &'a Fixture, file: &Path) -> Self {
         let file_arguments = ["-f", file.to_str().unwrap()].map(str::to_owned).to_vec();
-        Self { name: "fizz", fixture, program: env!("CARGO_BIN_EXE_fizz").into(), file_arguments }
+        Self { name: "fizz", fixture, program: binary::path(), file_arguments }
     }
 
     fn docker_compose(fixture: &'a Fixture, file: &Path) -> Self {
@@ -101,7 +108,7 @@ impl<'a> Tool<'a> {
             Self { name: "docker-compose", fixture, program: program.into(), file_arguments };
         let version = tool.command().arg("version").output().unwrap();
         let version = String::from_utf8_lossy(&version.stdout).into_owned();
-        assert!(version.contains(" v2") || version.contains(" 2"), "needs version 2: {version}");
+        assert!(!version.contains("version 1."), "needs version 2 or later: {version}");
         println!("{}", version.trim());
         tool
     }
@@ -129,8 +136,8 @@ impl<'a> Tool<'a> {
         self.run(&["up", "--wait"])
     }
 
-    fn down(&self) {
-        self.run(&["down", "-v", "-t", "1"]);
+    fn down(&self) -> Duration {
+        self.run(&["down", "-v", "-t", "1"])
     }
 }
 
@@ -141,7 +148,7 @@ fn start_daemon(fixture: &Fixture) -> u32 {
     let pid = fixture.engine.shell(&format!(
         "{} daemon --config /dev/null --node-name bench --runtime-socket {} --api-socket {} \
          --data-dir {} >{} 2>&1 </dev/null & echo $!",
-        env!("CARGO_BIN_EXE_fizz"),
+        binary::path().display(),
         fixture.engine.socket().display(),
         socket.display(),
         dir.join("fizz").display(),
