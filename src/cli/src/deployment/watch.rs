@@ -170,7 +170,9 @@ impl<'a> ProjectWatcher<'a> {
                 }
             }
             let pause = (PAUSE_PER_CONTAINER * snapshot.containers.len() as u32).min(PAUSE_MAX);
-            self.wait_for_event(&mut events, &mut signals, Instant::now() + pause).await?;
+            let poll =
+                snapshot.time_until_stable().map_or(POLL_INTERVAL, |it| it.min(POLL_INTERVAL));
+            self.wait_for_event(&mut events, &mut signals, Instant::now() + pause, poll).await?;
         }
     }
 
@@ -215,14 +217,15 @@ impl<'a> ProjectWatcher<'a> {
     }
 
     /// Shows events until [`EVENT_BATCH_WINDOW`] after the first that may affect the condition, or until
-    /// [`POLL_INTERVAL`] has passed, and at least until `earliest`.
+    /// `poll` has passed, and at least until `earliest`.
     async fn wait_for_event(
         &mut self,
         events: &mut Events,
         signals: &mut ShutdownSignals,
         earliest: Instant,
+        poll: Duration,
     ) -> Result<(), CliError> {
-        let pause = tokio::time::sleep_until(earliest.max(Instant::now() + POLL_INTERVAL));
+        let pause = tokio::time::sleep_until(earliest.max(Instant::now() + poll));
         tokio::pin!(pause);
         loop {
             tokio::select! {

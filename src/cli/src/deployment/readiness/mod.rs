@@ -1,6 +1,9 @@
 //! The conditions for which commands wait, such as that all services are ready. A snapshot of the project decides them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use fizz_model::WallTime;
 use fizz_wire::{
@@ -117,6 +120,13 @@ impl Snapshot {
                 )
             })
             .unwrap_or_default()
+    }
+
+    /// The time until all running containers have run for [`MIN_READY_MS`], unless they have. No event reports that.
+    pub(crate) fn time_until_stable(&self) -> Option<Duration> {
+        let new = self.containers.iter().filter(|it| is_just_started(it, self, MIN_READY_MS));
+        let age = new.map(|container| self.taken_at.0.abs_diff(container.since_ms)).min()?;
+        Some(Duration::from_millis(MIN_READY_MS - age))
     }
 
     /// The containers of a service, without those of `fizz run`.
