@@ -74,7 +74,8 @@ impl ExistingNetworks {
 pub(super) fn unknown_network(key: &str, name: &str, why: &str) -> FieldError {
     let message = format!(
         "can't tell whether containers should join `{name}` in the engine, as this node's engine has not listed its \
-         networks ({why}); try again once `docker network ls` or `podman network ls` works on this node"
+         networks ({why}); try again once `docker network ls` or `podman network ls` works on this node, or \
+         deploy through another node"
     );
     FieldError::new(&["networks", key], message)
 }

@@ -83,6 +83,17 @@ pub(super) fn are_same(earlier: &NodeView, view: &NodeView) -> bool {
     let changed = view.projects_with_changed_containers(earlier);
     changed.is_some_and(|projects| !projects.iter().any(|project| may_have_backends(view, project)))
         && view.unreachable().all(is_same)
+        && view.projects.iter().all(|(name, spec)| {
+            spec.route_targets().filter(|target| target.x_fizz.is_routed()).all(|target| {
+                let key = ServiceKey { project: name.clone(), service: target.name.clone() };
+                has_converged(&key, earlier) == has_converged(&key, view)
+            })
+        })
+}
+
+/// Whether the node has done for a service what it can.
+fn has_converged(key: &ServiceKey, view: &NodeView) -> bool {
+    view.ready.contains(key) || view.stuck.contains_key(key)
 }
 
 /// Whether any route may lead to a container of a project.
@@ -193,8 +204,7 @@ fn has_exited(
     spec: &ServiceSpec,
     view: &NodeView,
 ) -> bool {
-    let has_converged = view.ready.contains(key) || view.stuck.contains_key(key);
-    if !has_converged {
+    if !has_converged(key, view) {
         return false;
     }
     let replicas = view.state.containers_of(key).filter(|it| it.one_off.is_none());

@@ -45,9 +45,10 @@ pub(super) fn last_ipv6_replicas(scope: &Scope<'_>, plan: &Plan) -> Vec<Hold> {
 fn awaits_detection(scope: &Scope<'_>, key: &ServiceKey, stopping: &BTreeSet<ContainerId>) -> bool {
     let store = scope.store;
     let service = store.state.services().get(key);
-    // The fencing of a singleton must not wait.
+    // The fencing of a singleton must not wait, and the group decides when one of its members stops.
     if service.is_none_or(|service| service.desired_state != DesiredState::Run)
         || store.projects.is_singleton(key)
+        || store.projects.spec_of(key).is_some_and(|spec| spec.x_fizz.group.is_some())
     {
         return false;
     }

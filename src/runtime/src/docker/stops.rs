@@ -184,8 +184,12 @@ async fn read_events(
     let stream = http_client::stream(&engine.socket, &path).await?;
     let chunks: Vec<Bytes> = stream.take(CHUNKS_MAX).try_collect().await?;
     let bytes = chunks.concat();
-    let events: serde_json::Result<Vec<Event>> =
-        serde_json::Deserializer::from_slice(&bytes).into_iter::<Event>().collect();
+    let events = serde_json::Deserializer::from_slice(&bytes).into_iter::<Event>();
+    // The limit may have cut the last event in two.
+    let is_cut = |event: &serde_json::Result<Event>| {
+        chunks.len() == CHUNKS_MAX && event.as_ref().is_err_and(serde_json::Error::is_eof)
+    };
+    let events: serde_json::Result<Vec<Event>> = events.take_while(|it| !is_cut(it)).collect();
     events.map_err(|error| CallError::failed(format!("invalid response: {error}")))
 }
 

@@ -59,10 +59,11 @@ impl ExecutorState {
 }
 
 fn mounts_data(spec: &ContainerSpec) -> bool {
-    spec.mounts.iter().any(|mount| match mount.kind {
+    let has_own_mounts = spec.mounts.iter().any(|mount| match mount.kind {
         MountKind::Volume { .. } | MountKind::Bind(_) => true,
         MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
-    })
+    });
+    has_own_mounts || !spec.volumes_from.is_empty()
 }
 
 fn is_replaced_by(old: &ComposeContainer, launch: &Launch) -> bool {
