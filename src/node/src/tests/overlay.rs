@@ -165,23 +165,26 @@ fn a_replica_that_serves_over_ipv6_stays_until_its_successor_does_or_has_had_the
             }
             now.monotonic.0 += 10;
             now.wall.0 += 10;
-            if detected_after == Some(elapsed) {
-                node.handle(Event::Ipv6SupportChanged(new, true), now);
-            }
-            effects = node.handle(Event::Tick, now);
+            let is_detected = detected_after == Some(elapsed);
+            let event =
+                if is_detected { Event::Ipv6SupportChanged(new, true) } else { Event::Tick };
+            effects = node.handle(event, now);
         }
         panic!("the old replica is never stopped");
     };
-    assert!(time_until_stop(false, None) < 100);
-    assert!((500..700).contains(&time_until_stop(true, Some(500))));
-    assert!((3_000..3_200).contains(&time_until_stop(true, None)));
+    for (has_ipv6, detected_after, expected) in
+        [(false, None, 0..100), (true, Some(500), 500..700), (true, None, 3_000..3_200)]
+    {
+        let elapsed = time_until_stop(has_ipv6, detected_after);
+        assert!(expected.contains(&elapsed), "{elapsed} ms instead of {expected:?}");
+    }
 }
 
 /// Deploys a service that is updated start-first. Returns its new container, and the event that reports its start.
 fn launch_version(node: &mut Node, image: &str, now: &mut Now) -> (ContainerId, Event) {
     let model = json!({"name": "blog", "networks": {"default": {"name": "blog_default"}},
         "services": {"web": {"image": image, "networks": {"default": null},
-            "deploy": {"update_config": {"order": "start-first", "monitor": "0s"}}}}});
+            "deploy": {"update_config": {"order": "start-first", "monitor": "1ms"}}}}});
     let request = Request::Deploy(Box::new(DeployRequest { model, ..DeployRequest::default() }));
     let launch = first_launch(node, [Event::Requested(RequestId(1), request)], now);
     let running = RuntimeState::Running { started_at: now.wall, paused: false };
