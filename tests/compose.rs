@@ -29,6 +29,9 @@ use fizz::compose::{
 use proptest::prelude::*;
 use serde_json::Value as Json;
 
+#[path = "compose/recipes.rs"]
+mod recipes;
+
 const PROJECT: &str = "/project";
 
 #[test]

@@ -107,9 +107,9 @@ fn is_decided_by_parent(path: &str) -> bool {
     })
 }
 
-/// Keys without an effect on the spec: the loader resolves them, the image builder reads them from the model, or
-/// Fizz does nothing for them.
-const NOT_IN_SPEC: [&str; 7] = [
+/// Keys without an effect on the spec: the loader resolves them, the image builder or the daemon reads them from the
+/// model, or Fizz does nothing for them.
+const NOT_IN_SPEC: [&str; 8] = [
     "services.*.build.",
     "services.*.deploy.endpoint_mode",
     "services.*.env_file",
@@ -117,6 +117,7 @@ const NOT_IN_SPEC: [&str; 7] = [
     "services.*.label_file",
     "services.*.profiles",
     "services.*.volumes[].consistency",
+    "services.*.x-fizz.monitor",
 ];
 
 #[test]

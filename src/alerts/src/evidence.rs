@@ -13,7 +13,7 @@ use fizz_model::{
     federation::ServiceHealth,
     spec::{Protocol, ServiceSpec},
 };
-use fizz_node::NodeView;
+use fizz_node::{HealthCheckResult, NodeView};
 use fizz_wire::Gateway;
 
 /// The period whose requests are judged.
@@ -46,6 +46,17 @@ pub struct Evidence {
     pub(crate) tasks: BTreeMap<&'static str, TaskState>,
     pub(crate) failures: Vec<Failure>,
     pub(crate) missing_replicas: BTreeMap<ServiceKey, Arc<str>>,
+    pub(crate) monitors: BTreeMap<ContainerId, MonitorFailures>,
+}
+
+/// The consecutive failures of a container's monitor.
+#[derive(Debug, Default)]
+pub(crate) struct MonitorFailures {
+    count: u32,
+    /// When they became a problem, if they are one.
+    pub(crate) problem_since: Option<WallTime>,
+    /// The output of the last one.
+    pub(crate) output: String,
 }
 
 /// One run of a container: its id, and the number of its restarts.
@@ -269,6 +280,33 @@ impl Evidence {
     #[doc(hidden)]
     pub fn record_failures(&mut self, failures: Vec<Failure>) {
         self.failures = failures;
+    }
+
+    /// Records a result of a container's monitor. It takes `retries` consecutive failures to make a problem.
+    #[doc(hidden)]
+    pub fn record_monitor(
+        &mut self,
+        container: ContainerId,
+        result: &HealthCheckResult,
+        retries: u32,
+        now: WallTime,
+    ) {
+        if result.passed {
+            self.monitors.remove(&container);
+            return;
+        }
+        let failures = self.monitors.entry(container).or_default();
+        failures.count = failures.count.saturating_add(1);
+        failures.output = result.output.trim().replace(char::is_control, " ");
+        if failures.count >= retries {
+            failures.problem_since.get_or_insert(now);
+        }
+    }
+
+    /// Forgets the results of the monitors of all containers but these.
+    #[doc(hidden)]
+    pub fn retain_monitors(&mut self, containers: &BTreeSet<ContainerId>) {
+        self.monitors.retain(|id, _| containers.contains(id));
     }
 
     /// Records this node's links to other clusters, if it is a gateway.

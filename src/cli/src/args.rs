@@ -48,7 +48,7 @@ pub(super) struct Cli {
 
 /// The headings of `fizz --help`, each with the names of its commands.
 pub(super) const GROUPS: [(&str, &str); 9] = [
-    ("Projects", "up down ls config scale watch history rollback rollout explain git env"),
+    ("Projects", "up down ls config scale watch history rollback rollout explain git env recipe"),
     (
         "Containers",
         "ps logs exec run attach create start stop restart pause unpause kill rm cp inspect top stats events port forward wait",
@@ -178,6 +178,9 @@ pub(super) enum Command {
     Secret(secrets::SecretCommand),
     /// Parse, resolve and render the Compose file in canonical format
     Config(crate::projects::config::ConfigArgs),
+    /// List and export the Compose projects that ship with Fizz
+    #[command(subcommand)]
+    Recipe(crate::projects::recipe::RecipeCommand),
     /// Create a cluster with this node as its first member
     Init(cluster::InitArgs),
     /// Join this node to a cluster, or tell a member the new address of another one

@@ -25,7 +25,7 @@ const READING: &str = "\
     federation ls, git ls, git logs, git webhook, env ls, volumes, volume ls, volume inspect, volume backups, \
     secret ls, secret inspect, secret show, cluster status, cluster upgrade status, token ls, access ls, \
     access authority, nodes, node ls, node inspect, status, alert ls, notify ls, audit, doctor, \
-    context ls, context show, context inspect, lab ls, lab status, version, completion";
+    context ls, context show, context inspect, lab ls, lab status, recipe ls, version, completion";
 
 /// The commands that refuse the option, by the reason.
 const REFUSING: [(&str, &str); 6] = [
@@ -40,7 +40,8 @@ const REFUSING: [(&str, &str); 6] = [
     ),
     (
         "it only prints or writes files on this machine",
-        "config, cluster backup, context create, context update, context use, context rm, man, complete-names",
+        "config, recipe export, cluster backup, context create, context update, context use, context rm, \
+         man, complete-names",
     ),
     (
         "it stores the repository's keys before it reads any file; to see the plan of the project, run \

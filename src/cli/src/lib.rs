@@ -246,6 +246,7 @@ async fn dispatch(
         Command::Volumes(args) => Box::pin(data::volumes::volumes(invocation, args)),
         Command::Secret(command) => Box::pin(security::secrets::secret(invocation, command)),
         Command::Config(args) => return projects::config::config(invocation, &args),
+        Command::Recipe(command) => return projects::recipe::run(&invocation.output, command),
         Command::Init(args) => Box::pin(cluster::init(invocation, args)),
         Command::Join(args) => Box::pin(cluster::join(invocation, args)),
         Command::Leave(args) => Box::pin(cluster::leave(invocation, args)),

@@ -58,6 +58,7 @@ impl Reader<'_> {
                 &mut self.problems,
             );
         }
+        self.note_own_images(&overriding, &resets);
         include::apply(self, &mut overriding, &resets, path, scope);
         reset::apply(&mut model, &resets);
         extends::apply(self, &mut overriding, resets, path, scope);

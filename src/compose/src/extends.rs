@@ -254,6 +254,11 @@ fn parse_reference(extends: &Node, name: &str) -> Result<Reference, String> {
 
 /// The error message for a file name that is a URL or another remote reference; `None` for a local path.
 pub(super) fn remote_file_error(name: &str) -> Option<String> {
+    if name.starts_with(crate::recipe::SCHEME) {
+        return Some(format!(
+            "{name} is a recipe; make it the first path of its own item in `include`"
+        ));
+    }
     let is_remote = name.contains("://") || name.starts_with("git@") || name.starts_with("oci:");
     is_remote.then(|| {
         format!("{name} is not a local file; download it first and refer to the local copy")

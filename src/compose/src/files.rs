@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::recipe::Recipe;
+
 /// The file name for standard input.
 pub const STDIN: &str = "-";
 
@@ -25,6 +27,12 @@ pub trait Files {
     #[doc(hidden)]
     fn read_variables(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.read(path)
+    }
+
+    /// The recipes that a project can include.
+    #[doc(hidden)]
+    fn recipes(&self) -> &[Recipe] {
+        &[]
     }
 
     /// Whether a path exists.

@@ -40,7 +40,7 @@ const NAMED_VALUES: [&str; 11] = [
 const LABELS: [&str; 4] = ["annotations", "build.labels", "deploy.labels", "labels"];
 
 /// The paths of scripts, into which passwords are often interpolated.
-const SCRIPTS: [&str; 2] = ["build.dockerfile_inline", "healthcheck.test"];
+const SCRIPTS: [&str; 3] = ["build.dockerfile_inline", "healthcheck.test", "x-fizz.monitor.test"];
 
 /// The values to hide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::{
     extends::{relative_path, remote_file_error},
     json, merge,
     reader::{Folder, Reader, Scope},
-    reset,
+    recipe, reset,
     tree::{self, Map, Node, Position, Value},
 };
 
@@ -61,6 +61,13 @@ struct IncludeItem {
     folder: Option<String>,
     env_files: Vec<String>,
     position: Position,
+}
+
+impl IncludeItem {
+    /// The reference to a recipe, if the first path is one.
+    fn recipe(&self) -> Option<&str> {
+        self.paths.first().map(String::as_str).filter(|path| path.starts_with(recipe::SCHEME))
+    }
 }
 
 fn parse_item(reader: &mut Reader<'_>, item: &Node, tree_path: &tree::Path) -> Option<IncludeItem> {
@@ -137,13 +144,15 @@ fn load_included(
     scope: Scope<'_>,
 ) -> Option<Node> {
     let position = item.position;
-    if let Some(message) = item.paths.iter().find_map(|path| remote_file_error(path)) {
+    let local_paths = &item.paths[usize::from(item.recipe().is_some())..];
+    if let Some(message) = local_paths.iter().find_map(|path| remote_file_error(path)) {
         reader.error(position, tree_path, message);
         return None;
     }
-    let paths: Vec<PathBuf> = item.paths.iter().map(|path| scope.folder.locate(path)).collect();
-    let main = paths.first()?;
-    if scope.include_chain.contains(main) || scope.include_chain.len() > DEPTH_MAX {
+    let paths: Vec<PathBuf> = local_paths.iter().map(|path| scope.folder.locate(path)).collect();
+    if let Some(main) = paths.first()
+        && (scope.include_chain.contains(main) || scope.include_chain.len() > DEPTH_MAX)
+    {
         let chain: Vec<String> = scope
             .include_chain
             .iter()
@@ -155,7 +164,11 @@ fn load_included(
         return None;
     }
     let folder = match &item.folder {
-        None => scope.folder.folder_of(main),
+        // A recipe has no directory, so the paths in its override files are relative to the including project.
+        None if item.recipe().is_some() => {
+            Folder { path: scope.folder.path.clone(), prefix: ".".to_owned() }
+        }
+        None => scope.folder.folder_of(paths.first()?),
         Some(name) => {
             let path = scope.folder.locate(name);
             let prefix = if name.starts_with('/') {
@@ -173,7 +186,10 @@ fn load_included(
     for (name, value) in read {
         environment.entry(name).or_insert(value);
     }
-    let mut files = Vec::with_capacity(paths.len());
+    let mut files = Vec::with_capacity(item.paths.len());
+    if let Some(reference) = item.recipe() {
+        files.push(reader.read_recipe(reference, &mut environment, position, tree_path)?);
+    }
     for path in paths {
         files.push(reader.read_file(path, position, tree_path)?);
     }
@@ -205,7 +221,7 @@ fn env_files(
     folder: &Folder,
     scope: Scope<'_>,
 ) -> Vec<PathBuf> {
-    if item.env_files.is_empty() {
+    if item.env_files.is_empty() && item.recipe().is_none() {
         let default = folder.path.join(".env");
         let is_file = reader.files.exists(&default) && !reader.files.is_dir(&default);
         return is_file.then_some(default).into_iter().collect();

@@ -46,6 +46,9 @@ pub mod problem;
 pub mod project;
 mod proxy_labels;
 mod reader;
+#[doc(hidden)]
+pub mod recipe;
+mod recipe_loading;
 mod request;
 mod reset;
 #[cfg(test)]
@@ -67,3 +70,4 @@ pub use fizz_model::registry::is_proxy_image;
 pub use load::{LoadedProject, load, load_to_check};
 pub use proxy_labels::{remove_derived_filters, remove_derived_routes};
 pub use request::{LoadOptions, LoadRequest};
+pub use x_fizz::monitor::Monitor;

@@ -15,6 +15,7 @@ use super::{
     project::{self, Project},
     proxy_labels,
     reader::{File, Folder, Reader, Scope},
+    recipe_loading,
     request::LoadRequest,
     secret_variables,
     select::ServiceSelection,
@@ -143,6 +144,8 @@ fn merged_model(
     let scope = Scope { folder: &folder, environment: &project.environment, include_chain: &[] };
     let start = files.first().map_or_else(Position::default, |file| file.start);
     let mut model = reader.merge_files(files, scope);
+    reader.check_recipe_services();
+    recipe_loading::name_built_images(&mut model, name);
     reader.report_deferred_warnings(&model);
     transform::split_commands(&mut model, !request.options.interpolate, &mut reader.problems);
     let root = model.as_map_mut()?;

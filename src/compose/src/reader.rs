@@ -1,7 +1,7 @@
 //! Reads the files of a project and collects their problems.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
 };
@@ -11,6 +11,7 @@ use super::{
     files::{FILE_BYTES_MAX, Files, STDIN},
     interpolate::Environment,
     problem::Problems,
+    recipe::Recipe,
     request::LoadOptions,
     tree::{self, Node, Position, SourceId},
     yaml,
@@ -33,6 +34,10 @@ pub(super) struct Reader<'a> {
     pub(super) warned_variables: BTreeSet<String>,
     /// The variables that are the contents of configs and secrets, with their values.
     pub(super) content_variables: Environment,
+    /// The services of included recipes, each with its recipe and the source of that.
+    pub(super) recipe_services: BTreeMap<String, (Recipe, SourceId)>,
+    /// The services to which a document gives an image or a build, each with the position of that.
+    pub(super) own_images: Vec<(String, Position)>,
     /// The directory that paths in messages are relative to.
     working_dir: &'a Path,
     /// The number of files read so far, at most [`FILES_MAX`].
@@ -78,6 +83,8 @@ impl<'a> Reader<'a> {
             unset_variable_warnings: Problems::default(),
             warned_variables: BTreeSet::new(),
             content_variables: Environment::new(),
+            recipe_services: BTreeMap::new(),
+            own_images: Vec::new(),
             working_dir,
             files_read: 0,
         }

@@ -85,7 +85,7 @@ text_enum! {
         RepositoryDamaged = "repository_damaged",
         /// A notice: a `pre_stop` hook failed or timed out, and its container was stopped anyway.
         HookFailed = "hook_failed",
-        /// A check of `fizz doctor` fails, and no other kind of alert reports that.
+        /// A check of `fizz doctor` fails, and no other kind of alert reports that; or the monitor of a service fails.
         CheckFailed = "check_failed",
     }
 }

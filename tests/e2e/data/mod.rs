@@ -3,6 +3,7 @@
 mod deep;
 mod groups;
 mod lost_data;
+mod monitors;
 mod network_volumes;
 mod primary;
 mod pruning;

@@ -65,6 +65,7 @@ impl Shop {
             self.answer_at("primary.db") == expected
                 && [&port, &route].iter().all(|line| self.0.shell("a", line) == expected)
         });
+        assert_eq!(self.0.run("a", &["-p", "shop", "exec", "db", "hostname"]), expected);
         let answers = self.0.shell("a", &format!("for _ in 1 2 3 4 5; do {port}; {route}; done"));
         assert_eq!(answers.lines().collect::<Vec<_>>(), [expected.as_str(); 10]);
     }
@@ -122,6 +123,8 @@ mod smoke {
         shop.connect();
         shop.in_replica(second, "touch /data/primary");
         shop.wait_for_status("shop/db has several primaries");
+        let in_primary = ["-p", "shop", "exec", "--primary", "db", "hostname"];
+        assert!(nodes.expect_error("a", &in_primary).contains("several replicas pass"));
         nodes.wait_until("the name has no address", || shop.address_count("primary.db") == 0);
         assert_eq!(shop.in_client("ls /tmp"), "open", "its replica still passes the check");
         shop.in_replica(first, "rm /data/primary");
@@ -148,6 +151,7 @@ mod smoke {
         shop.connect();
         nodes.lab("kill", &["b"]);
         shop.wait_for_status("shop/db has no primary");
+        assert!(nodes.expect_error("a", &in_primary).contains("no replica passes"));
         shop.in_replica(third, "touch /data/primary");
         shop.wait_for_primary(third);
         shop.in_client("test -e /tmp/closed");

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::{LocalFacts, conditions};
 
 const ME: NodeId = NodeId(1);
-const START: WallTime = WallTime(1_800_000_000_000);
+pub(super) const START: WallTime = WallTime(1_800_000_000_000);
 const NOW: Now = Now { monotonic: MonotonicTime(1_000), wall: START };
 
 /// A view in which `shop/db` has running replicas, of which the first was stopped at [`START`] for this reason.
@@ -29,7 +29,7 @@ fn view_after_stop(replicas: u32, reason: &str) -> NodeView {
     })
 }
 
-fn view_with(replicas: u32, edit_first: impl Fn(&mut ContainerRecord)) -> NodeView {
+pub(super) fn view_with(replicas: u32, edit_first: impl Fn(&mut ContainerRecord)) -> NodeView {
     let record = NodeRecord {
         writer: WriterId(1),
         version: EncodingVersion::NEWEST.advertised_version("0"),

@@ -36,7 +36,7 @@ pub(crate) struct CpArgs {
     pub(crate) source: String,
     /// SERVICE:PATH, a local path, or `-` for a tar stream
     pub(crate) destination: String,
-    /// Copy to or from the replica with this index [default: to all replicas, from the first]
+    /// Copy to or from the replica with this index [default: to all replicas, from the primary or else the first]
     #[arg(long, value_name = "INDEX")]
     pub(crate) index: Option<u32>,
     /// Follow a symbolic link in the source
@@ -83,8 +83,9 @@ pub(crate) async fn cp(invocation: &Invocation, args: CpArgs) -> Result<(), CliE
             destination @ (CopyEndpoint::Local(_) | CopyEndpoint::Stdio),
         ) => {
             let containers = containers_of(invocation, &service, &args).await?;
-            let running = containers.iter().find(|container| containers::is_running(container));
-            let Some(source) = running.or(containers.first()) else { return Ok(()) };
+            let Some(source) = containers.into_iter().min_by_key(containers::preference) else {
+                return Ok(());
+            };
             download(invocation, &source.id, path, destination, &args).await
         }
         (CopyEndpoint::Local(source), CopyEndpoint::Container { service, path }) => {

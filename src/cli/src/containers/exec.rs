@@ -24,7 +24,7 @@ pub(crate) struct ExecArgs {
     /// Set environment variables
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub(crate) env: Vec<String>,
-    /// Index of the container if service has multiple replicas
+    /// Index of the container if service has multiple replicas [default: the primary, or else the first that runs]
     #[arg(long)]
     pub(crate) index: Option<u32>,
     /// Keep STDIN open even if not attached (always on; accepted for compatibility)
@@ -36,6 +36,9 @@ pub(crate) struct ExecArgs {
     /// Disable pseudo-TTY allocation
     #[arg(short = 'T', long = "no-tty", visible_alias = "no-TTY")]
     pub(crate) no_tty: bool,
+    /// Run in the primary of the service or group, and fail if it has none
+    #[arg(long, conflicts_with = "index")]
+    pub(crate) primary: bool,
     /// Give extended privileges to the process
     #[arg(long)]
     pub(crate) privileged: bool,
@@ -55,9 +58,12 @@ pub(crate) struct ExecArgs {
 /// `fizz exec`.
 pub(crate) async fn exec(invocation: &Invocation, args: ExecArgs) -> Result<(), CliError> {
     let project = invocation.project_name()?;
-    let container =
+    let container = if args.primary {
+        containers::primary::find(&invocation.client, &project, &args.service).await?
+    } else {
         containers::running_container(&invocation.client, &project, &args.service, args.index)
-            .await?;
+            .await?
+    };
     let tty = !args.no_tty && !args.detach && terminal::is_interactive();
     let request = exec_request(&args, tty, terminal::size());
     let route = Route::new(&["containers", &container.id, "exec"]);

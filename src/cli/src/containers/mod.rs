@@ -11,6 +11,7 @@ pub(crate) mod follow;
 pub(crate) mod inspect;
 pub(crate) mod logs;
 pub(crate) mod operation;
+mod primary;
 pub(crate) mod ps;
 pub(crate) mod run;
 pub(crate) mod stats;
@@ -19,7 +20,7 @@ pub(crate) mod wait;
 
 use fizz_client::{Client, Route};
 use fizz_model::spec::INIT_SERVICE_LABEL;
-use fizz_wire::{Container, Deployment, NodeState};
+use fizz_wire::{Container, Deployment, NodeState, ReplicaRole};
 
 use super::{error::CliError, invocation::Invocation};
 use crate::projects::deployments;
@@ -91,7 +92,7 @@ pub(super) async fn list_of_deployment(
     Ok(containers)
 }
 
-/// A running container of a service: the replica with the index, or the first.
+/// A running container of a service: the replica with the index, or the [preferred](preference) one.
 pub(super) async fn running_container(
     client: &Client,
     project: &str,
@@ -102,7 +103,7 @@ pub(super) async fn running_container(
     select_replica(containers, service, index)
 }
 
-/// The running replica with the index, or the first.
+/// The running replica with the index, or the preferred one.
 fn select_replica(
     containers: Vec<Container>,
     service: &str,
@@ -112,7 +113,7 @@ fn select_replica(
         containers.into_iter().filter(|container| is_running(container) && !container.one_off);
     let container = match index {
         Some(index) => running.find(|container| container.slot == index),
-        None => running.next(),
+        None => running.min_by_key(preference),
     };
     container.ok_or_else(|| {
         let index_text = index.map(|index| format!(" with index {index}")).unwrap_or_default();
@@ -121,6 +122,17 @@ fn select_replica(
              {service}`, or start it with `fizz up -d {service}`"
         ))
     })
+}
+
+/// Orders the containers from which a command chooses one: those that run and can be reached come first, and of them the
+/// primary.
+fn preference(container: &Container) -> impl Ord + use<> {
+    let is_unreachable = container.node_state.is_some() || container.runtime_away;
+    (!is_running(container), is_unreachable, !is_primary(container))
+}
+
+fn is_primary(container: &Container) -> bool {
+    container.role == Some(ReplicaRole::Primary)
 }
 
 /// The id that the container engine gave the container, as `docker inspect` accepts it. Until the engine has created
@@ -180,6 +192,19 @@ pub(super) mod tests {
             container("web", 2, "running", json!({})),
             container("web", 3, "running", json!({})),
         ]
+    }
+
+    #[test]
+    fn the_primary_is_preferred_and_then_a_replica_that_can_be_reached() {
+        let mut containers = vec![
+            container("db", 1, "healthy", json!({"node_state": "suspicious"})),
+            container("db", 2, "healthy", json!({"role": "replica"})),
+            container("db", 3, "healthy", json!({"role": "primary"})),
+        ];
+        assert_eq!(select_replica(containers.clone(), "db", None).unwrap().slot, 3);
+        assert_eq!(select_replica(containers.clone(), "db", Some(2)).unwrap().slot, 2);
+        containers.pop();
+        assert_eq!(select_replica(containers, "db", None).unwrap().slot, 2);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use fizz_client::Route;
 use fizz_wire::{
-    Container, ContainerState, RolloutStage, Service, ServiceIntent, Status, SubjectState,
+    Alert, AlertKind, Container, ContainerState, RolloutStage, Service, ServiceIntent, Status,
+    SubjectState,
 };
 
 use super::readiness::{ServiceFilter, Snapshot};
@@ -65,6 +66,24 @@ pub(crate) async fn read_missing(
     // A daemon before 0.3 has no status, and the command is useful without it.
     let status: Status = invocation.client.get(&Route::new(&["status"])).await.unwrap_or_default();
     missing_reasons(&status, services)
+}
+
+/// The problems that the monitors of services report while these are not ready.
+pub(crate) async fn read_monitors(invocation: &Invocation, services: &[Service]) -> Vec<Alert> {
+    let monitored: Vec<String> = services
+        .iter()
+        .filter(|service| !service.ready && service.definition["x-fizz"]["monitor"].is_object())
+        .map(|service| format!("{}/{}", service.project, service.name))
+        .collect();
+    if monitored.is_empty() {
+        return vec![];
+    }
+    let mut status: Status =
+        invocation.client.get(&Route::new(&["status"])).await.unwrap_or_default();
+    status
+        .problems
+        .retain(|alert| alert.kind == AlertKind::CheckFailed && monitored.contains(&alert.subject));
+    status.problems
 }
 
 fn missing_reasons(status: &Status, services: &[Service]) -> BTreeMap<String, String> {

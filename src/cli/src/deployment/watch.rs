@@ -57,6 +57,8 @@ pub(crate) struct ProjectWatcher<'a> {
     pub(crate) filter: ServiceFilter,
     /// The time and the text of the last notice about what the command waits for.
     last_notice: (Instant, String),
+    /// The ids of the problems of monitors that have been printed.
+    shown_problems: Vec<String>,
     /// Shows the progress.
     pub(crate) display: ProgressDisplay,
 }
@@ -83,6 +85,7 @@ impl<'a> ProjectWatcher<'a> {
             failing_since: None,
             filter: ServiceFilter::new(),
             last_notice: (Instant::now(), String::new()),
+            shown_problems: vec![],
             display,
         })
     }
@@ -189,6 +192,11 @@ impl<'a> ProjectWatcher<'a> {
             let name = self.project.clone();
             self.display.show(&Row { kind: "Project", name, status, severity: Severity::Working });
         }
+        let problems = pending_reasons::read_monitors(self.invocation, &snapshot.services).await;
+        for problem in problems.iter().filter(|it| !self.shown_problems.contains(&it.id)) {
+            self.display.warn(&format!("{}: {}", problem.title, problem.cause));
+        }
+        self.shown_problems = problems.into_iter().map(|problem| problem.id).collect();
         self.last_notice = (Instant::now(), reasons);
     }
 

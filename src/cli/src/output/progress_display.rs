@@ -71,6 +71,14 @@ impl ProgressDisplay {
         }
     }
 
+    /// Prints a warning above the lines. Unlike them, it is not cut to the width of the terminal.
+    pub(crate) fn warn(&self, text: &str) {
+        match &self.live_display {
+            Some(display) => display.bars.suspend(|| self.output.warn(text)),
+            None => self.output.warn(text),
+        }
+    }
+
     /// Keeps the lines as they are; later output is printed below.
     pub(crate) fn finish(&self) {
         if let Some(display) = &self.live_display {

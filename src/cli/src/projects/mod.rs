@@ -10,6 +10,7 @@ pub(crate) mod force;
 pub(crate) mod history;
 pub(crate) mod edited_files;
 pub(crate) mod pause;
+pub(crate) mod recipe;
 pub(crate) mod replica_counts;
 mod selected;
 pub(crate) mod selection;

@@ -3,10 +3,7 @@
 //! A node's engine builds an image, or `docker buildx` on this machine does. In a cluster the image is then shared, so
 //! that all nodes can pull it.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    path::Path,
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::Progress;
@@ -14,7 +11,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use super::{
-    build_context::{ADDED_DOCKERFILE_PATH, BuildContext},
+    build_context::ADDED_DOCKERFILE_PATH,
     build_request::{BuildFlags, BuildPlan, plan_build},
     build_sources::{current_name, has_service_context, producer, used_images},
     buildx::{self, Builder},
@@ -214,11 +211,12 @@ async fn select_buildx(
 async fn build_on_node(
     client: &Client,
     service: &ServiceSpec,
-    BuildPlan { mut request, context, dockerfile, .. }: BuildPlan,
+    plan: BuildPlan,
     flags: &BuildFlags,
     on_event: OnImageEvent<'_>,
 ) -> Result<String, Error> {
-    let context = BuildContext::open(Path::new(&context), &dockerfile)?;
+    let context = plan.open_context()?;
+    let mut request = plan.request;
     request.dockerfile = Some(match &context.added_dockerfile {
         Some(_) => ADDED_DOCKERFILE_PATH.to_owned(),
         None => context.dockerfile.clone(),

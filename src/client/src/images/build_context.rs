@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz_compose::text;
+use fizz_compose::{recipe::Recipe, text};
 use fizz_wire::Build;
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
@@ -36,6 +36,8 @@ const DOCKERIGNORE: &str = ".dockerignore";
 pub(crate) struct BuildContext {
     /// The directory of the context.
     pub(crate) directory: PathBuf,
+    /// The recipe whose files are sent instead of those in the directory.
+    recipe: Option<Recipe>,
     /// The rules for files that are not sent.
     pub(crate) ignore: IgnoreRules,
     /// The path of the Dockerfile in the context. It is sent even if a rule excludes it.
@@ -101,6 +103,7 @@ impl BuildContext {
         let ignore = dockerfile_ignore.unwrap_or_else(|| directory.join(DOCKERIGNORE));
         let mut context = Self {
             directory: directory.to_owned(),
+            recipe: None,
             ignore: read_ignore(&ignore)?,
             dockerfile: name.unwrap_or_else(|| ADDED_DOCKERFILE_PATH.into()),
             added_dockerfile,
@@ -108,6 +111,19 @@ impl BuildContext {
         };
         context.engine_rules = context.engine_rules(has_dockerfile_ignore)?;
         Ok(context)
+    }
+
+    /// The files of a recipe.
+    pub(crate) fn of_recipe(recipe: Recipe, dockerfile: &Dockerfile) -> Result<Self, Error> {
+        let directory = PathBuf::from(recipe.to_string());
+        Ok(Self {
+            added_dockerfile: Some(dockerfile.read(&directory)?),
+            directory,
+            recipe: Some(recipe),
+            ignore: IgnoreRules::default(),
+            dockerfile: ADDED_DOCKERFILE_PATH.into(),
+            engine_rules: None,
+        })
     }
 
     /// The `.dockerignore` for the engine, if it must differ from that of the context. The engine needs the Dockerfile
@@ -138,6 +154,9 @@ impl BuildContext {
     }
 
     pub(super) fn write(&self, tar: &mut tar::Builder<impl Write>) -> io::Result<()> {
+        for (path, text) in self.recipe.iter().flat_map(|recipe| recipe.files) {
+            append_content(tar, path, text.as_bytes())?;
+        }
         let generated_files =
             [(ADDED_DOCKERFILE_PATH, &self.added_dockerfile), (DOCKERIGNORE, &self.engine_rules)];
         for (name, content) in generated_files {
@@ -146,15 +165,9 @@ impl BuildContext {
             let original =
                 if is_copied { fs::metadata(self.directory.join(name)).ok() } else { None };
             limit_next_file(tar, original.map(|metadata| metadata.len()))?;
-            let mut header = tar::Header::new_gnu();
-            header.set_mode(0o644);
-            header.set_uid(0);
-            header.set_gid(0);
-            header.set_mtime(0);
-            header.set_size(content.len() as u64);
-            tar.append_data(&mut header, name, content.as_slice())?;
+            append_content(tar, name, content)?;
         }
-        self.write_directory(tar, "")
+        if self.recipe.is_some() { Ok(()) } else { self.write_directory(tar, "") }
     }
 
     fn write_directory(
@@ -211,6 +224,21 @@ impl BuildContext {
         }
         append(tar, path, &source, &metadata)
     }
+}
+
+/// Adds a file that is not on the disk.
+fn append_content(
+    tar: &mut tar::Builder<impl Write>,
+    path: &str,
+    content: &[u8],
+) -> io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header.set_size(content.len() as u64);
+    tar.append_data(&mut header, path, content)
 }
 
 /// Tells the node how many bytes of the next file a build with BuildKit may copy. `None`: it does not see the file.

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, Read},
-    path::{Path, PathBuf},
+    path::PathBuf,
     thread,
 };
 
@@ -48,7 +48,7 @@ pub fn build_inputs(project: &Project, service: &ServiceSpec) -> Result<BuildInp
             let plan = plan_build(service, build, &BuildFlags::default())?;
             hash.update(format!("{} {build}\n", service.container.image));
             hash.update(format!("{:?}\n", plan.platforms));
-            let context = BuildContext::open(Path::new(&plan.context), &plan.dockerfile)?;
+            let context = plan.open_context()?;
             hash_context(&context, &mut hash, &mut stand_ins)
                 .map_err(Error::io(format!("can't read the build context of {}", service.name)))?;
             bases.extend(

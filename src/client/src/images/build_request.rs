@@ -1,13 +1,14 @@
 //! Converts `build:` of a service to a request for the daemon.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
+use fizz_compose::recipe::Recipe;
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::Build;
 use serde_json::Value;
 
-use super::build_context::Dockerfile;
-use crate::error::Error;
+use super::build_context::{BuildContext, Dockerfile};
+use crate::{error::Error, recipes};
 
 /// The options for builds.
 #[derive(Clone, Debug, Default)]
@@ -31,10 +32,37 @@ pub(crate) struct BuildPlan {
     pub(crate) request: Build,
     /// The directory of the build context.
     pub(crate) context: String,
+    /// The recipe whose files are the context, instead of a directory.
+    pub(crate) recipe: Option<Recipe>,
     /// The Dockerfile.
     pub(crate) dockerfile: Dockerfile,
     /// The platforms to build for. `request` has only the first.
     pub(crate) platforms: Vec<String>,
+}
+
+impl BuildPlan {
+    /// The files of the build.
+    pub(crate) fn open_context(&self) -> Result<BuildContext, Error> {
+        match self.recipe {
+            Some(recipe) => BuildContext::of_recipe(recipe, &self.dockerfile),
+            None => BuildContext::open(Path::new(&self.context), &self.dockerfile),
+        }
+    }
+}
+
+/// The Dockerfile of a build. That of a recipe has no path on this machine.
+fn dockerfile(build: &Value, recipe: Option<Recipe>) -> Result<Dockerfile, String> {
+    if let Some(text) = string(build, "dockerfile_inline") {
+        return Ok(Dockerfile::Inline(text));
+    }
+    let path = string(build, "dockerfile").unwrap_or_else(|| "Dockerfile".into());
+    let Some(recipe) = recipe else { return Ok(Dockerfile::Path(path.into())) };
+    match recipe.file(&path) {
+        Some(text) => Ok(Dockerfile::Inline(text.to_owned())),
+        None => Err(format!(
+            "dockerfile: {recipe} has no file `{path}`; to build your own, write `build: !override DIRECTORY`"
+        )),
+    }
 }
 
 /// Plans the build of a service from its `build:`, which must be in Compose's long syntax (a mapping).
@@ -46,17 +74,13 @@ pub(crate) fn plan_build(
     let build_error =
         |reason: String| Error::Failed(format!("services.{}.build.{reason}", service.name));
     let context = string(build, "context").unwrap_or_else(|| ".".into());
-    if is_remote(&context) {
+    let recipe = if recipes::is_context_of(build) { Some(recipes::find(&context)?) } else { None };
+    if recipe.is_none() && is_remote(&context) {
         return Err(build_error(format!(
             "context: `{context}` is remote; clone it and specify the local directory"
         )));
     }
-    let dockerfile = match string(build, "dockerfile_inline") {
-        Some(text) => Dockerfile::Inline(text),
-        None => Dockerfile::Path(
-            string(build, "dockerfile").unwrap_or_else(|| "Dockerfile".into()).into(),
-        ),
-    };
+    let dockerfile = dockerfile(build, recipe).map_err(build_error)?;
     let shm_bytes = build.get("shm_size").filter(|size| !size.is_null()).map(|size| {
         size.as_u64()
             .or_else(|| size.as_str()?.parse().ok())
@@ -95,7 +119,7 @@ pub(crate) fn plan_build(
         buildkit: false,
         bases: BTreeMap::new(),
     };
-    Ok(BuildPlan { request, context, dockerfile, platforms })
+    Ok(BuildPlan { request, context, recipe, dockerfile, platforms })
 }
 
 /// All tags for the image of a service. The first is its `image:`.

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 
 use super::{
-    build_context::Dockerfile,
+    build_context::{ADDED_DOCKERFILE_PATH, Dockerfile},
     build_request::{BuildPlan, is_set, string_list},
     build_sources::additional_contexts,
     image_archive,
@@ -86,7 +86,8 @@ impl Builder {
         let writes_archive = self == Self::Standalone || platforms.len() > 1;
         command.arg(if writes_archive { "--output=type=oci,dest=-" } else { "--load" });
         command.arg(if quiet { "--progress=quiet" } else { "--progress=plain" });
-        command.arg("--").arg(&plan.context);
+        command.arg("--").arg(if plan.recipe.is_some() { "-" } else { &plan.context });
+        let input = standard_input(plan)?;
         let cannot_run = || Error::io("can't run docker buildx");
         let mut command = tokio::process::Command::from(command);
         command.stdin(Stdio::piped()).stdout(if writes_archive {
@@ -95,10 +96,9 @@ impl Builder {
             Stdio::null()
         });
         let mut child = command.kill_on_drop(true).spawn().map_err(cannot_run())?;
-        if let (Some(mut input), Dockerfile::Inline(text)) = (child.stdin.take(), &plan.dockerfile)
-        {
+        if let Some(mut stdin) = child.stdin.take() {
             // If buildx has ended already, its status is the better error.
-            drop(input.write_all(text.as_bytes()).await);
+            drop(stdin.write_all(&input).await);
         }
         let images = if writes_archive {
             image_archive::upload_output(client, child, "docker buildx", name).await?
@@ -113,6 +113,19 @@ impl Builder {
         reference
             .ok_or_else(|| Error::Failed(format!("docker buildx produced no image for {name}")))
     }
+}
+
+/// What buildx cannot read from the disk: the archive of a recipe, or an inline Dockerfile.
+fn standard_input(plan: &BuildPlan) -> Result<Vec<u8>, Error> {
+    if plan.recipe.is_some() {
+        let mut tar = tar::Builder::new(vec![]);
+        let written = plan.open_context()?.write(&mut tar);
+        return written.and_then(|()| tar.into_inner()).map_err(Error::io("can't pack the recipe"));
+    }
+    Ok(match &plan.dockerfile {
+        Dockerfile::Inline(text) => text.clone().into_bytes(),
+        Dockerfile::Path(_) => vec![],
+    })
 }
 
 /// The platforms to build for. The default is that of the node, which may differ from this machine's.
@@ -141,6 +154,7 @@ fn command(build: &Value, plan: &BuildPlan, platforms: &[String]) -> Command {
         Dockerfile::Path(path) => {
             option("file", &Path::new(&plan.context).join(path).to_string_lossy())
         }
+        Dockerfile::Inline(_) if plan.recipe.is_some() => option("file", ADDED_DOCKERFILE_PATH),
         Dockerfile::Inline(_) => option("file", "-"),
     }
     option("platform", &platforms.join(","));

@@ -8,7 +8,10 @@ use std::{
     path::Path,
 };
 
-use fizz_compose::files::{DIRECTORY_ENTRIES_MAX, FILE_BYTES_MAX, Files, STDIN};
+use fizz_compose::{
+    files::{DIRECTORY_ENTRIES_MAX, FILE_BYTES_MAX, Files, STDIN},
+    recipe::Recipe,
+};
 
 /// The local files. The path `-` is standard input, whose content is kept so that it can be read several times.
 #[derive(Debug, Default)]
@@ -26,6 +29,10 @@ impl Files for LocalFiles {
         }
         let text = read_limited(io::stdin().lock())?;
         Ok(self.stdin.get_or_init(|| text).clone())
+    }
+
+    fn recipes(&self) -> &[Recipe] {
+        crate::recipes::RECIPES
     }
 
     fn exists(&self, path: &Path) -> bool {

@@ -27,12 +27,13 @@ use fizz_compose::{
 };
 use fizz_model::{
     ServiceName,
+    registry::PROJECT_IMAGE_PREFIX,
     spec::{ProjectSpec, ServiceSpec},
 };
 use fizz_wire::PlanError;
 use serde_json::Value;
 
-use crate::error::Error;
+use crate::{error::Error, recipes};
 pub use commit_mounts::MountedFiles;
 pub use exported::Export;
 pub use file_set::{FileEntry, FileList, FileSet};
@@ -265,11 +266,13 @@ impl Project {
         Ok(found.into_values().collect())
     }
 
-    /// Whether a service has the key `image`. The image of a service with only `build` is named after the project.
+    /// Whether a service has the key `image`. The image of a service with only `build` is named after the project. So is the
+    /// image that a recipe builds, which no registry has.
     #[must_use]
     pub fn has_image_key(&self, service: &str) -> bool {
-        let service = self.model.get("services").and_then(|services| services.get(service));
-        service.and_then(|service| service.get("image")).is_some_and(Value::is_string)
+        let service = &self.model["services"][service];
+        let Some(image) = service["image"].as_str() else { return false };
+        !(recipes::is_context_of(&service["build"]) && image.starts_with(PROJECT_IMAGE_PREFIX))
     }
 
     /// The key `build` of a service, in the long syntax.

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fizz_compose::{files::Files, lexical};
+use fizz_compose::{files::Files, lexical, recipe::Recipe};
 use fizz_git::Git;
 use fizz_io::platform;
 use fizz_model::git::STORED_FILE_BYTES_MAX;
@@ -118,6 +118,10 @@ impl Files for RecordingFiles {
         let content = self.files.read(path)?;
         self.paths.borrow_mut().insert(path.to_owned());
         Ok(content)
+    }
+
+    fn recipes(&self) -> &[Recipe] {
+        self.files.recipes()
     }
 
     fn exists(&self, path: &Path) -> bool {

@@ -4,6 +4,7 @@ use fizz_model::{ProjectName, git::default_folder};
 
 use crate::{
     host_paths::is_below,
+    recipe,
     tree::{Map, Node},
 };
 
@@ -54,7 +55,13 @@ impl Allowance {
         if key == BUILD {
             return match value("build").and_then(Node::as_map) {
                 Some(build) if self.builds => build_error(build),
-                Some(_) => Some(format!("{refusal} or with `--allow build`")),
+                Some(build) => Some(match recipe_of(build) {
+                    Some(recipe) => format!(
+                        "{recipe} builds an image, which needs the right `build`; ask for an access token that was \
+                         created with `--allow build`"
+                    ),
+                    None => format!("{refusal} or with `--allow build`"),
+                }),
                 None => Some(refusal),
             };
         }
@@ -70,6 +77,11 @@ impl Allowance {
             None => Some(refusal),
         }
     }
+}
+
+/// The recipe that is the context of a build.
+fn recipe_of(build: &Map) -> Option<&str> {
+    build.get("context")?.node.as_text().filter(|context| context.starts_with(recipe::SCHEME))
 }
 
 fn build_error(build: &Map) -> Option<String> {

@@ -1,9 +1,12 @@
-//! Decodes the tests that health checks and primary checks have in common.
+//! Decodes what health checks, primary checks and monitors have in common.
 
-use fizz_model::spec::{HealthTest, HttpCheck, TcpCheck};
+use fizz_model::{
+    Millis,
+    spec::{HealthTest, HttpCheck, TcpCheck},
+};
 
 use super::keys::mapping_with_keys;
-use crate::decode::cursor::Cursor;
+use crate::decode::{cursor::Cursor, text};
 
 /// The test of a `test` key: a command line, or a list in Docker's form.
 pub(crate) fn command_test(cursor: &Cursor<'_>) -> Option<HealthTest> {
@@ -49,6 +52,13 @@ pub(crate) fn network_test(health: &Cursor<'_>) -> Option<HealthTest> {
         host: http.key("host").parse("a host name without spaces", parse_visible),
     };
     Some(HealthTest::Http(check))
+}
+
+/// The `interval` or the `timeout` of a check.
+pub(super) fn positive_duration(cursor: &Cursor<'_>) -> Option<Millis> {
+    cursor.parse("a duration of more than 0, such as `1s`", |text| {
+        text::duration(text).filter(|time| *time != Millis(0))
+    })
 }
 
 fn port(cursor: &Cursor<'_>) -> Option<u16> {

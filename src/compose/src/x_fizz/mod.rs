@@ -12,6 +12,7 @@ pub(super) mod federation;
 pub(super) mod group;
 pub(super) mod http;
 mod keys;
+pub(super) mod monitor;
 mod primary;
 pub(super) mod secret;
 pub(super) mod volume;
@@ -50,6 +51,7 @@ pub(super) fn service(
     let update = mapping_with_keys(&cursor.key("update"), &["canary", "canary_weight", "snapshot"]);
     let health = mapping_with_keys(&cursor.key("health"), &HEALTH_KEYS);
     let nodes = placement.key("nodes");
+    monitor::check(&cursor);
     ServiceFizzSettings {
         node_labels: placement.key("labels").pairs(),
         nodes: nodes
@@ -80,7 +82,7 @@ pub(super) fn service(
 }
 
 /// The keys of a service's `x-fizz`.
-pub(super) const KEYS: [&str; 16] = [
+pub(super) const KEYS: [&str; 17] = [
     "auto_update",
     "cron",
     "disposable",
@@ -91,6 +93,7 @@ pub(super) const KEYS: [&str; 16] = [
     "http",
     "ingress",
     "job",
+    "monitor",
     "partition",
     "placeholders",
     "placement",

@@ -6,10 +6,10 @@ use fizz_model::{
 };
 
 use super::{
-    checks::{command_test, network_test},
+    checks::{command_test, network_test, positive_duration},
     keys::mapping_with_keys,
 };
-use crate::decode::{cursor::Cursor, text};
+use crate::decode::cursor::Cursor;
 
 const KEYS: [&str; 6] = ["http", "interval", "retries", "tcp", "test", "timeout"];
 
@@ -26,14 +26,9 @@ pub(super) fn check(cursor: &Cursor<'_>) -> Option<PrimaryCheck> {
     if command.is_some() == has_network_test {
         cursor.error("needs exactly one check; set `http`, `tcp`, or `test` with a command");
     }
-    let duration = |key: &str| {
-        cursor.key(key).parse("a duration of more than 0, such as `1s`", |text| {
-            text::duration(text).filter(|time| *time != Millis(0))
-        })
-    };
     Some(PrimaryCheck {
-        interval: duration("interval").unwrap_or(INTERVAL),
-        timeout: duration("timeout").unwrap_or(TIMEOUT),
+        interval: positive_duration(&cursor.key("interval")).unwrap_or(INTERVAL),
+        timeout: positive_duration(&cursor.key("timeout")).unwrap_or(TIMEOUT),
         retries: cursor.key("retries").integer(1, u32::MAX.into()).unwrap_or(RETRIES),
         test: network_test(&cursor).or(command)?,
     })

@@ -17,7 +17,7 @@ use crate::{
     certificate_manager::{CertificateManager, CertificateStore},
     containers::{
         bridged_hosts::BridgedHosts, executor::Executor, former_primaries::FormerPrimaries,
-        observer::Observer,
+        monitors::Monitors, observer::Observer,
     },
     data::{volume_backups::VolumeBackups, volume_manager::VolumeManager},
     delivery::{Attempts, Delivery, FailedRollouts, ImageUpdates, Polls, webhooks},
@@ -163,6 +163,7 @@ fn watch_problems(
         Doctor::for_daemon(services).watch(services.evidence.clone(), it)
     });
     run.task("ports", SHORT, |it| alerts().watch_ports(it));
+    run.duty("monitors", Arc::new(Monitors::new(services, run.tasks)));
     run.task("oom kills", SHORT, |it| alerts().watch_oom_kills(it));
     run.task("requests", SHORT, |it| alerts().watch_proxy(services.http.clone(), it));
     if let Some(mesh) = services.mesh.clone() {

@@ -15,6 +15,7 @@ pub(crate) mod leftovers;
 mod liveness;
 pub(crate) mod main_process;
 pub(crate) mod mesh_link;
+pub(crate) mod monitors;
 pub(crate) mod observer;
 mod oom_events;
 mod other_containers;

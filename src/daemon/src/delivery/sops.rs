@@ -18,7 +18,7 @@ use aes_gcm::{
 use age::x25519;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fizz_client::project::{LocalFiles, StandIn};
-use fizz_compose::{dotenv, files::Files, problem::Problems};
+use fizz_compose::{dotenv, files::Files, problem::Problems, recipe::Recipe};
 use fizz_model::spec::ProjectSpec;
 use serde_json::Value;
 use sha2::{Digest, Sha256, Sha512};
@@ -119,6 +119,10 @@ impl Files for DecryptingFiles {
                 Err(io::Error::other(format!("it {}", other.explanation())))
             }
         }
+    }
+
+    fn recipes(&self) -> &[Recipe] {
+        self.files.recipes()
     }
 
     fn exists(&self, path: &Path) -> bool {

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fizz_compose::{files::Files, lexical, text};
+use fizz_compose::{files::Files, lexical, recipe::Recipe, text};
 use fizz_model::git::is_file_name;
 
 /// The files of a commit, with the project's variables after those of a tracked `.env`.
@@ -81,6 +81,10 @@ impl Files for SourceFiles<'_> {
             content.push_str(name);
         }
         Ok(content.into_bytes())
+    }
+
+    fn recipes(&self) -> &[Recipe] {
+        self.tracked.recipes()
     }
 
     fn exists(&self, path: &Path) -> bool {

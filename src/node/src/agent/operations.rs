@@ -7,7 +7,10 @@ use fizz_cluster::{
     state::{ContainerRecord, DesiredState, ServiceRecord},
     topology::identity_of,
 };
-use fizz_model::{ContainerId, ContainerState, Millis};
+use fizz_model::{
+    ContainerId, ContainerState, Millis,
+    spec::{ContainerSpec, HookSpec},
+};
 
 use super::{
     ContainerAgent,
@@ -98,7 +101,8 @@ impl ContainerAgent {
             .or(service_grace)
             .or(removal_grace)
             .or_else(|| spec?.stop_grace);
-        let hooks = spec.map(|spec| spec.pre_stop.clone()).unwrap_or_default();
+        let current = store.projects.spec_of(&record.service).map(|service| &service.container);
+        let hooks = spec.map(|own| pre_stop_hooks(own, current)).unwrap_or_default();
         let drain = drain_time(store, container);
         let effect = Effect::Stop { container, runtime_id, hooks, grace, drain };
         self.start_operation(store, container, Operation::Stop, effect);
@@ -223,4 +227,13 @@ fn is_stop_requested(service: &ServiceRecord, container: &ContainerRecord) -> bo
     service.desired_state != DesiredState::Run
         || container.handled_restart_requests < service.restart_requests
         || !container.matches_template(&service.template)
+}
+
+/// The `pre_stop` hooks of a container: those of its service's current spec, unless their programs may be in an image or a
+/// mount that the container does not have.
+fn pre_stop_hooks(own: &ContainerSpec, current: Option<&ContainerSpec>) -> Vec<HookSpec> {
+    let with_same_files = current.filter(|current| {
+        current.image == own.image && current.mounts == own.mounts && current.configs == own.configs
+    });
+    with_same_files.unwrap_or(own).pre_stop.clone()
 }

@@ -27,7 +27,7 @@ use super::{
     decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
-    identity::identity_errors,
+    identity::{identity_errors, monitor_errors},
     init::{self, obsolete_init_containers},
     live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
@@ -99,6 +99,7 @@ pub(crate) fn deploy(
     let overlay = current.as_ref().is_some_and(|deployment| deployment.overlay)
         || ((applies_all || current.is_none()) && can_use_overlay(store));
     let mut errors = deployment_errors(store, project, &selected, request, overlay);
+    errors.extend(monitor_errors(store, definitions));
     let model = Model { project, definitions, dependents_by_job: dependents_by_job(project) };
     let mut decisions = decide_all(store, &model, &selected, request, overlay, now)?;
     let parsed = parsed_compose.parsed_project(&images_of(&decisions), overlay);

@@ -1,8 +1,9 @@
-//! Whether the cluster can give the replicas of a deployment their placeholders and their roles.
+//! Whether the cluster can give the replicas of a deployment their placeholders, their roles and their monitors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fizz_cluster::state::{EncodingVersion, FILE_SETS, Feature, IMAGE_UPDATES, PRIMARY_CHECKS};
+use fizz_compose::Monitor;
 use fizz_compose::secret_variables::{MALFORMED_REFERENCE, MEANT_AS_TEXT};
 use fizz_compose::suggest::did_you_mean;
 use fizz_model::{
@@ -11,7 +12,7 @@ use fizz_model::{
 };
 
 use super::overlay::overlay_unavailable_reason;
-use crate::{FieldError, store::Store};
+use crate::{FieldError, projects::parsed_compose::Definition, store::Store};
 
 /// `x-fizz.placeholders`, and volumes with the slot in their names.
 #[doc(hidden)]
@@ -36,6 +37,10 @@ pub const ENGINE_NETWORKS: Feature = Feature {
     encoding_version: EncodingVersion(15),
     first_release: "0.6",
 };
+
+/// `x-fizz.monitor`. An older node could not read the definition of the service.
+const MONITORS: Feature =
+    Feature { name: "monitors", encoding_version: EncodingVersion(15), first_release: "0.6" };
 
 /// The reasons why a project cannot have its placeholders, primary checks, engine networks, file sets and image updates. `overlay`: whether its networks will span
 /// the nodes.
@@ -78,6 +83,22 @@ pub(super) fn identity_errors(
             && let Some(message) = &too_old
         {
             errors.push(FieldError::new(&["volumes", key, "name"], message.clone()));
+        }
+    }
+    errors
+}
+
+/// The reasons why services cannot have their monitors.
+pub(super) fn monitor_errors(
+    store: &Store,
+    definitions: &BTreeMap<ServiceName, Definition>,
+) -> Vec<FieldError> {
+    let Err(unsupported) = store.state.supports(MONITORS) else { return vec![] };
+    let mut errors = vec![];
+    for (name, definition) in definitions {
+        if Monitor::of_definition(&definition.text).is_some() {
+            let path = ["services", name.as_str(), "x-fizz", "monitor"];
+            errors.push(FieldError::new(&path, unsupported.to_string()));
         }
     }
     errors

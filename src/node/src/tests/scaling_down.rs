@@ -1,4 +1,4 @@
-//! The warning about a group that is scaled down so far that no majority of its members remains.
+//! Scaling a group down: the hooks of its members, and the warning if no majority of them remains.
 
 use fizz_model::ServiceKey;
 use serde_json::{Value, json};
@@ -69,4 +69,44 @@ fn the_services_of_a_group_count_together() {
 fn a_service_without_a_group_is_scaled_down_without_a_warning() {
     let mut harness = deployed(json!({"web": {"image": "web", "deploy": {"replicas": 3}}}));
     assert_eq!(warning_of_scale(&mut harness, "web", 1), None);
+}
+
+/// A group whose environment and hook have its size.
+fn sized_group(replicas: u32) -> Value {
+    let mut db = member(replicas);
+    db["environment"] = json!({"MEMBERS": replicas.to_string()});
+    db["pre_stop"] = json!([{"command": ["leave", replicas.to_string()]}]);
+    json!({"db": db})
+}
+
+fn hooks_of_update(old: Value, new: Value) -> Vec<String> {
+    let mut harness = deployed(old);
+    harness.up(new);
+    harness.advance(60_000);
+    assert!(harness.is_ready("db"));
+    harness.log().into_iter().filter(|line| line.starts_with("hook")).collect()
+}
+
+#[test]
+fn removed_and_replaced_members_run_the_new_pre_stop_hook() {
+    assert_eq!(hooks_of_update(sized_group(3), sized_group(1)), ["hook leave 1"; 3]);
+    assert_eq!(hooks_of_update(sized_group(1), sized_group(3)), ["hook leave 3"]);
+}
+
+#[test]
+fn a_member_keeps_its_hook_if_the_new_one_comes_with_another_image() {
+    let mut new = sized_group(1);
+    new["db"]["image"] = json!("db:2");
+    assert_eq!(hooks_of_update(sized_group(3), new), ["hook leave 3"; 3]);
+}
+
+#[test]
+fn a_growing_group_starts_its_new_members_before_it_replaces_the_old_one() {
+    let mut harness = deployed(sized_group(1));
+    harness.clear_log();
+    harness.up(sized_group(3));
+    harness.advance(60_000);
+    let mut steps = harness.log();
+    steps.retain(|line| line.starts_with("start") || line.starts_with("hook"));
+    assert_eq!(steps, ["start shop-db-2", "start shop-db-3", "hook leave 3", "start shop-db-1"]);
 }

@@ -11,6 +11,7 @@ mod narrow_rights;
 mod node_faults;
 mod one_off;
 mod pull_policy;
+mod recipes;
 mod registry_access;
 mod rights;
 mod sops;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod jobs;
+mod monitors;
 mod observed;
 mod primary;
 mod redundancy;
@@ -104,6 +105,7 @@ pub(super) fn assess(
         let mut verdict = service.assess_primary(service.verdict(), assessment);
         if service.should_run() {
             assessment.problems(service.failed_rollout());
+            assessment.own_problems(view.me, service.failed_monitors(evidence));
         }
         if service.knows_why_unready() {
             assessment.mark_firsthand(key.to_string());

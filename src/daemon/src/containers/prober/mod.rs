@@ -131,7 +131,8 @@ impl Prober {
         result
     }
 
-    async fn run_test(
+    /// Runs a test. It has no result while the container is paused, or the runtime does not answer.
+    pub(super) async fn run_test(
         &self,
         target: &ProbeTarget,
         test: HealthTest,

@@ -272,3 +272,21 @@ fn a_restart_ends_the_pause_of_a_whole_group() {
     assert_eq!(restarted(&cluster).len(), 3, "{}", cluster.describe());
     assert!(cluster.is_ready(0), "{}", cluster.stuck_reasons(0));
 }
+
+#[test]
+fn a_monitor_is_refused_until_all_nodes_can_read_it() {
+    let mut cluster = Cluster::new(2);
+    cluster.upgrade(0, EncodingVersion::NEWEST);
+    cluster.upgrade(1, EncodingVersion(14));
+    cluster.advance(20_000);
+    let mut db = member("db", 1);
+    db["x-fizz"]["monitor"] = json!({"test": "check"});
+    let model = json!({"name": "shop", "services": {"db": db}});
+    let refusal = cluster.refusal(0, deployment(model.clone()));
+    assert!(refusal.contains("monitor") && refusal.contains("0.6"), "{refusal}");
+    cluster.upgrade(1, EncodingVersion::NEWEST);
+    cluster.advance(20_000);
+    cluster.request(0, deployment(model));
+    cluster.advance(3_000);
+    assert_eq!(cluster.running().len(), 1);
+}

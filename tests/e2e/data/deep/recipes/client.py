@@ -52,7 +52,8 @@ class Redis:
 
     def write(self, row):
         self.ask(f"SADD rows {row}")
-        return self.ask("WAIT 1 1000") != "0"
+        is_alone = self.ask("CONFIG GET min-replicas-to-write")[1] == "0"
+        return is_alone or self.ask("WAIT 1 1000") != "0"
 
     def read(self):
         return self.ask("SMEMBERS rows")

@@ -1,7 +1,8 @@
-//! The replicated databases in `examples/`, with the machine's programs in place of their images. A client on each node
-//! keeps writing, and no acknowledged row may be lost.
+//! The Redis recipe, and the recipes that users have copied, with the machine's programs in place of their images. A client
+//! on each node keeps writing, and no acknowledged row may be lost.
 
 use std::{
+    cell::{Cell, RefCell},
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
@@ -25,10 +26,20 @@ const IMAGE: &str = "docker run --name base --network none busybox sh -c '
 const PROGRAMS: &str = "image: programs, build: !reset null, pull_policy: never, \
     volumes: ['/usr:/usr:ro', '/usr/lib:/lib:ro', '/usr/lib64:/lib64:ro'";
 
+/// Where a project gets its recipe.
+enum Origin {
+    /// The copy in `tests/released/recipes`.
+    Copied,
+    /// An `include`, which these lines of the Compose file follow.
+    Included(String),
+}
+
 /// A recipe that runs on three nodes.
 struct Recipe {
     nodes: Nodes,
-    /// Its directory in `examples/`, and the name of its project.
+    origin: RefCell<Origin>,
+    members: Cell<usize>,
+    /// Its name, and that of its project.
     name: &'static str,
     /// The service with the primary, and the one that chooses it.
     services: [&'static str; 2],
@@ -41,14 +52,26 @@ struct Recipe {
 
 impl Recipe {
     fn postgres() -> Self {
-        Self::start("postgres", ["db", "etcd"], &["patroni", "etcd", "etcdctl", "psql"])
+        Self::start(
+            "postgres",
+            ["db", "etcd"],
+            &["patroni", "etcd", "etcdctl", "psql"],
+            Origin::Copied,
+            3,
+        )
     }
 
-    fn redis() -> Self {
-        Self::start("redis", ["redis", "sentinel"], &["redis-server"])
+    fn redis(origin: Origin, members: usize) -> Self {
+        Self::start("redis", ["redis", "sentinel"], &["redis-server"], origin, members)
     }
 
-    fn start(name: &'static str, services: [&'static str; 2], programs: &[&str]) -> Self {
+    fn start(
+        name: &'static str,
+        services: [&'static str; 2],
+        programs: &[&str],
+        origin: Origin,
+        members: usize,
+    ) -> Self {
         for program in programs {
             let packages = "patroni python3-etcd etcd-server etcd-client postgresql redis-server";
             assert!(Path::new("/usr/bin").join(program).exists(), "apt-get install {packages}");
@@ -69,7 +92,16 @@ impl Recipe {
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/patroni.sh");
             assert!(Command::new(script).arg(&python).status().unwrap().success());
         }
-        let recipe = Self { nodes, name, services, overrides, acknowledged, python };
+        let recipe = Self {
+            nodes,
+            origin: origin.into(),
+            members: members.into(),
+            name,
+            services,
+            overrides,
+            acknowledged,
+            python,
+        };
         recipe.up(1);
         recipe.wait_for_writes(&NODES);
         recipe
@@ -88,18 +120,29 @@ impl Recipe {
                 self.python.display()
             )
         });
+        let project = TempFile::new("compose.yaml");
+        let (file, password) = match &*self.origin.borrow() {
+            Origin::Copied => {
+                (format!("{root}/tests/released/recipes/{}/compose.yaml", self.name), "secret")
+            }
+            Origin::Included(lines) => {
+                fs::write(&project.0, format!("name: redis\ninclude: [fizz://redis:1]\n{lines}"))
+                    .unwrap();
+                (project.0.clone(), r#"'{{secret "redis_password"}}'"#)
+            }
+        };
         let client = format!(
             "  client: {{{PROGRAMS}, '{}:/acknowledged'], command: [/usr/bin/python3, /client.py, write], \
-             environment: {{RECIPE: {}, PASSWORD: secret, NODE: '{{{{.Node.Hostname}}}}'}}, configs: [client.py], \
+             environment: {{RECIPE: {}, PASSWORD: {password}, NODE: '{{{{.Node.Hostname}}}}'}}, configs: [client.py], \
              restart: always, stop_signal: SIGKILL, deploy: {{mode: global}}, x-fizz: {{disposable: true}}}}\n\
              configs: {{client.py: {{file: {root}/tests/e2e/data/deep/recipes/client.py}}}}\n",
             self.acknowledged.display(),
             self.name
         );
         fs::write(&self.overrides.0, format!("services:\n{}{client}", services.concat())).unwrap();
-        let file = format!("{root}/examples/{}/compose.yaml", self.name);
         let mut up = self.nodes.fizz("a", &["-f", &file, "-f", &self.overrides.0, "up", "--wait"]);
         let output = up
+            .env("REDIS_MEMBERS", self.members.get().to_string())
             .envs([("POSTGRES_PASSWORD", "secret"), ("REDIS_PASSWORD", "secret")])
             .output()
             .unwrap();
@@ -116,7 +159,8 @@ impl Recipe {
     fn wait_until_settled(&self) -> String {
         self.nodes.wait_until("the status has no problem", || {
             self.nodes.fizz("a", &["status"]).output().unwrap().status.success()
-                && self.replicas().iter().filter(|it| it["state"] == "healthy").count() == 3
+                && self.replicas().iter().filter(|it| it["state"] == "healthy").count()
+                    == self.members.get()
         });
         self.wait_for_writes(&NODES);
         let replicas = self.replicas();
@@ -252,6 +296,14 @@ impl Recipe {
         assert_eq!(streaming.trim(), "2");
     }
 
+    fn resize(&self, members: usize) {
+        self.check(&format!("resizing to {members}"), &NODES, || {
+            self.members.set(members);
+            self.up(1);
+            self.wait_until_settled();
+        });
+    }
+
     fn survives_an_update_a_restart_and_a_power_cut(&self) {
         let nodes = &self.nodes;
         let first_primary = self.wait_until_settled();
@@ -302,15 +354,82 @@ fn postgresql_with_patroni_reports_what_does_not_replicate() {
 
 #[test]
 fn redis_with_sentinel_loses_no_acknowledged_row() {
-    Recipe::redis().survives_an_update_a_restart_and_a_power_cut();
+    Recipe::redis(Origin::Included(String::new()), 3)
+        .survives_an_update_a_restart_and_a_power_cut();
 }
 
 #[test]
 fn redis_with_sentinel_reports_what_does_not_replicate() {
-    let recipe = Recipe::redis();
+    let recipe = Recipe::redis(Origin::Included(String::new()), 3);
     recipe.reports_a_standby_that_does_not_replicate(
-        ". /common.sh; redis-cli config set masterauth wrong; redis-cli client kill type master",
-        ". /common.sh; redis-cli config set masterauth secret",
+        "redis-cli config set masteruser wrong; redis-cli client kill type master",
+        "redis-cli config set masteruser member",
     );
     recipe.reports_a_primary_without_standbys();
+}
+
+#[test]
+fn redis_grows_and_shrinks_without_loss() {
+    let recipe = Recipe::redis(Origin::Included(String::new()), 1);
+    recipe.resize(3);
+    assert_ne!(recipe.members_with_role("primary"), ["1"], "the primary is to be removed");
+    recipe.resize(1);
+    recipe.resize(3);
+
+    // Without the hooks of shrinking, two Sentinels remember a primary whose data becomes old.
+    assert_ne!(recipe.members_with_role("primary"), ["1"]);
+    for members in [1, 3] {
+        recipe.run(&["stop", "client"]);
+        recipe.run(&["down"]);
+        recipe.resize(members);
+    }
+}
+
+#[test]
+fn a_copy_of_the_redis_recipe_switches_to_the_included_one_and_gets_a_new_password() {
+    let recipe = Recipe::redis(Origin::Copied, 3);
+    recipe.run(&["restart", "--index", "1", "redis"]);
+    recipe.wait_until_settled();
+    recipe.check("the switch", &NODES, || {
+        recipe.run(&["stop", "client"]);
+        recipe.run(&["down"]);
+        recipe
+            .origin
+            .replace(Origin::Included("volumes: {redis-members: {name: redis_data}}".into()));
+        recipe.up(1);
+        recipe.wait_until_settled();
+    });
+    recipe.check("a new password", &NODES, || {
+        let rotate = ["secret", "rotate", "--project", "redis", "redis_password"];
+        recipe.nodes.run_with_input("a", &rotate, "another#password\n");
+        recipe.up(1);
+        recipe.wait_until_settled();
+    });
+    assert_eq!(recipe.exec("1", "echo $REDISCLI_AUTH; redis-cli ping"), "another#password\nPONG");
+}
+
+#[test]
+fn redis_is_restored_from_a_volume_backup() {
+    let recipe = Recipe::redis(Origin::Included(String::new()), 3);
+    let repository = recipe.nodes.data_dir("a").with_file_name("repository");
+    recipe.origin.replace(Origin::Included(format!(
+        "volumes: {{redis-members: {{x-fizz: {{backup: {{to: '{}', secrets: {{password: backup}}}}}}}}}}\n\
+         secrets: {{backup: {{environment: REDIS_PASSWORD}}}}",
+        repository.display()
+    )));
+    recipe.up(1);
+    recipe.wait_until_settled();
+    let ask = |commands: &str| {
+        recipe.nodes.run_with_input(
+            "a",
+            &["-p", "redis", "exec", "-T", "redis", "redis-cli"],
+            commands,
+        )
+    };
+    assert_eq!(ask("set word kept\nwait 2 0\n"), "OK\n2");
+    recipe.run(&["volume", "backup", "redis_redis-members"]);
+    assert_eq!(ask("del word\n"), "1");
+    recipe.run(&["volume", "restore", "--stop", "redis_redis-members"]);
+    recipe.wait_until_settled();
+    assert_eq!(ask("get word\n"), "kept");
 }

@@ -3,12 +3,7 @@
 # only while the others are healthy.
 set -eu
 # shellcheck source=/dev/null
-. /common.sh
-
-fail() {
-    echo "$1"
-    exit 1
-}
+. /opt/redis/common.sh
 
 info=$(redis-cli info replication | tr -d '\r')
 
@@ -20,7 +15,8 @@ case $(field role) in
 master)
     # A primary without replicas is healthy, as they must be able to start and to copy its data. It fails the primary
     # check instead.
-    has_replica || [ "$(agreed_primary)" = "$(hostname)" ] || fail "the Sentinels do not know this member as the primary"
+    accepts_writes || has_replica || [ "$(agreed_primary)" = "$(hostname)" ] ||
+        fail "the Sentinels do not know this member as the primary"
     ;;
 slave)
     [ "$(field master_link_status)" = up ] || fail "this replica does not replicate from $(field master_host)"

@@ -1,16 +1,16 @@
 #!/bin/sh
-# Before the primary stops, it hands its role to a replica.
+# Before the primary stops, it hands its role to a replica. The argument is the number of members from now on.
 set -eu
 # shellcheck source=/dev/null
-. /common.sh
+. /opt/redis/common.sh
+[ "$1" != 1 ] || exit 0
 is_primary || exit 0
 
 # The hook has failed only if a replica could have taken over. None can if all members stop, or the Sentinels do.
 give_up() {
     has_replica || exit 0
     [ -n "$(agreed_primary)" ] || exit 0
-    echo "$1" >&2
-    exit 1
+    fail "$1"
 }
 
 # Sentinel promotes a replica without telling the primary, whose later writes would be lost. So the primary takes
@@ -34,7 +34,7 @@ deadline=$(($(date +%s) + 20))
 attempt=0
 while [ "$(date +%s)" -lt "$deadline" ]; do
     attempt=$((attempt + 1))
-    [ "${answer:-}" = OK ] || answer=$(ask_sentinel "sentinel$((attempt % 3 + 1))" failover redis) || true
+    [ "${answer:-}" = OK ] || answer=$(ask_sentinel "sentinel$((attempt % 3 + 1))" failover redis)
     primary=$(agreed_primary)
     if [ -n "$primary" ] && [ "$primary" != "$(hostname)" ]; then
         exit 0

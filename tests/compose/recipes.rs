@@ -1,0 +1,211 @@
+//! Projects that include recipes, and the recipes that ship with Fizz.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use fizz::{
+    client::{Project, images::build_inputs::build_inputs, recipes::RECIPES},
+    compose::{
+        LoadRequest,
+        files::{Files, MemoryFiles},
+        load,
+        print::{self, Style},
+        recipe::Recipe,
+    },
+};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+/// Never change the checksum of a released version: the next deployment would replace its users' databases. Copy the
+/// directory to the next version instead.
+const CHECKSUMS: [(&str, &str); 2] = [("fizz://postgres:1", "0"), ("fizz://redis:1", "0")];
+
+/// A project's files in a directory.
+struct Directory {
+    path: &'static str,
+    files: MemoryFiles,
+    recipes: &'static [Recipe],
+}
+
+impl Directory {
+    fn new(path: &'static str, compose: &str) -> Self {
+        Self { path, files: MemoryFiles::default(), recipes: RECIPES }.with("compose.yaml", compose)
+    }
+
+    fn with(mut self, name: &str, text: &str) -> Self {
+        self.files.0.insert(Path::new(self.path).join(name), text.into());
+        self
+    }
+
+    fn request(&self) -> LoadRequest {
+        LoadRequest {
+            working_dir: self.path.into(),
+            project_name: Some("shop".into()),
+            ..LoadRequest::default()
+        }
+    }
+
+    fn project(&self) -> Project {
+        Project::load_from(self.request(), self, &[], false)
+            .unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    #[track_caller]
+    fn assert_error(&self, expected: &str) {
+        let error =
+            Project::load_from(self.request(), self, &[], true).map(drop).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+impl Files for Directory {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.files.read(path)
+    }
+
+    fn recipes(&self) -> &[Recipe] {
+        self.recipes
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        self.files.exists(path)
+    }
+
+    fn is_dir(&self, path: &Path) -> bool {
+        self.files.is_dir(path)
+    }
+}
+
+#[test]
+fn a_version_of_a_recipe_never_changes() {
+    let mut found = BTreeMap::new();
+    for recipe in RECIPES {
+        let checksum = Sha256::digest(json!(recipe.files).to_string());
+        found.insert(recipe.to_string(), hex::encode(checksum));
+    }
+    let pinned = CHECKSUMS.map(|(recipe, checksum)| (recipe.to_owned(), checksum.to_owned()));
+    assert_eq!(found, pinned.into(), "add a new version instead of changing a released one");
+}
+
+#[test]
+fn a_recipe_is_the_same_in_any_directory_and_equals_its_exported_copy() {
+    for recipe in RECIPES {
+        let compose = format!("include: [{recipe}]");
+        let project = Directory::new("/a", &compose).project();
+        assert_eq!(project.warnings.to_string(), "");
+        assert_eq!(project.model, Directory::new("/b/c", &compose).project().model);
+
+        let mut exported = Directory::new("/a", "include: [copy/compose.yaml]");
+        for (name, text) in recipe.files {
+            exported = exported.with(&format!("copy/{name}"), text);
+        }
+        let copy = exported.project();
+        assert_eq!(project.model["configs"], copy.model["configs"]);
+        assert_eq!(project.secrets, copy.secrets);
+        for (name, service) in &project.spec.services {
+            assert_eq!(
+                service.container.environment,
+                copy.spec.services[name].container.environment
+            );
+        }
+    }
+}
+
+#[test]
+fn the_printed_model_of_both_recipes_loads_again() {
+    let printed = |directory: Directory| {
+        let model = load(&directory.request(), &directory).unwrap().model;
+        print::yaml(&print::printable(model), Style::Project)
+    };
+    let text = printed(Directory::new("/a", "include: [fizz://postgres:1, fizz://redis:1]"));
+    assert_eq!(printed(Directory::new("/b", &text)), text);
+}
+
+#[test]
+fn the_services_of_a_recipe_share_one_build_that_reads_no_directory() {
+    let project = Directory::new("/missing", "include: [fizz://postgres:1]").project();
+    let [db, etcd] = ["db", "etcd"].map(|name| project.service(name).unwrap());
+    assert_eq!(db.container.image, "fizz.internal/project/shop/postgres:1");
+    assert_eq!(
+        build_inputs(&project, db).unwrap().hash,
+        build_inputs(&project, etcd).unwrap().hash
+    );
+    assert!(!project.has_image_key("db"), "it must not be pulled");
+}
+
+#[test]
+fn variables_and_overrides_apply_to_a_recipe() {
+    let compose = "
+include: [{path: [fizz://postgres:1, db/more.yaml], env_file: db/variables}]
+services:
+  db: {environment: {OWN: a}}
+  etcd: {image: etcd, build: !reset null}
+volumes: {database: {name: old}}
+";
+    let project = Directory::new("/a", compose)
+        .with("db/more.yaml", "services: {db: {env_file: db/own}}")
+        .with("db/own", "MORE=b")
+        .with("db/variables", "POSTGRES_MEMBERS=3\nPOSTGRES_ARCHIVE_KEY=key")
+        .project();
+    let db = &project.model["services"]["db"];
+    for (name, value) in [("OWN", "a"), ("MORE", "b"), ("POSTGRES_PROJECT", "shop")] {
+        assert_eq!(db["environment"][name], value);
+    }
+    assert_eq!(db["deploy"]["replicas"], 3);
+    assert_eq!(project.build_of("etcd"), None);
+    assert_eq!(project.model["volumes"]["database"]["name"], "old");
+    assert_eq!(project.secrets["postgres_archive_key"], "a2V5");
+    assert_eq!(project.secrets["postgres_s3_secret_key"], "");
+}
+
+#[test]
+fn a_service_with_its_own_image_is_not_merged_into_a_recipe_by_accident() {
+    let own = "services: {redis: {image: valkey}}";
+    let include = "include: [fizz://redis:1]";
+    for directory in [
+        Directory::new("/a", &format!("{include}\n{own}")),
+        Directory::new("/a", &format!("{include}\nservices: {{redis: {{build: .}}}}")),
+        Directory::new("/a", own).with("compose.override.yaml", include),
+        Directory::new("/a", "include: [own.yaml, fizz://redis:1]").with("own.yaml", own),
+    ] {
+        directory.assert_error("fizz://redis:1 also has a service `redis`");
+    }
+    let deliberate =
+        "include: [fizz://redis:1, fizz://redis:1]\nservices: {redis: {image: !override valkey}}";
+    assert_eq!(
+        Directory::new("/a", deliberate).project().model["services"]["redis"]["image"],
+        "valkey"
+    );
+}
+
+#[test]
+fn errors_name_the_recipes_that_exist_and_the_positions_in_them() {
+    for (item, error) in [
+        ("fizz://redis", "needs a version; use fizz://redis:1"),
+        ("fizz://redis:99", "no version `99` of the recipe `redis`; use fizz://redis:1"),
+        ("fizz://mysql:1", "no recipe `mysql`; use fizz://postgres:1 or "),
+        ("{path: [a.yaml, fizz://redis:1]}", "make it the first path"),
+    ] {
+        Directory::new("/a", &format!("include: [{item}]")).assert_error(error);
+    }
+    Directory::new("/a", "include: [fizz://redis:1]")
+        .with(".env", "REDIS_MEMBERS=many")
+        .assert_error("fizz://redis:1/compose.yaml:");
+}
+
+#[test]
+fn a_newer_version_is_announced() {
+    const FIRST: Recipe = Recipe {
+        name: "web",
+        version: 1,
+        files: &[("compose.yaml", "services: {web: {image: a}}")],
+    };
+    let recipes = &[FIRST, Recipe { version: 2, ..FIRST }];
+    for (version, is_announced) in [(1, true), (2, false)] {
+        let directory = Directory {
+            recipes,
+            ..Directory::new("/a", &format!("include: [fizz://web:{version}]"))
+        };
+        let warnings = directory.project().warnings.to_string();
+        assert_eq!(warnings.contains("the newer recipe fizz://web:2"), is_announced, "{warnings}");
+    }
+}
