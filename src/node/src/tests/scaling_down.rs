@@ -90,7 +90,7 @@ fn hooks_of_update(old: Value, new: Value) -> Vec<String> {
 #[test]
 fn removed_and_replaced_members_run_the_new_pre_stop_hook() {
     assert_eq!(hooks_of_update(sized_group(3), sized_group(1)), ["hook leave 1"; 3]);
-    assert_eq!(hooks_of_update(sized_group(1), sized_group(3)), ["hook leave 3"]);
+    assert_eq!(hooks_of_update(sized_group(1), sized_group(3)), ["hook leave 3"; 3]);
 }
 
 #[test]
@@ -101,12 +101,15 @@ fn a_member_keeps_its_hook_if_the_new_one_comes_with_another_image() {
 }
 
 #[test]
-fn a_growing_group_starts_its_new_members_before_it_replaces_the_old_one() {
+fn a_growing_group_adds_members_of_the_previous_version_and_then_updates_all() {
     let mut harness = deployed(sized_group(1));
     harness.clear_log();
     harness.up(sized_group(3));
+    assert!(harness.identity("shop-db-3").contains("MEMBERS=1"));
     harness.advance(60_000);
-    let mut steps = harness.log();
-    steps.retain(|line| line.starts_with("start") || line.starts_with("hook"));
-    assert_eq!(steps, ["start shop-db-2", "start shop-db-3", "hook leave 3", "start shop-db-1"]);
+    let log = harness.log();
+    let started: Vec<&str> =
+        log.iter().filter_map(|line| line.strip_prefix("start shop-")).collect();
+    assert_eq!(started, ["db-2", "db-3", "db-1", "db-2", "db-3"]);
+    assert!(harness.identity("shop-db-3").contains("MEMBERS=3"));
 }
