@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 import steps  # noqa: F401 (fills the table)
-from ha_site import data_steps, steps as site_steps  # noqa: F401 (fills the table)
+from ha_site import archive_steps, data_steps, recipe_steps, steps as site_steps  # noqa: F401 (fills the table)
 from ha_site.site import Site
 from installation import Installation
 from shop import Shop

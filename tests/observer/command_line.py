@@ -51,13 +51,13 @@ class CommandLine:
         # Runs those commands. `DryRuns` takes its place.
         self.run_change = self.run
 
-    def must(self, *words: object, accept: tuple[int, ...] = (0,), **options: str) -> Result:
+    def must(self, *words: object, accept: tuple[int, ...] = (0,), **options: str | bytes) -> Result:
         result = self.attempt(*words, **options)
         if result.status not in accept:
             raise Refused(str(result))
         return result
 
-    def attempt(self, *words: object, node: str = "", stdin: str = "", seconds: float | None = None) -> Result:
+    def attempt(self, *words: object, node: str = "", stdin: str | bytes = "", seconds: float | None = None) -> Result:
         """The operator gives up waiting after `seconds`."""
         node = node or self.living_node()
         self.journal.action(f"fizz lab exec {node} -- fizz {shlex.join(map(str, words))}")
@@ -94,7 +94,7 @@ class CommandLine:
     def living_node(self, but: str = "") -> str:
         return next((node for node in self.nodes if node not in self.lab.off and node != but), self.nodes[0])
 
-    def run(self, words: tuple, node: str, stdin: str, seconds: float | None) -> Result:
+    def run(self, words: tuple, node: str, stdin: str | bytes, seconds: float | None) -> Result:
         arguments = [str(word) for word in words]
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.lab.dir), "FIZZ_HOST": self.lab.machines[node]["host"]}
         with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
@@ -103,7 +103,7 @@ class CommandLine:
             )
             try:
                 with process.stdin:
-                    process.stdin.write(stdin.encode())
+                    process.stdin.write(stdin.encode() if isinstance(stdin, str) else stdin)
                 self.judge.wait(lambda: process.poll() is not None, seconds, interval=0.05)
                 status = process.poll()
             finally:

@@ -41,7 +41,7 @@ class DryRuns:
         # How often each command has succeeded although its dry run was refused.
         self.wrong_refusals: Counter[str] = Counter()
 
-    def run(self, words: tuple, node: str, stdin: str, seconds: float | None) -> Result:
+    def run(self, words: tuple, node: str, stdin: str | bytes, seconds: float | None) -> Result:
         """Takes the place of `CommandLine.run` for the commands that may change something."""
         command, end = find_command(words)
         if self.shop.has_fault or "--dry-run" in words or not self.fizz.has(f"{command} --dry-run"):

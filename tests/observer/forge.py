@@ -8,6 +8,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
+from files import write_files
 from judge import Judge
 from lab import OUTSIDE, Lab
 from programs import execute
@@ -36,8 +37,7 @@ class Forge:
 
     def push(self, files: dict[str, str], subject: str) -> str:
         """Returns the commit's id."""
-        for name, text in files.items():
-            (self.folder / name).write_text(text)
+        write_files(self.folder, files)
         self.git("add", *files)
         self.git("commit", "--allow-empty", "--message", subject)
         commit = self.git("rev-parse", "HEAD")

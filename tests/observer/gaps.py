@@ -3,9 +3,20 @@
 from table import Table
 
 NO_STANDBY_COPY = "PostgreSQL replicates the data, and Fizz keeps no standby copy of it"
+NO_RECIPE = "it uses a variable or a command of the PostgreSQL recipe, which the shop does not include"
+NO_ARCHIVE = "the shop has backups of its volume, but no archive of every write"
 REASONS = {
     "shop": {
+        "configure": NO_RECIPE,
+        "failing-archive": NO_ARCHIVE,
+        "import-database": NO_RECIPE,
         "power-cut-primary-holder": "the customer uses every node, so none of them holds the entrance",
+        "psql": "the database has one replica, so `fizz exec` has no primary to choose",
+        "rebuild-from-archive": NO_ARCHIVE,
+        "refused-restore": NO_ARCHIVE,
+        "restore-to-time": NO_ARCHIVE,
+        "second-project": NO_ARCHIVE,
+        "shrink-and-grow": NO_RECIPE,
         "stale-standby": "the daemons make the standby copy, so only a partition stops it, and that is a step of its own",
     },
     "site": {

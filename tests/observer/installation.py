@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from cluster import Cluster
 from command_line import CommandLine, Refused, Result
 from customer import Customer
+from files import write_files
 from judge import Judge, Violation
 from lab import NODES, OUTSIDE, Lab
 from ledger import Contents
@@ -131,8 +132,7 @@ class Installation(ABC):
     def write_file(self, version: Version) -> None:
         # `fizz up` refuses a project that follows a repository.
         self.source.pause()
-        for name, text in self.files(version).items():
-            (self.lab.dir / name).write_text(text)
+        write_files(self.lab.dir, self.files(version))
 
     def write_ballast(self, size: int) -> None:
         """Gives each replica of the database a file that never changes."""
@@ -165,7 +165,7 @@ class Installation(ABC):
         return "status says: " + " ".join(self.fizz.ask("status").text.split())
 
     def form_cluster(self) -> None:
-        self.fizz.must("init")
+        self.insist(lambda: self.fizz.must("init"))
         for node in NODES[1:]:
             self.insist(partial(self.join, node))
 
@@ -199,6 +199,10 @@ class Installation(ABC):
         self.edit_file(version)
         self.version = version
         self.fizz.must("up", "--wait", *options, node=node)
+
+    def deploy_without_data(self, version: Version) -> None:
+        """Starts again after the operator has deleted the volumes."""
+        self.deploy(version)
 
     def expect_version(self) -> None:
         self.expect_answers(version=str(self.version.number))

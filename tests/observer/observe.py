@@ -40,6 +40,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--list", action="store_true", help="list the setups, steps, faults and breakages")
     add("--application", choices=APPLICATIONS, default="shop", help="what the operator runs")
     add("--database", choices=["sqlite", "postgres"], default="sqlite", help="the shop's database")
+    add("--recipe", type=Path, metavar="DIR", help="the site includes a copy of this recipe instead of the binary's")
     add("--seeds", type=int, nargs="+", metavar="SEED", help="by default, a fresh one for each lab")
     add("--labs", type=int, default=1, help="how many seeds run side by side")
     add("--steps", type=int, default=10, help="how many steps each seed draws")
@@ -53,6 +54,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--patience", type=float, default=300, metavar="SECONDS", help="the deadline wherever the rules set none")
     add("--logs", type=Path, help="keep all logs in this folder; by default, a temporary one is kept after a failure")
     args = parser.parse_args()
+    if args.recipe and not (args.application == "site" and (args.recipe / "compose.yaml").exists()):
+        parser.error("--recipe needs `--application site`, and a directory with a compose.yaml")
     args.application = APPLICATIONS[args.application]
     if not args.list and not args.fizz:
         parser.error("name the binary to judge")
@@ -75,7 +78,7 @@ def plans(args: argparse.Namespace) -> list[Plan]:
 
 def judge_seed(plan: Plan, args: argparse.Namespace, results: multiprocessing.SimpleQueue) -> None:
     """Runs in a process of its own, and exits with 0 if the seed has passed."""
-    settings = Settings(args.fizz.resolve(), args.application, args.database, args.patience, args.seconds)
+    settings = Settings(args.fizz.resolve(), args.application, args.database, args.recipe, args.patience, args.seconds)
     folders = (args.logs / f"seed-{plan.seed}-lab-{number}" for number in itertools.count(1))
     replay = lambda plan: run_plan(plan, settings, next(folder for folder in folders if not folder.exists()))
     has_failed = False

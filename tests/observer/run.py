@@ -33,6 +33,7 @@ class Settings:
     fizz: Path
     application: Application
     engine: str
+    recipe: Path | None
     patience_seconds: float
     # After this time, no step begins but the rebuild at the end of a long run.
     seconds_max: float
@@ -63,7 +64,8 @@ def run_plan(plan: Plan, settings: Settings, logs: Path) -> Outcome:
             lab.up_with_own_disks()
         else:
             lab.up()
-        shop = settings.application.installation(lab, judge, settings.engine, plan.setup)
+        options = {"recipe": settings.recipe} if settings.recipe else {}
+        shop = settings.application.installation(lab, judge, settings.engine, plan.setup, **options)
         dry_runs = DryRuns(shop)
         shop.fizz.run_change = dry_runs.run
         try:

@@ -78,6 +78,17 @@ class Truth:
         if not self.judge.wait(is_reported, stretched(REPORT_SECONDS), interval=2):
             raise Violation(3, f"{cause}, and `fizz status` has no problem of the {field} {value} after {REPORT_SECONDS} s")
 
+    def mentions(self, word: str) -> bool:
+        return any(word in f"{problem['title']} {problem['cause']}" for problem in self.problems())
+
+    def expect_mention(self, word: str, cause: str) -> None:
+        if not self.judge.wait(lambda: self.mentions(word), stretched(REPORT_SECONDS), interval=2):
+            raise Violation(3, f"{cause}, and no problem in `fizz status` mentions `{word}` after {REPORT_SECONDS} s")
+
+    def expect_no_mention(self, word: str) -> None:
+        if not self.judge.wait(lambda: not self.mentions(word), interval=2):
+            raise Violation(3, f"`fizz status` mentions `{word}`, although nothing is wrong with it: {self.problems()}")
+
     def expect_status_like_doctor(self, node: str) -> None:
         """What `fizz doctor` calls an error is either repaired, or a problem in the status."""
         passes = lambda: node in self.cluster.lab.off or self.cluster.fizz.ask("doctor", node=node).status == 0

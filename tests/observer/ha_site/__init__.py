@@ -1,1 +1,1 @@
-"""The second application: HTTPS on a floating address, a web service, and the PostgreSQL recipe of examples/postgres."""
+"""The second application: HTTPS on a floating address, a web service, and the PostgreSQL recipe."""

@@ -1,45 +1,56 @@
 """Installs the site, and says what it takes for it to be whole."""
 
 import time
+from pathlib import Path
 
-from image import load_image
+from image import find_program, load_image
 from installation import RECOVERY_SECONDS, Installation
 from judge import Judge, Violation, stretched
 from lab import NODES, OUTSIDE, Lab
+from s3 import Bucket
 from servers import Program, Servers
 from source import Source
 from writes import StrictWrites
 
+from .database import Database
 from .holders import Holders
-from .project import EXAMPLES, IMAGE, MEMBERS, Version, build_image, fixed_files, override_file
+from .moments import Moment
+from .project import MEMBERS, PROJECT, Version, project_files
+from .recipe import CHECKOUT, IMAGE, Recipe, build_image
 from .visitor import Visitor
 
 PROGRAMS = [
-    Program("postgres", r"(\S*/)?postgres -D ", "cwd"),
-    Program("db", r"(?s)\S*python3 .*/patroni.yml$", "root/var/lib/postgresql"),
-    Program("etcd", r"etcd$", "root/var/lib/etcd"),
+    # A restore runs another server for a while, on another directory.
+    Program("postgres", r"(\S*/)?postgres -D /var/lib/postgresql/data\b", "cwd"),
+    Program("patroni", r"\S*python3 -m recipe.run_patroni ", "root/var/lib/postgresql"),
+    Program("db", r"\S*python3 -m recipe.member$", "root/var/lib/postgresql"),
+    Program("etcd", r"(\S*/)?etcd( |$)", "root/var/lib/etcd"),
     Program("web", r"\S*python3 /web.py$", "cwd"),
 ]
 # In one step. A fault explains one restart, and a few more while a member can't reach the others.
 RESTARTS_MAX = 3
+STANDBYS = "SELECT application_name || '=' || sync_state FROM pg_stat_replication WHERE state = 'streaming'"
 
 
 class Site(Installation):
-    project = "postgres"
-    volume = "postgres_data"
+    project = PROJECT
+    volume = f"{PROJECT}_database"
     data_path = "/var/lib/postgresql"
     image = IMAGE
     database_kind = "db"
     member_kind = "db"
 
-    def __init__(self, lab: Lab, judge: Judge, _engine: str, setup: dict[str, str]) -> None:
+    def __init__(self, lab: Lab, judge: Judge, _engine: str, setup: dict[str, str], recipe: Path | None = None) -> None:
         servers = Servers(lab, judge, PROGRAMS, {"postgres", "db", "etcd"})
         super().__init__(lab, judge, Visitor(lab, judge), servers, StrictWrites)
         self.version = Version(self.repository_url, setup["migration"], setup["snapshot"], setup["backups"])
         self.address = lab.floating_address()
         self.holders = Holders(lab, judge)
         self.source = Source(self)
-        self.fixed_files = fixed_files()
+        self.recipe = Recipe(Bucket(lab), recipe)
+        self.database = Database(self.fizz, judge, self.project)
+        # The times that steps have restored.
+        self.moments: list[Moment] = []
         # By a container's id, at the end of the last step.
         self.restarts: dict[str, int] = {}
         self.are_restarts_excused = False
@@ -49,11 +60,8 @@ class Site(Installation):
         build_image(self.lab, NODES[0])
         for node in NODES[1:]:
             load_image(self.lab, node)
-        self.form_cluster()
-        self.add_pager()
-        self.create_secrets()
-        self.insist(lambda: self.fizz.must("address", "add", self.address))
         root_certificate = self.start_authority()
+        self.set_up_cluster()
         self.insist(lambda: self.deploy(self.version))
         self.customer.begin(root_certificate)
         self.expect_version()
@@ -61,20 +69,35 @@ class Site(Installation):
         self.judge.spawn(self.truth.watch)
 
     def start_authority(self) -> str:
-        """Starts Pebble on the outside machine, creates an account there, and returns the root of its certificates."""
+        """Starts Pebble on the outside machine, and returns the root of its certificates."""
+        find_program("pebble")
         folder = self.lab.dir / "pebble"
-        host = self.lab.address(OUTSIDE)
-        self.lab.on(OUTSIDE, EXAMPLES / "site/pebble.sh", folder, host, self.address)
-        authority = ("--directory", f"https://{host}:14000/dir", "--root", folder / "server.pem")
-        self.insist(lambda: self.fizz.must("cert", "account", "--email", "ops@example.com", *authority))
+        self.lab.on(OUTSIDE, CHECKOUT / "examples/site/pebble.sh", folder, self.lab.address(OUTSIDE), self.address)
         return (folder / "root.pem").read_text()
 
+    def set_up_cluster(self) -> None:
+        """Goes from standalone nodes to a cluster that has all that the project needs."""
+        self.form_cluster()
+        self.add_pager()
+        self.create_secrets()
+        self.insist(lambda: self.fizz.must("address", "add", self.address))
+        directory = f"https://{self.lab.address(OUTSIDE)}:14000/dir"
+        authority = ("--directory", directory, "--root", self.lab.dir / "pebble/server.pem")
+        self.insist(lambda: self.fizz.must("cert", "account", "--email", "ops@example.com", *authority))
+
+    def deploy_without_data(self, version: Version) -> None:
+        """The recipe waits for `dbctl create`, unless the archive has no database yet."""
+        with self.customer.away():
+            self.insist(lambda: self.fizz.must("up", "--detach", "db"))
+            self.judge.wait(lambda: len(self.database_nodes()) == MEMBERS)
+            self.insist(lambda: self.database.ask("SELECT 1") or self.database.must("dbctl", "create", "--yes"))
+            self.deploy(version)
+
     def execute_sql(self, statement: str) -> None:
-        psql = 'PGPASSWORD=$(cat /run/secrets/password) psql -h primary.db -U postgres -c "$0"'
-        self.fizz.must("exec", "-T", "db", "sh", "-c", psql, statement)
+        self.database.execute(statement)
 
     def files(self, version: Version) -> dict[str, str]:
-        return self.fixed_files | {"compose.override.yaml": override_file(version)}
+        return project_files(self.recipe, version)
 
     def database_services(self) -> list[str]:
         return ["db", "etcd"]
@@ -90,7 +113,7 @@ class Site(Installation):
 
     def find_roles(self) -> bool:
         """Sets `nodes`, if PostgreSQL streams to two synchronous standbys."""
-        listed = sorted(self.customer.read("standbys") or [])
+        listed = sorted(self.database.ask(STANDBYS).split())
         names = [it.removesuffix("=sync") for it in listed if it.endswith("=sync")]
         if len(names) != MEMBERS - 1:
             return False
@@ -108,7 +131,7 @@ class Site(Installation):
         return self.fizz.query("-p", self.project, "ps", "--all") or []
 
     def server_counts(self) -> dict[str, int]:
-        return {"postgres": MEMBERS, "db": MEMBERS, "etcd": MEMBERS, "web": self.version.webs}
+        return {"postgres": MEMBERS, "patroni": MEMBERS, "db": MEMBERS, "etcd": MEMBERS, "web": self.version.webs}
 
     def settles(self) -> bool:
         """The site needs no repair. It must be able to lose any node again before the next step begins."""
@@ -121,7 +144,7 @@ class Site(Installation):
             return is_running and self.find_roles() and self.can_fail_over()
 
         if not self.judge.wait(is_whole, interval=2):
-            standbys = self.customer.read("standbys")
+            standbys = self.database.ask(STANDBYS).split()
             raise Violation(4, f"not all members return by themselves; the standbys are {standbys}; {self.status()}")
         return True
 

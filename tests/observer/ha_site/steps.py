@@ -92,9 +92,9 @@ def node_reboot(site: Site, node: str, count: str) -> None:
     nodes.reboot_in_turn(site, site.nodes[node], int(count))
 
 
-@fault(2, on="site", kind=("postgres", "db", "etcd", "web"), node=ROLES)
+@fault(2, on="site", kind=("postgres", "patroni", "db", "etcd", "web"), node=ROLES)
 def kill_process(site: Site, kind: str, node: str) -> None:
-    """`db` is Patroni. A node without a web server leaves the choice to another one."""
+    """`db` is the parent of Patroni. A node without a web server leaves the choice to another one."""
     server = min(site.servers.of_kind(kind), key=lambda it: it.node != site.nodes[node])
     site.lab.act_on(server.node, "kill", "-KILL", server.pid)
 

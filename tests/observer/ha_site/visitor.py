@@ -3,7 +3,10 @@
 import http.client
 import socket
 import ssl
+import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 from application import HOST
 from customer import REQUEST_SECONDS_MAX, Customer, send
@@ -24,6 +27,22 @@ class Visitor(Customer):
     def begin(self, root_certificate: str) -> None:
         self.tls = ssl.create_default_context(cadata=root_certificate)
         self.entrances = {ENTRANCE}
+
+    @contextmanager
+    def away(self) -> Iterator[None]:
+        """Surrounds commands that deploy the database before the site. Fizz cannot know that a site is missing then."""
+        self.entrances = set()
+        try:
+            yield
+            self.judge.expect(4, self.order_once, "the site is deployed again, but takes no orders")
+        finally:
+            self.entrances = {ENTRANCE}
+
+    def order_once(self) -> bool:
+        began = time.time()
+        with ThreadPoolExecutor(1, initializer=self.lab.enter_outside_network) as outside:
+            outside.submit(self.order, ENTRANCE).result()
+        return self.last_success() > began
 
     def order_through(self, entrance: str) -> None:
         """Does not wait for an answer before the next order, so that no timeout adds to an outage."""

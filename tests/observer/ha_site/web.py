@@ -13,12 +13,11 @@ from pathlib import Path
 import psycopg2
 
 CONNECTIONS_MAX = 30
-PASSWORD = Path("/run/secrets/password").read_text()
+PASSWORD = Path("/run/secrets/postgres_password").read_text().strip()
 TOKEN = Path("/run/secrets/token").read_text().strip()
 LISTINGS = {
     "orders": "SELECT id FROM orders",
     "migrations": "SELECT version FROM migrations",
-    "standbys": "SELECT application_name || '=' || sync_state FROM pg_stat_replication WHERE state = 'streaming'",
 }
 SLOTS = threading.Semaphore(CONNECTIONS_MAX)
 IDLE = queue.LifoQueue()
@@ -28,7 +27,7 @@ def execute(statement: str) -> list[str]:
     try:
         connection = IDLE.get_nowait()
     except queue.Empty:
-        connection = psycopg2.connect(host="primary.db", user="postgres", password=PASSWORD, connect_timeout=2)
+        connection = psycopg2.connect(host="primary.db", user="app", password=PASSWORD, connect_timeout=2)
         connection.autocommit = True
     cursor = connection.cursor()
     cursor.execute(statement)

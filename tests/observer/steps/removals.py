@@ -47,7 +47,7 @@ def down_with_volumes(shop: Installation) -> None:
         raise Violation(1, f"`fizz --profile debug down --volumes` deleted {archive}, a volume of another profile")
     shop.fizz.must("--profile", "archive", "down", "--volumes")
     with shop.exposed():
-        shop.deploy(shop.next_version())
+        shop.deploy_without_data(shop.next_version())
     shop.expect_version()
 
 

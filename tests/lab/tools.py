@@ -1,9 +1,9 @@
-"""Programs from conda-forge, where the distributions lack the versions that the pages need."""
+"""Programs from conda-forge, where the distributions lack the versions that tests need."""
 
 import shutil
 from pathlib import Path
 
-from lab import execute
+from programs import execute
 
 PACKAGES = {
     "postgresql-17": "postgresql=17",
@@ -15,7 +15,7 @@ PACKAGES = {
 
 
 class MissingTool(Exception):
-    """This machine cannot get a program that a page needs."""
+    """This machine cannot get a program that a test needs."""
 
 
 class Tools:
