@@ -15,8 +15,14 @@ EXCLUDED = ("doc", "info", "locale", "man")
 NO_SERVICES = 'printf "#!/bin/sh\\nexit 101\\n" >"$1/usr/sbin/policy-rc.d" && chmod +x "$1/usr/sbin/policy-rc.d"'
 
 
-def serve_debian(machines: Machines, dockerfile: Path) -> None:
-    """Pushes the image to the registry, and serves the packages that a Dockerfile installs, with their dependencies."""
+def install_arguments(dockerfile: Path) -> list[str]:
+    """The arguments of each `apt-get install`, without the build's variables."""
+    text = re.sub(r"\\\n|\$\w+|^#.*", " ", dockerfile.read_text(), flags=re.M)
+    return re.findall(r"apt-get install ([^&;\n]+)", text)
+
+
+def serve_debian(machines: Machines, *dockerfiles: Path) -> None:
+    """Pushes the image to the registry, and serves the packages that Dockerfiles install, with their dependencies."""
     if not (shutil.which("mmdebstrap") and shutil.which("dpkg-scanpackages")):
         raise MissingTool("it needs the packages mmdebstrap and dpkg-dev")
     host = machines.internet
@@ -24,9 +30,9 @@ def serve_debian(machines: Machines, dockerfile: Path) -> None:
     root = machines.disk(host) / "debian.tar"
     url = f"http://{machines.address(host)}:{ARCHIVE_PORT}"
     archive.mkdir()
-    arguments = re.search(r"apt-get install (.*?) *\\?$", dockerfile.read_text(), re.M)[1]
+    installs = [arguments for dockerfile in dockerfiles for arguments in install_arguments(dockerfile)]
     hooks = [
-        f'chroot "$1" apt-get install --download-only {arguments}',
+        *(f'chroot "$1" apt-get install --download-only {arguments}' for arguments in installs),
         f'mv "$1"/var/cache/apt/archives/*.deb {archive}',
         f'echo "deb [trusted=yes] {url} ./" >"$1/etc/apt/sources.list"',
         NO_SERVICES,

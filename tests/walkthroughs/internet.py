@@ -5,9 +5,9 @@ import json
 from images import create_image
 from machines import HOSTS, Machines, wait_until
 from page import CHECKOUT
+from s3 import prepare_server
 
-S3_ACCESS_KEY = "access"
-S3_SECRET_KEY = "a-secret-key"
+S3_HOST = "s3.example.com"
 
 
 def serve_images(machines: Machines, *images: str) -> None:
@@ -35,12 +35,9 @@ def serve_images(machines: Machines, *images: str) -> None:
 
 def serve_bucket(machines: Machines) -> None:
     """Starts S3 with the bucket `backups`."""
-    rclone = machines.tools.prefix("rclone") / "bin/rclone"
     buckets = machines.disk(machines.internet) / "s3"
-    (buckets / "backups").mkdir(parents=True)
-    host = "s3.example.com"
-    listener = f"--addr {add_host(machines, host)}:443 --cert {machines.dir}/tls.pem --key {machines.dir}/tls.key"
-    start_server(machines, host, f"{rclone} serve s3 {listener} --auth-key {S3_ACCESS_KEY},{S3_SECRET_KEY} {buckets}")
+    listener = f"{add_host(machines, S3_HOST)}:443"
+    start_server(machines, S3_HOST, prepare_server(machines.tools, buckets, listener, machines.dir))
 
 
 def serve_certificates(machines: Machines, site: str, site_address: str) -> None:
@@ -60,12 +57,16 @@ def serve_certificates(machines: Machines, site: str, site_address: str) -> None
 def add_host(machines: Machines, host: str) -> str:
     """Gives a name an address of its own, as each server needs port 443."""
     own = machines.address(machines.internet)
-    address = f"{own.rpartition('.')[0]}.{210 + HOSTS.index(host)}"
+    address = host_address(machines, host)
     interface = json.loads(machines.shell(machines.internet, f"ip -json -oneline address show to {own}"))
     device = next(it["dev"] for link in interface for it in link["addr_info"] if it)
     machines.shell(machines.internet, f"ip address add {address}/32 dev {device}")
     machines.resolve(host, address)
     return address
+
+
+def host_address(machines: Machines, host: str) -> str:
+    return f"{machines.address(machines.internet).rpartition('.')[0]}.{210 + HOSTS.index(host)}"
 
 
 def start_server(machines: Machines, host: str, command: str) -> None:

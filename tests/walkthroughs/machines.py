@@ -99,8 +99,11 @@ class Machines(Lab):
 
     def form_cluster(self, first: str, *others: str) -> None:
         self.shell(first, "fizz init")
+        self.join(first, *others)
+
+    def join(self, member: str, *others: str) -> None:
         for node in others:
-            self.shell(node, f"fizz join {self.address(first)} --token {self.shell(first, 'fizz token create')}")
+            self.shell(node, f"fizz join {self.address(member)} --token {self.shell(member, 'fizz token create')}")
 
     def enter_empty_folder(self, node: str, name: str = "project") -> None:
         self.folders[node] = self.dir / node / name

@@ -54,6 +54,13 @@ class Reader:
         """Returns the next file."""
         return self.swap(self.take(start, is_file=True).text, swaps)
 
+    def variables(self, prefix: str, *swaps: Swap) -> str:
+        """Returns the next lines that set a variable with this prefix. Pages print a `.env` in the shell's language."""
+        lines = [self.take(prefix, is_file=False).text]
+        while self.remaining and self.remaining[0].text.startswith(prefix):
+            lines.append(self.take(prefix, is_file=False).text)
+        return self.swap("".join(f"{line}\n" for line in lines), swaps)
+
     def skip(self, start: str, reason: str) -> None:
         """Leaves out the next command."""
         self.note(f"`{without_comment(self.take(start, is_file=False).text)}`: {reason}")

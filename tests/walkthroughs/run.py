@@ -21,6 +21,7 @@ sys.path += [str(Path(__file__).resolve().parent.parent / folder) for folder in 
 
 from machines import Machines
 from page import GUIDE, Page
+from programs import execute
 from reader import Reader
 from tools import MissingTool, Tools
 
@@ -54,6 +55,14 @@ def follow(name: str, fizz: Path, work: Path, tools: Tools) -> None:
         machines.down()
 
 
+def install(source: Path, work: Path) -> Path:
+    """Puts the binary outside the checkout. `fizz doctor` recognises the daemon by the name of its file."""
+    if source.suffix == ".deb":
+        execute("dpkg-deb", "--extract", source, work / "package")
+        return (work / "package/usr/bin/fizz").rename(work / "fizz")
+    return Path(shutil.copy(source, work / "fizz"))
+
+
 def interrupt(*_: object) -> None:
     # Further signals must not interrupt the removal of the lab.
     for number in INTERRUPTIONS:
@@ -63,8 +72,9 @@ def interrupt(*_: object) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("fizz", metavar="BINARY", type=Path)
+    parser.add_argument("fizz", metavar="BINARY", type=Path, help="the binary, or a Debian package that has it")
     parser.add_argument("pages", metavar="PAGE", nargs="*", help="such as database.md (default: all walk-throughs)")
+    parser.add_argument("--without", metavar="PAGE", nargs="+", default=[], help="leave out these pages")
     parser.add_argument("--keep", action="store_true", help="keep the transcripts and logs of pages that pass, too")
     args = parser.parse_args()
     for number in INTERRUPTIONS:
@@ -73,9 +83,11 @@ def main() -> None:
     tools = Tools(work / "tools")
     passed = failed = 0
     try:
-        # `fizz doctor` recognises the daemon by the name of its file.
-        fizz = Path(shutil.copy(args.fizz, work / "fizz"))
+        fizz = install(args.fizz, work)
+        excluded = {Path(page).stem for page in args.without}
         for name in [Path(page).stem for page in args.pages] or walkthroughs():
+            if name in excluded:
+                continue
             began = time.monotonic()
             try:
                 follow(name, fizz, work, tools)

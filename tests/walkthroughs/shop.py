@@ -3,10 +3,10 @@
 import json
 import shlex
 
-from internet import S3_ACCESS_KEY, S3_SECRET_KEY
 from machines import Machines, wait_until
 from page import Page
 from reader import Swap
+from s3 import S3_ACCESS_KEY, S3_SECRET_KEY
 
 SECRETS = {
     "db_password": "for-the-database",

@@ -1,31 +1,29 @@
 """highly-available-site.md, on three nodes and a spare machine. The recipe's image is built from its Dockerfile."""
 
-import shlex
+import re
 
-from debian import serve_debian
+from files import write_files
 from internet import serve_certificates, serve_images
 from machines import Machines, wait_until
-from page import CHECKOUT
+from postgres_recipe import Database, archive_files, serve_recipe
 from reader import Reader, Swap
 from shop import join_swaps
 
 NODES = ("a", "b", "c")
 SPARE = "d"
-PSQL = 'PGPASSWORD=$(cat /run/secrets/password) PGCONNECT_TIMEOUT=5 psql -h primary.db -Atc "$0"'
 
 
 def follow(reader: Reader, machines: Machines) -> None:
     machines.start_with_internet(len(NODES) + 1)
     serve_images(machines, "nginx:alpine")
-    serve_debian(machines, CHECKOUT / "examples/postgres/Dockerfile")
-    reader.note("debian:13-slim is replaced with a minimal Debian 13 from mmdebstrap")
+    serve_recipe(reader, machines)
     reader.note("steps 1 and 2: the lab installs Fizz, and has no router")
     address = Swap("192.168.1.50", machines.floating_address(), "an address in the lab's subnet")
     serve_certificates(machines, "www.example.com", address.actual)
     machines.form_cluster(*NODES)
 
     set_up(reader, machines, address)
-    assert query(machines, "a", "CREATE TABLE orders AS SELECT 'lamp' AS item")
+    Database(machines, "a", "site").add("lamp")
     dead = primary_node(machines, "a")
     living = [node for node in NODES if node != dead]
     cellar = Swap("cellar", dead, "the node of the primary")
@@ -35,7 +33,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     watch_recovery(reader, machines, living)
     replace(reader, machines, living[0], cellar)
     reboot(reader, machines, [*living, SPARE])
-    assert sorted(query(machines, SPARE, "SELECT item FROM orders").split()) == ["chair", "lamp"]
+    recover_table(reader, Database(machines, SPARE, "site"))
     assert "Welcome to nginx" in reader.repeat(machines.internet, "curl")
 
 
@@ -43,10 +41,8 @@ def set_up(reader: Reader, machines: Machines, address: Swap) -> None:
     assert reader.run("a", "fizz nodes").count("alive") == len(NODES)
     reader.run("a", "fizz address add", address)
     reader.run("a", "fizz cert account")
-    machines.shell("a", f"cp -r {CHECKOUT}/examples .")
-    reader.run("a", "cp -r")
-    reader.run("a", "echo")
-    machines.write("a", "compose.override.yaml", reader.file("name: site"))
+    machines.write("a", "compose.yaml", reader.file("name: site"))
+    write_files(machines.folders["a"], archive_files(reader, machines))
     reader.run("a", "fizz up")
     wait_until("the certificate is valid", lambda: "valid" in reader.run_mention("a", "fizz cert ls").split())
     assert "Welcome to nginx" in reader.run(machines.internet, "curl")
@@ -59,14 +55,14 @@ def watch_recovery(reader: Reader, machines: Machines, living: list[str]) -> Non
     assert "held" in reader.run(node, "fizz address ls")
     assert "primary" in reader.run(node, "fizz -p site ps")
     assert "Welcome to nginx" in reader.run(machines.internet, "curl")
-    wait_until("the database accepts writes", lambda: query(machines, node, "INSERT INTO orders VALUES ('chair')"))
+    Database(machines, node, "site").wait_for("INSERT INTO orders VALUES ('chair')", "INSERT 0 1")
 
 
 def replace(reader: Reader, machines: Machines, node: str, cellar: Swap) -> None:
     reader.run(node, "fizz node rm", cellar)
     member, token = join_swaps(machines, node, reader.run(node, "fizz token create"))
     reader.run(SPARE, "fizz join", Swap("192.168.1.11", member.actual, member.reason), token)
-    wait_until_whole(machines, node)
+    Database(machines, node, "site").wait_until_whole()
     reader.run(node, "fizz status")
 
 
@@ -80,20 +76,23 @@ def reboot(reader: Reader, machines: Machines, nodes: list[str]) -> None:
     reader.run(SPARE, "fizz node reboot")
     for count in range(len(nodes)):
         wait_until(f"{count + 1} nodes have rebooted", lambda: count < rebooted_count())
-    wait_until_whole(machines, SPARE)
+    Database(machines, SPARE, "site").wait_until_whole()
 
 
-def wait_until_whole(machines: Machines, node: str) -> None:
-    standbys = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
-    wait_until("the primary has two standbys", lambda: query(machines, node, standbys) == "2")
-    wait_until("there is no problem", lambda: "all right" in machines.shell(node, "fizz status", check=False))
+def recover_table(reader: Reader, database: Database) -> None:
+    run = lambda start, *swaps: reader.run(database.node, f"fizz -p site exec db {start}", *swaps)
+    database.expect("lamp", "chair")
+    database.wait_until_restorable()
+    run("dbctl status")
+    run("psql -c 'CREATE")
+    now = re.search(r"\d{4}-\d\d-\d\d \S+", run("psql -c 'SELECT now"))[0]
+    assert "DROP TABLE" in run("psql -c 'DROP")
+    database.add("vase")
+    run("dbctl restore", Swap("2026-01-02 13:23:00.123456+00", now, "the time that the database has printed"))
+    assert "42" in run("psql -c 'SELECT").split()
+    database.expect("lamp", "chair")
+    database.wait_until_whole()
 
 
 def primary_node(machines: Machines, node: str) -> str | None:
     return next((it["node_name"] for it in machines.ask(node, "-p site ps db") if it.get("role") == "primary"), None)
-
-
-def query(machines: Machines, node: str, sql: str) -> str:
-    """Runs a statement on the primary, from the member on a node. The result is empty if that fails."""
-    container = "$(docker ps --quiet --filter name=^site-db-)"
-    return machines.shell(node, f"docker exec {container} sh -c {shlex.quote(PSQL)} {shlex.quote(sql)}", check=False)

@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
-from internet import S3_ACCESS_KEY, S3_SECRET_KEY, serve_bucket, serve_images
+from internet import serve_bucket, serve_images
 from machines import Machines, wait_until
 from reader import Reader, Swap
+from s3 import S3_ACCESS_KEY, S3_SECRET_KEY
 from shop import SECRETS, Database, create_secrets, join_swaps, nodes_of, write_project
 
 SERVICES = {
