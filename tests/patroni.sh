@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Patroni of examples/postgres into a directory for PYTHONPATH: tests/patroni.sh DIRECTORY
+# Installs the Patroni of tests/released/recipes/postgres into a directory for PYTHONPATH: tests/patroni.sh DIRECTORY
 #
 # Tests run the recipe with this machine's programs, but Debian 12's Patroni is too old for it. The distribution's package
 # still provides the command and the dependencies.

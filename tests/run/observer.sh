@@ -30,6 +30,7 @@ suite_deep_observer_machines() {
 }
 
 suite_deep_site() {
+    has_prerequisites s3-server || return 0
     tests "observer on a site" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step drain --step rotate-secret \
         --step restart-program --step power-cut --step power-cut-primary-holder --step drain
     # The partition ends right after the failover, while the former primary may not know of it yet.
@@ -38,10 +39,27 @@ suite_deep_site() {
 }
 
 suite_deep_site_recovery() {
+    has_prerequisites s3-server || return 0
     # The first primary dies right after `up --wait`. The updates need members that find each other's new addresses.
     tests "observer on a new site" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step 'replace-node node=primary' \
         --step 'up change=db,etcd' --step 'up change=db,etcd'
     # The first `up` creates the repository for all three members.
     tests "observer on a rebuilt site" "${OBSERVE_SITE[@]}" --setup 'disks=own migration=job snapshot=no backups=scheduled' \
         --step revert --step 'stale-standby then=stop' --step 'scale-members replicas=1' --step rebuild
+}
+
+suite_deep_site_recipe() {
+    has_prerequisites s3-server || return 0
+    tests "observer on the recipe" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step shrink-and-grow --step import-database \
+        --step 'configure what=password' --step psql --step 'configure what=setting' --step 'configure what=extension' \
+        --step 'configure what=wrong-setting' --step 'configure what=wrong-extension' --step down-with-volumes
+}
+
+suite_deep_site_archive() {
+    has_prerequisites s3-server || return 0
+    tests "observer on the archive" "${OBSERVE_SITE[@]}" "${PLAIN_SITE[@]}" --step 'restore-to-time undo=yes' \
+        --step 'restore-to-time to=before-failover' --step 'restore-to-time to=after-failover' \
+        --step 'restore-to-time to=earlier' --step 'refused-restore reason=too-early' --step 'refused-restore reason=future' \
+        --step 'refused-restore reason=archive-refuses' --step second-project --step 'second-project key=wrong' \
+        --step 'failing-archive how=hangs' --step rebuild-from-archive
 }

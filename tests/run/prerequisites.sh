@@ -38,6 +38,7 @@ find_prerequisites() {
     if is_chosen deep-proxy || is_chosen deep-moving-in; then
         find_program traefik 'traefik>=3,<4' traefik::deep:: "labels and projects compared with Traefik 3"
     fi
+    if [[ $scope == all || " ${named_suites[*]}" == *" deep-site"* ]]; then find_s3_server; fi
     if is_chosen deep-portability; then
         find_program mdbook 'mdbook>=0.5,<0.6' mdbook "the manual as a website"
         find_program actionlint actionlint actionlint "the workflow for GitHub Actions"
@@ -97,6 +98,17 @@ find_program() {
     else
         unavailable+=("$3")
         not_tested "$4; set $variable to the path of its binary"
+    fi
+}
+
+# Debian 12's rclone can't serve S3. If micromamba is installed, this gets a newer one from conda-forge.
+find_s3_server() {
+    [[ -z ${FIZZ_TEST_S3_RCLONE:-} ]] || return 0
+    if micromamba create -y -q -r "$work/mamba" -p "$work/rclone" -c conda-forge 'rclone>=1.65' >"$work/micromamba" 2>&1; then
+        export FIZZ_TEST_S3_RCLONE=$work/rclone/bin/rclone
+    else
+        unavailable+=(s3-server)
+        not_tested "the observer on the site; set FIZZ_TEST_S3_RCLONE to the path of rclone 1.65 or newer"
     fi
 }
 

@@ -7,8 +7,8 @@
 SUITES_THAT_BUILD=(docs-and-benches deep-library)
 # These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 SUITES_BESIDE=(
-    observer deep-portability deep-packaging deep-walkthroughs deep-examples
-    deep-observer deep-observer-machines deep-site deep-site-recovery deep-sim
+    observer deep-portability deep-packaging deep-walkthroughs deep-walkthrough-site deep-walkthrough-postgresql deep-examples
+    deep-observer deep-observer-machines deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-sim
 )
 # These need most of the machine, so they follow the end-to-end tests.
 SUITES_AFTER=(
@@ -105,7 +105,22 @@ suite_deep_packaging() {
 }
 
 suite_deep_walkthroughs() {
-    tests "walk-throughs" tests/walkthroughs/run.py target/debug/fizz
+    tests "walk-throughs" tests/walkthroughs/run.py target/debug/fizz --without highly-available-site postgresql
+}
+
+suite_deep_walkthrough_site() {
+    tests "walk-through of the site" follow_with_package highly-available-site
+}
+
+suite_deep_walkthrough_postgresql() {
+    tests "walk-through of postgresql" tests/walkthroughs/run.py target/debug/fizz postgresql
+}
+
+# follow_with_package PAGE: follows a page with the binary of the Debian package.
+follow_with_package() {
+    local package
+    package=$(packaging/build.sh --format deb --binary target/debug/fizz) || return
+    tests/walkthroughs/run.py "$package" "$1"
 }
 
 suite_deep_examples() {
