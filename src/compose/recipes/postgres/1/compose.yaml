@@ -1,0 +1,136 @@
+# PostgreSQL 17 with automatic failover by Patroni, and with continuous archiving by pgBackRest.
+#
+# Services on the network `default` connect to `primary.db:5432` with the password in the secret `postgres_password`.
+# `fizz exec db dbctl --help` lists the commands for backups and restores.
+
+x-common: &common
+  build:
+    context: .
+    args: {PACKAGES: "${POSTGRES_PACKAGES:-}"}
+  configs:
+    - {source: postgres-dbctl, target: /opt/postgres/dbctl, mode: 0o555}
+    - {source: postgres-pgbackrest-push.sh, target: /opt/postgres/pgbackrest-push.sh}
+    - {source: postgres-check-health.sh, target: /opt/postgres/check-health.sh}
+    - {source: postgres-hand-over-etcd.sh, target: /opt/postgres/hand-over-etcd.sh}
+    - {source: postgres-switch-over.sh, target: /opt/postgres/switch-over.sh}
+    - {source: postgres-archive.py, target: /opt/postgres/recipe/archive.py}
+    - {source: postgres-archiver.py, target: /opt/postgres/recipe/archiver.py}
+    - {source: postgres-commands.py, target: /opt/postgres/recipe/commands.py}
+    - {source: postgres-etcd.py, target: /opt/postgres/recipe/etcd.py}
+    - {source: postgres-etcd_member.py, target: /opt/postgres/recipe/etcd_member.py}
+    - {source: postgres-generation.py, target: /opt/postgres/recipe/generation.py}
+    - {source: postgres-importing.py, target: /opt/postgres/recipe/importing.py}
+    - {source: postgres-member.py, target: /opt/postgres/recipe/member.py}
+    - {source: postgres-patroni_config.py, target: /opt/postgres/recipe/patroni_config.py}
+    - {source: postgres-postgres.py, target: /opt/postgres/recipe/postgres.py}
+    - {source: postgres-primary.py, target: /opt/postgres/recipe/primary.py}
+    - {source: postgres-problems.py, target: /opt/postgres/recipe/problems.py}
+    - {source: postgres-recovery.py, target: /opt/postgres/recipe/recovery.py}
+    - {source: postgres-run_patroni.py, target: /opt/postgres/recipe/run_patroni.py}
+    - {source: postgres-settings.py, target: /opt/postgres/recipe/settings.py}
+    - {source: postgres-volume.py, target: /opt/postgres/recipe/volume.py}
+    - {source: postgres-wal.py, target: /opt/postgres/recipe/wal.py}
+  init: true
+  restart: always
+  deploy:
+    replicas: ${POSTGRES_MEMBERS:-1}
+
+services:
+  db:
+    <<: *common
+    user: postgres
+    hostname: db{{.Task.Slot}}
+    command: [python3, -m, recipe.member]
+    environment:
+      PYTHONPATH: /opt/postgres
+      PATRONICTL_CONFIG_FILE: /tmp/patroni.yml
+      PGBACKREST_CONFIG: /dev/shm/pgbackrest.conf
+      PGHOST: /tmp
+      PGDATABASE: ${POSTGRES_DB:-app}
+      PGUSER: ${POSTGRES_USER:-app}
+      POSTGRES_PROJECT: ${COMPOSE_PROJECT_NAME}
+      POSTGRES_MEMBERS: ${POSTGRES_MEMBERS:-1}
+      POSTGRES_SETTINGS: ${POSTGRES_SETTINGS:-}
+      POSTGRES_EXTENSIONS: ${POSTGRES_EXTENSIONS:-}
+      POSTGRES_ARCHIVE: ${POSTGRES_ARCHIVE:-}
+      POSTGRES_ARCHIVE_DAYS: ${POSTGRES_ARCHIVE_DAYS:-14}
+      POSTGRES_S3_REGION: ${POSTGRES_S3_REGION:-us-east-1}
+      POSTGRES_COPY_OF: ${POSTGRES_COPY_OF:-}
+    secrets: [postgres_password, postgres_archive_key, postgres_s3_access_key, postgres_s3_secret_key]
+    volumes: [database:/var/lib/postgresql]
+    networks: [default, etcd]
+    # An update replaces etcd first, as a switchover needs it.
+    depends_on: [etcd]
+    shm_size: 256m
+    pre_stop:
+      - command: [sh, /opt/postgres/switch-over.sh, "${POSTGRES_MEMBERS:-1}"]
+    stop_grace_period: 1m
+    # The start period is the time that a new replica has to copy the data.
+    healthcheck: {test: [CMD, sh, /opt/postgres/check-health.sh], interval: 5s, start_period: 1h, start_interval: 1s}
+    x-fizz:
+      group: db
+      # A restart does not help a standby that cannot replicate, so an unhealthy member keeps running.
+      health: {failed_after: 1000000}
+      primary: {http: {port: 8008, path: /writable}, interval: 500ms}
+      monitor: {test: "! grep -hs . /tmp/problems/*", interval: 10s, retries: 2}
+
+  etcd:
+    <<: *common
+    user: etcd
+    hostname: etcd{{.Task.Slot}}
+    command: [python3, -m, recipe.etcd_member]
+    environment:
+      PYTHONPATH: /opt/postgres
+      POSTGRES_MEMBERS: ${POSTGRES_MEMBERS:-1}
+    volumes: [etcd:/var/lib/etcd]
+    networks: [etcd]
+    pre_stop:
+      - command: [sh, /opt/postgres/hand-over-etcd.sh, "${POSTGRES_MEMBERS:-1}"]
+    stop_grace_period: 30s
+    # While etcd shuts down, it answers with an error on which Patroni stops the primary. After a kill, which etcd is
+    # made to survive, Patroni asks another member.
+    stop_signal: SIGKILL
+    x-fizz:
+      group: etcd
+      # The other members never close their connections.
+      ingress: {drain: 1s}
+      health: {http: {port: 2379, path: /health}, interval: 5s, start_period: 5m, start_interval: 1s, failed_after: 120}
+
+networks:
+  # etcd has no password, so only the database reaches it.
+  etcd: {internal: true}
+
+volumes:
+  database: {x-fizz: {sharing: per_replica}}
+  # etcd only has the roles of the members, so it starts empty when the volume `database` is restored.
+  etcd: {x-fizz: {sharing: per_replica, derived_from: database}}
+
+secrets:
+  postgres_password: {x-fizz: {generate: true}}
+  postgres_archive_key: {environment: POSTGRES_ARCHIVE_KEY}
+  postgres_s3_access_key: {environment: POSTGRES_S3_ACCESS_KEY}
+  postgres_s3_secret_key: {environment: POSTGRES_S3_SECRET_KEY}
+
+configs:
+  postgres-dbctl: {file: ./dbctl}
+  postgres-pgbackrest-push.sh: {file: ./pgbackrest-push.sh}
+  postgres-check-health.sh: {file: ./check-health.sh}
+  postgres-hand-over-etcd.sh: {file: ./hand-over-etcd.sh}
+  postgres-switch-over.sh: {file: ./switch-over.sh}
+  postgres-archive.py: {file: ./recipe/archive.py}
+  postgres-archiver.py: {file: ./recipe/archiver.py}
+  postgres-commands.py: {file: ./recipe/commands.py}
+  postgres-etcd.py: {file: ./recipe/etcd.py}
+  postgres-etcd_member.py: {file: ./recipe/etcd_member.py}
+  postgres-generation.py: {file: ./recipe/generation.py}
+  postgres-importing.py: {file: ./recipe/importing.py}
+  postgres-member.py: {file: ./recipe/member.py}
+  postgres-patroni_config.py: {file: ./recipe/patroni_config.py}
+  postgres-postgres.py: {file: ./recipe/postgres.py}
+  postgres-primary.py: {file: ./recipe/primary.py}
+  postgres-problems.py: {file: ./recipe/problems.py}
+  postgres-recovery.py: {file: ./recipe/recovery.py}
+  postgres-run_patroni.py: {file: ./recipe/run_patroni.py}
+  postgres-settings.py: {file: ./recipe/settings.py}
+  postgres-volume.py: {file: ./recipe/volume.py}
+  postgres-wal.py: {file: ./recipe/wal.py}

@@ -1,0 +1,16 @@
+#!/bin/sh
+# PostgreSQL's `archive_command`. WAL is of no use before there is a history, because each one begins with a full backup.
+set -eu
+history=$(cat /tmp/history)
+[ -n "$history" ] || exit 0
+
+# A primary that stops waits for this command, and so may its successor. What an unreachable archive does not get now, the
+# next primary archives.
+(
+    seconds=0
+    while sleep 1 && kill -0 $$ 2> /dev/null; do
+        ! grep -qs ^stopping postmaster.pid || seconds=$((seconds + 1))
+        [ "$seconds" -lt 5 ] || kill -KILL $$
+    done
+) &
+exec pgbackrest --stanza "$history" --pg1-path "$PWD" --archive-async archive-push "$1"

@@ -1,0 +1,239 @@
+"""The archive, as pgBackRest reads and writes it.
+
+A *history* is one of its stanzas. Each generation writes to a new one, so that the WAL in a history never forks except at a
+failover, and a time belongs to only one history.
+"""
+
+import json
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from . import etcd, settings, volume
+from .generation import Generation
+from .problems import Problem
+
+CONFIG = Path(os.environ["PGBACKREST_CONFIG"])
+HISTORY_KEY = "/recipe/history"
+HISTORY_NAME = re.compile(r"\d{8}-\d{6}")
+QUERY_SECONDS = 45
+# The statuses of `pgbackrest info` for a stanza that was read: complete, absent, without a backup, and without its files.
+READABLE_STATUSES = (0, 1, 2, 3)
+TURNED_OFF = "none"
+
+
+@dataclass(frozen=True)
+class Backup:
+    label: str
+    is_full: bool
+    # The first time that can be restored from it, in Unix seconds.
+    end: int
+    size_bytes: int
+    first_segment: str
+    last_segment: str
+    end_position: str
+
+
+@dataclass(frozen=True)
+class History:
+    name: str
+    major_version: str
+    # The oldest comes first.
+    backups: list[Backup]
+    wal_folder: str
+    last_segment: str | None
+
+    def start(self) -> int | None:
+        return self.backups[0].end if self.backups else None
+
+    def end(self) -> int | None:
+        """When the last WAL arrived, by the clock of the archive's server."""
+        if not self.backups or not self.last_segment:
+            return None
+        files = list_files(f"{self.wal_folder}/{self.last_segment[:16]}", f"--filter=^{self.last_segment}-")
+        return max([self.backups[-1].end, *(int(file["time"]) for file in files.values())])
+
+    def archived_among(self, names: list[str]) -> set[str]:
+        """pgBackRest groups segments by the beginning of their names, and appends a checksum."""
+        folders = {self.wal_folder if "." in name else f"{self.wal_folder}/{name[:16]}" for name in names}
+        files = [file for folder in folders for file in list_files(folder) if not file.endswith(".tmp")]
+        return {file.partition("-")[0] for file in files} & set(names)
+
+
+def is_configured() -> bool:
+    return settings.variable("ARCHIVE") not in ("", TURNED_OFF)
+
+
+def owner() -> str:
+    """The project whose folder of the archive is used."""
+    return settings.variable("COPY_OF") or settings.variable("PROJECT")
+
+
+def is_written() -> bool:
+    return is_configured() and owner() == settings.variable("PROJECT")
+
+
+def location() -> str:
+    return f"{settings.variable('ARCHIVE').rstrip('/')}/{owner()}"
+
+
+def retention_days() -> int:
+    days = settings.variable("ARCHIVE_DAYS")
+    if not days.isdecimal() or int(days) == 0:
+        raise Problem(f"POSTGRES_ARCHIVE_DAYS is `{days}`; set it to a number of days, such as 14")
+    return int(days)
+
+
+def current_history(generation: Generation) -> str | None:
+    """The name of the history that this generation writes to."""
+    record = etcd.get(HISTORY_KEY).document()
+    if is_written() and record and record["generation"] == generation.name and record["location"] == location():
+        return str(record["name"])
+    return None
+
+
+def record_history(generation: Generation, name: str) -> None:
+    etcd.put(HISTORY_KEY, {"generation": generation.name, "location": location(), "name": name})
+
+
+def configure() -> None:
+    """Checks the variables, and writes pgBackRest's configuration. It has secrets, so it is kept in memory."""
+    if not is_configured():
+        raise Problem("this database has no archive; set POSTGRES_ARCHIVE and POSTGRES_ARCHIVE_KEY, and deploy it again")
+    address = settings.variable("ARCHIVE")
+    storage = directory_options(Path(address)) if address.startswith("/") else s3_options(address)
+    options = storage | {
+        "repo1-cipher-type": "aes-256-cbc",
+        "repo1-cipher-pass": required_secret("archive_key"),
+        "repo1-retention-full-type": "time",
+        "repo1-retention-full": str(retention_days()),
+        "repo1-bundle": "y",
+        "compress-type": "zst",
+        "process-max": "2",
+        "start-fast": "y",
+        "io-timeout": "20",
+        "log-level-file": "off",
+        "log-level-console": "off",
+        "log-level-stderr": "error",
+        "log-timestamp": "n",
+        "spool-path": "/tmp/spool",
+    }
+    new = CONFIG.with_suffix(f".{os.getpid()}")
+    new.write_text("[global]\n" + "".join(f"{name}={value}\n" for name, value in options.items()))
+    new.rename(CONFIG)
+
+
+def directory_options(directory: Path) -> dict[str, str]:
+    mount = next(path for path in (directory, *directory.parents) if path.is_mount())
+    if mount in (Path("/"), volume.ROOT):
+        raise Problem(f"the archive {directory} would be lost with this member; mount shared storage at that path")
+    if not os.access(directory, os.W_OK):
+        raise Problem(f"the archive {directory} is not writable; check that it is mounted and owned by user {os.getuid()}")
+    return {"repo1-path": str(directory / owner())}
+
+
+def s3_options(address: str) -> dict[str, str]:
+    if not re.fullmatch(r"s3:https://[^/@:]+(:\d{1,5})?(/[^/?#]+)+/?", address):
+        raise Problem("POSTGRES_ARCHIVE is not valid; set it to s3:https://HOST/BUCKET, or to a mounted directory")
+    url = urlsplit(address.removeprefix("s3:"))
+    bucket, _, path = url.path.strip("/").partition("/")
+    return {
+        "repo1-type": "s3",
+        "repo1-s3-endpoint": url.netloc,
+        "repo1-s3-uri-style": "path",
+        "repo1-s3-bucket": bucket,
+        "repo1-s3-region": settings.variable("S3_REGION"),
+        "repo1-s3-key": required_secret("s3_access_key"),
+        "repo1-s3-key-secret": required_secret("s3_secret_key"),
+        "repo1-path": str(Path("/", path, owner())),
+    }
+
+
+def required_secret(name: str) -> str:
+    if value := settings.secret(name):
+        return value
+    raise Problem(f"the archive needs POSTGRES_{name.upper()}; set it, and deploy the project again")
+
+
+def histories() -> list[History]:
+    """The oldest comes first. Fails unless the whole archive can be read, so an empty list means an empty archive."""
+    configure()
+    found = []
+    # With a wrong key, the output has control characters.
+    for stanza in json.loads(pgbackrest("info", "--output=json"), strict=False):
+        for repository in stanza["repo"]:
+            if repository["status"]["code"] not in READABLE_STATUSES:
+                raise explain(repository["status"]["message"])
+        if HISTORY_NAME.fullmatch(stanza["name"]):
+            found.append(decode_history(stanza))
+    return sorted(found, key=lambda history: history.name)
+
+
+def decode_history(stanza: dict[str, Any]) -> History:
+    backups = [
+        Backup(
+            label=backup["label"],
+            is_full=backup["type"] == "full",
+            # pgBackRest rounds the time to a second.
+            end=backup["timestamp"]["stop"] + 1,
+            size_bytes=backup["info"]["size"],
+            first_segment=backup["archive"]["start"],
+            last_segment=backup["archive"]["stop"],
+            end_position=backup["lsn"]["stop"],
+        )
+        for backup in stanza["backup"]
+    ]
+    version = stanza["db"][-1]["version"] if stanza["db"] else ""
+    wal = stanza["archive"][-1] if stanza["archive"] else {}
+    return History(stanza["name"], version, backups, f"archive/{stanza['name']}/{wal.get('id')}", wal.get("max"))
+
+
+def list_files(folder: str, *options: str) -> dict[str, Any]:
+    entries = json.loads(pgbackrest("repo-ls", "--output=json", *options, folder))
+    return {path: entry for path, entry in entries.items() if entry["type"] == "file"}
+
+
+def change(history: str, command: str, *arguments: str, seconds: float | None = QUERY_SECONDS) -> None:
+    """Runs a command that writes to the archive."""
+    if not is_written():
+        raise Problem(f"this project only reads the archive of {owner()}; remove POSTGRES_COPY_OF to give it its own")
+    options = [] if command == "stop" else [f"--pg1-path={volume.DATA}"]
+    pgbackrest(command, f"--stanza={history}", *options, *arguments, seconds=seconds)
+
+
+def pgbackrest(*arguments: str, seconds: float | None = QUERY_SECONDS) -> str:
+    try:
+        done = subprocess.run(
+            ["pgbackrest", *arguments],
+            env=settings.PROGRAM_ENVIRONMENT,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=seconds,
+        )
+    except subprocess.TimeoutExpired:
+        raise explain(f"timeout after {seconds} seconds") from None
+    if done.returncode:
+        raise explain(done.stderr)
+    return done.stdout
+
+
+def explain(error: str) -> Problem:
+    """pgBackRest's first line has the cause. Later ones have requests, and bytes that it could not decrypt."""
+    cause = re.sub(r"^.*?\[\w+\]:? *", "", error.strip().partition("\n")[0]).rstrip(":")
+    subject = f"the archive {location()}"
+    if "certificate" in cause or "TLS error" in cause:
+        return Problem(f"{subject} has no trusted HTTPS ({cause}); check its address and its certificate")
+    if "CryptoError" in error or "FormatError" in error:
+        return Problem(f"{subject} cannot be decrypted; set POSTGRES_ARCHIVE_KEY to the key with which it was created")
+    if re.search(r"failed with 40[013]", error):
+        return Problem(f"{subject} denies access; check the keys and the region in the variables POSTGRES_S3_*")
+    if "NoSuchBucket" in error:
+        return Problem(f"the bucket of {subject} does not exist; create it, or correct POSTGRES_ARCHIVE")
+    if re.search(r"timeout (after|connecting)|HostConnectError|\[049\]", error):
+        return Problem(f"{subject} cannot be reached ({cause}); check its server and POSTGRES_ARCHIVE")
+    return Problem(f"pgBackRest failed on {subject}: {cause}")

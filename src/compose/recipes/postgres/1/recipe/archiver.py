@@ -1,0 +1,162 @@
+"""The primary's care of the archive: it begins a history, makes the backups, and reports what fails."""
+
+import fcntl
+import threading
+import time
+from pathlib import Path
+
+from . import archive, etcd, postgres, problems, settings, wal
+from .archive import History
+from .generation import Generation, name_after, time_of
+from .problems import Interruption, Problem, log
+
+# Tells pgbackrest-push.sh where to write.
+HISTORY_FILE = Path("/tmp/history")
+BACKUP_LOCK = Path("/tmp/backup.lock")
+HOUR_SECONDS = 3600
+DAY_SECONDS = 24 * HOUR_SECONDS
+FULL_BACKUP_SECONDS = 7 * DAY_SECONDS
+BACKUP_AGE_SECONDS_MAX = 30 * HOUR_SECONDS
+CHECK_SECONDS = 60
+RETRY_SECONDS = 10
+
+history_file_lock = threading.Lock()
+
+
+def follow_history(generation: Generation) -> None:
+    """Standbys do this too, so that a new primary archives its first WAL in the right place."""
+    with history_file_lock:
+        name = archive.current_history(generation) or ""
+        if not HISTORY_FILE.exists() or HISTORY_FILE.read_text() != name:
+            new = HISTORY_FILE.with_suffix(".new")
+            new.write_text(name)
+            new.rename(HISTORY_FILE)
+
+
+def begin_history(generation: Generation, existing: list[History]) -> None:
+    name = name_after(existing[-1].name if existing else "")
+    archive.change(name, "stanza-create")
+    archive.record_history(generation, name)
+    log(f"archiving to the new history {name} in {archive.location()}")
+
+
+def back_up(history: History) -> None:
+    has_recent_full = any(it.is_full and time.time() - it.end < FULL_BACKUP_SECONDS for it in history.backups)
+    # pgBackRest would fail while another backup is running, instead of waiting for it.
+    with BACKUP_LOCK.open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        archive.change(history.name, "backup", "--type=incr" if has_recent_full else "--type=full", seconds=None)
+
+
+class Archiver:
+    def __init__(self, generation: Generation, is_primary: threading.Event) -> None:
+        self.generation = generation
+        self.is_primary = is_primary
+        self.backup: threading.Thread | None = None
+        self.next_check = 0.0
+        self.next_search_for_gaps = 0.0
+
+    def run(self) -> None:
+        while True:
+            if not self.is_primary.is_set():
+                problems.resolve("archive", "backup")
+                self.next_check = 0.0
+                self.next_search_for_gaps = 0.0
+                self.is_primary.wait()
+            if time.monotonic() >= self.next_check:
+                self.next_check = time.monotonic() + RETRY_SECONDS
+                with problems.reported_as("archive"):
+                    self.check()
+                    self.next_check = time.monotonic() + CHECK_SECONDS
+            time.sleep(1)
+
+    def check(self) -> None:
+        if not archive.is_written():
+            check_that_no_archive_is_intended()
+            return
+        histories = archive.histories()
+        name = archive.current_history(self.generation)
+        if not name or has_returned_to(name, histories):
+            begin_history(self.generation, histories)
+            histories = archive.histories()
+            name = archive.current_history(self.generation)
+        follow_history(self.generation)
+        own = next((history for history in histories if history.name == name), None)
+        if not own:
+            raise Problem(
+                f"the archive {archive.location()} no longer has this database; check that all nodes reach the same "
+                "storage, or start a new history with `fizz exec db dbctl backup`"
+            )
+        if not (self.backup and self.backup.is_alive()):
+            self.back_up_if_needed(own, histories)
+        check_backup_age(own)
+        if any(history.name > own.name and history.backups for history in histories):
+            raise Problem(
+                f"another database also writes to the archive {archive.location()}; give one of them another "
+                "POSTGRES_ARCHIVE, and restart the other"
+            )
+
+    def back_up_if_needed(self, own: History, histories: list[History]) -> None:
+        if own.backups and time.time() - own.backups[-1].end < DAY_SECONDS and self.is_complete(own):
+            problems.resolve("backup")
+            return
+        self.backup = threading.Thread(target=self.run_backup, args=(own, histories), daemon=True)
+        self.backup.start()
+
+    def is_complete(self, history: History) -> bool:
+        if time.monotonic() < self.next_search_for_gaps:
+            return True
+        if not wal.fill_gaps(history):
+            log("the archive lacks WAL since the last backup, so a new backup is made")
+            return False
+        self.next_search_for_gaps = time.monotonic() + HOUR_SECONDS
+        return True
+
+    def run_backup(self, own: History, histories: list[History]) -> None:
+        with problems.reported_as("backup"):
+            try:
+                back_up(own)
+            except Problem as error:
+                self.next_check = time.monotonic() + RETRY_SECONDS
+                if not postgres.is_primary():
+                    raise Interruption("the next primary makes the backup") from error
+                raise Problem(f"the backup has failed: {error}") from error
+            log(f"made a backup in the history {own.name}")
+            delete_expired(own, histories)
+
+
+def check_that_no_archive_is_intended() -> None:
+    """A deployment that lacks the file `.env` must not end the backups in silence."""
+    record = etcd.get(archive.HISTORY_KEY).document()
+    if record and settings.variable("ARCHIVE") != archive.TURNED_OFF:
+        raise Problem(
+            f"the database is no longer archived to {record['location']}; check POSTGRES_ARCHIVE and POSTGRES_COPY_OF, "
+            f"or set POSTGRES_ARCHIVE={archive.TURNED_OFF} if you want no backups"
+        )
+
+
+def has_returned_to(name: str, histories: list[History]) -> bool:
+    """Whether a later history has ended before this server started, as after `fizz volume revert`."""
+    later = [history for history in histories if history.name > name]
+    if not later:
+        return False
+    with postgres.connect() as session:
+        started = session.value("SELECT pg_postmaster_start_time()").timestamp()
+    return all((history.end() or time_of(history.name).timestamp()) < started for history in later)
+
+
+def check_backup_age(history: History) -> None:
+    newest = history.backups[-1].end if history.backups else time_of(history.name).timestamp()
+    if time.time() - newest > BACKUP_AGE_SECONDS_MAX:
+        hours = BACKUP_AGE_SECONDS_MAX // HOUR_SECONDS
+        raise Problem(f"the database has had no backup for more than {hours} hours; run `fizz exec db dbctl backup`")
+
+
+def delete_expired(own: History, histories: list[History]) -> None:
+    """Deletes the histories that were replaced before the period that must be restorable. pgBackRest trims the own one."""
+    oldest = time.time() - archive.retention_days() * DAY_SECONDS
+    old_enough = [it.name for it in histories if it.name <= own.name and it.backups and it.backups[0].end < oldest]
+    for history in histories:
+        if old_enough and history.name < old_enough[-1] and (history.end() or 0) < oldest:
+            archive.change(history.name, "stop")
+            archive.change(history.name, "stanza-delete", "--force", seconds=None)

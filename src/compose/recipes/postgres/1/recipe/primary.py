@@ -1,0 +1,132 @@
+"""What a member does while it is the primary: it sets up roles and extensions, and hands new writes to the archive."""
+
+import os
+import threading
+import time
+from pathlib import Path
+
+from psycopg2.extensions import encrypt_password
+
+from . import archive, patroni_config, postgres, problems, settings, wal
+from .generation import Generation
+from .postgres import Session, quoted
+from .problems import Problem
+
+# Tells check-health.sh that the application can connect.
+ROLES_CREATED = Path("/tmp/roles-created")
+POLL_SECONDS = 0.5
+# With all machines, the writes of this time and of one upload are lost.
+SEGMENT_SECONDS = 30
+QUEUE_SECONDS_MAX = 60
+SETUP_RETRY_SECONDS = 10
+
+
+def run(generation: Generation, parameters: dict[str, str], is_primary: threading.Event) -> None:
+    """A primary loses its role only by a restart of PostgreSQL, which ends the session."""
+    while True:
+        with problems.reported_as("primary"), postgres.connect() as session:
+            while not session.is_primary():
+                problems.resolve("primary")
+                time.sleep(POLL_SECONDS)
+            set_password(session, postgres.MEMBER_ROLE, generation.password, "SUPERUSER REPLICATION")
+            problems.resolve("primary")
+            is_primary.set()
+            Term(session, generation, parameters).run()
+        is_primary.clear()
+        problems.resolve("setup", "queue", "replication")
+        time.sleep(POLL_SECONDS)
+
+
+class Term:
+    """The time from a member's promotion until its PostgreSQL stops."""
+
+    def __init__(self, session: Session, generation: Generation, parameters: dict[str, str]) -> None:
+        self.session = session
+        self.generation = generation
+        self.parameters = parameters
+        self.is_set_up = False
+        self.next_setup = 0.0
+        self.has_chosen_replication = False
+        self.archived_transactions = ""
+        self.next_segment = 0.0
+        self.queued_since: dict[str, float] = {}
+
+    def run(self) -> None:
+        while self.session.is_primary():
+            if not self.is_set_up and time.monotonic() >= self.next_setup:
+                self.next_setup = time.monotonic() + SETUP_RETRY_SECONDS
+                with problems.reported_as("setup"):
+                    self.set_up()
+            if not self.has_chosen_replication:
+                with problems.reported_as("replication"):
+                    self.choose_replication()
+            if archive.is_written():
+                with problems.reported_as("queue"):
+                    self.archive_writes()
+            time.sleep(1)
+
+    def set_up(self) -> None:
+        create_application(self.session)
+        try:
+            create_extensions()
+        finally:
+            ROLES_CREATED.touch()
+        self.check_shared_settings()
+        self.is_set_up = True
+
+    def check_shared_settings(self) -> None:
+        """A standby cannot start with lower limits than its primary, so a rolling update does not lower them."""
+        for name in self.parameters.keys() & set(patroni_config.SHARED_SETTINGS):
+            wanted = self.parameters[name]
+            actual = self.session.value("SELECT setting FROM pg_settings WHERE name = %s", name)
+            if (wanted.isdecimal() and actual.isdecimal() or name == "wal_level") and wanted.lower() != actual:
+                raise Problem(
+                    f"{name} is still {actual}; unless Patroni rejects {wanted} in `fizz logs db`, restart the primary "
+                    f"in place with `fizz exec db patronictl restart --force {self.generation.scope} {settings.MEMBER}`"
+                )
+
+    def choose_replication(self) -> None:
+        """A database that grows keeps accepting writes until its first standby has the data."""
+        if settings.MEMBERS == 1 or self.session.has_synchronous_standby():
+            patroni_config.require_standby(self.generation, settings.MEMBERS > 1)
+            self.has_chosen_replication = True
+
+    def archive_writes(self) -> None:
+        """Unlike `archive_timeout`, this adds no half-empty segments to the disk while the archive fails."""
+        now = time.monotonic()
+        self.queued_since = {name: self.queued_since.get(name, now) for name in wal.queued()}
+        if any(now - since > QUEUE_SECONDS_MAX for since in self.queued_since.values()):
+            raise Problem("new writes do not reach the archive, and fill the primary's disk; `fizz logs db` has the cause")
+        if self.queued_since or now < self.next_segment:
+            return
+        if wal.completed_transactions(self.session) != self.archived_transactions:
+            self.archived_transactions = wal.end_segment(self.session)
+            self.next_segment = now + SEGMENT_SECONDS
+
+
+def set_password(session: Session, role: str, password: str, attributes: str = "") -> None:
+    """Creates the role if needed. PostgreSQL gets only a hash, so no log has the password."""
+    verifier = encrypt_password(password, role, session.connection, "scram-sha-256")
+    verb = "ALTER" if session.rows("SELECT 1 FROM pg_roles WHERE rolname = %s", role) else "CREATE"
+    session.execute(f"{verb} ROLE {quoted(role)} LOGIN {attributes} PASSWORD '{verifier}'")
+
+
+def create_application(session: Session) -> None:
+    if settings.ROLE in ("postgres", postgres.MEMBER_ROLE):
+        raise Problem(f"POSTGRES_USER names the superuser `{settings.ROLE}`; choose another name for the application's role")
+    set_password(session, settings.ROLE, settings.secret("password"))
+    if not session.rows("SELECT 1 FROM pg_database WHERE datname = %s", settings.DATABASE):
+        session.execute(f"CREATE DATABASE {quoted(settings.DATABASE)} OWNER {quoted(settings.ROLE)}")
+
+
+def create_extensions() -> None:
+    failures = []
+    for name in os.environ.get("POSTGRES_EXTENSIONS", "").replace(",", " ").split():
+        try:
+            with postgres.connect(settings.DATABASE) as session:
+                session.execute("SET search_path = public; SET lock_timeout = '5s'")
+                session.execute(f"CREATE EXTENSION IF NOT EXISTS {quoted(name)} CASCADE")
+        except Problem as error:
+            failures.append(f"the extension `{name}` is not installed: {error}")
+    if failures:
+        raise Problem("; ".join(failures) + "; correct POSTGRES_EXTENSIONS, or add its package to POSTGRES_PACKAGES")
