@@ -4,6 +4,7 @@
 set -eu
 api=http://127.0.0.1:8008
 seen=/tmp/failover-possible
+awaited=/tmp/awaited-segment
 
 fail() {
     echo "$1"
@@ -15,8 +16,32 @@ query() {
     PGPASSWORD=$password PGCONNECT_TIMEOUT=3 psql -XAt -h "$1" -U patroni -d postgres -c "$2"
 }
 
-status=$(curl -fs "$api/health") || fail "PostgreSQL is not running"
-password=$(cat /tmp/patroni-password)
+# copy_if_wal_is_gone PRIMARY SEGMENT: a standby that needs WAL which the primary has removed can never catch up, so Patroni
+# must copy the data again. That deletes this member's data, so it happens only while the primary and a synchronous standby
+# both have all rows.
+copy_if_wal_is_gone() {
+    needs_copy=$(query "$1" "
+        SELECT substr($2, 9) < min(substr(name, 9))
+            AND EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming')
+        FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}\$'")
+    if [ "$needs_copy" = t ]; then
+        curl -fsS -o /dev/null -u "patroni:$password" -d '{"force": true}' "$api/reinitialize"
+        fail "$1 no longer has the WAL that this standby needs, so it copies the data again"
+    fi
+}
+
+# A former primary accepts no connection until it has the WAL since its rewind. Only the title of its process tells where it is.
+check_start() {
+    segment=$(grep -ahos 'postgres: .*startup [a-z ]*[0-9A-F]\{24\}' /proc/[0-9]*/cmdline | grep -o '.\{16\}$') || return 0
+    grep -qsx "$segment" "$awaited" || echo "$segment" > "$awaited"
+    [ -z "$(find "$awaited" -mmin +0.5)" ] || copy_if_wal_is_gone primary.db "'00000000$segment'"
+}
+
+password=$(cat /tmp/patroni-password 2> /dev/null) || fail "PostgreSQL is not running"
+if ! status=$(curl -fs "$api/health"); then
+    check_start
+    fail "PostgreSQL is not running"
+fi
 case $status in
 *'"replayed_timestamp"'*'"paused": true'*) fail "the replay of WAL is paused" ;;
 # A synchronous standby has every committed row, so it stays healthy while Patroni replaces a dead primary.
@@ -42,17 +67,6 @@ if [ "$state" = streaming ]; then
     exit 0
 fi
 
-# A standby that needs WAL which the primary has removed can never catch up, so Patroni must copy the data again. That
-# deletes this member's data, so it happens only while the primary and a synchronous standby both have all rows.
 received=$(query /tmp "SELECT pg_last_wal_receive_lsn()")
-if [ -n "$received" ]; then
-    needs_copy=$(query "$primary" "
-        SELECT substr(pg_walfile_name('$received'::pg_lsn + 1), 9) < min(substr(name, 9))
-            AND EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming')
-        FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}\$'")
-    if [ "$needs_copy" = t ]; then
-        curl -fsS -o /dev/null -u "patroni:$password" -d '{}' "$api/reinitialize"
-        fail "$primary no longer has the WAL that this standby needs, so it copies the data again"
-    fi
-fi
+[ -z "$received" ] || copy_if_wal_is_gone "$primary" "pg_walfile_name('$received'::pg_lsn + 1)"
 fail "this standby does not replicate from $primary"

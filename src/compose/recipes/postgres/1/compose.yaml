@@ -11,6 +11,7 @@ x-common: &common
     - {source: postgres-dbctl, target: /opt/postgres/dbctl, mode: 0o555}
     - {source: postgres-pgbackrest-push.sh, target: /opt/postgres/pgbackrest-push.sh}
     - {source: postgres-check-health.sh, target: /opt/postgres/check-health.sh}
+    - {source: postgres-copy-primary.sh, target: /opt/postgres/copy-primary.sh}
     - {source: postgres-hand-over-etcd.sh, target: /opt/postgres/hand-over-etcd.sh}
     - {source: postgres-switch-over.sh, target: /opt/postgres/switch-over.sh}
     - {source: postgres-archive.py, target: /opt/postgres/recipe/archive.py}
@@ -115,6 +116,7 @@ configs:
   postgres-dbctl: {file: ./dbctl}
   postgres-pgbackrest-push.sh: {file: ./pgbackrest-push.sh}
   postgres-check-health.sh: {file: ./check-health.sh}
+  postgres-copy-primary.sh: {file: ./copy-primary.sh}
   postgres-hand-over-etcd.sh: {file: ./hand-over-etcd.sh}
   postgres-switch-over.sh: {file: ./switch-over.sh}
   postgres-archive.py: {file: ./recipe/archive.py}

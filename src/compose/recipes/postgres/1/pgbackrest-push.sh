@@ -4,6 +4,10 @@ set -eu
 history=$(cat /tmp/history)
 [ -n "$history" ] || exit 0
 
+# Patroni also runs this before it rewinds a former primary, which must not take long.
+data=/var/lib/postgresql/data
+[ "$PWD" = "$data" ] || exec timeout 10 pgbackrest --stanza "$history" --pg1-path "$data" archive-push "$data/pg_wal/${1##*/}"
+
 # A primary that stops waits for this command, and so may its successor. What an unreachable archive does not get now, the
 # next primary archives.
 (
@@ -13,4 +17,4 @@ history=$(cat /tmp/history)
         [ "$seconds" -lt 5 ] || kill -KILL $$
     done
 ) &
-exec pgbackrest --stanza "$history" --pg1-path "$PWD" --archive-async archive-push "$1"
+exec pgbackrest --stanza "$history" --pg1-path "$data" --archive-async archive-push "$1"

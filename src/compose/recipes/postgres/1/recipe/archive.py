@@ -42,6 +42,8 @@ class Backup:
 class History:
     name: str
     major_version: str
+    # Identifies the database, across all of its restores.
+    system_id: int | None
     # The oldest comes first.
     backups: list[Backup]
     wal_folder: str
@@ -165,10 +167,14 @@ def histories() -> list[History]:
     found = []
     # With a wrong key, the output has control characters.
     for stanza in json.loads(pgbackrest("info", "--output=json"), strict=False):
-        for repository in stanza["repo"]:
-            if repository["status"]["code"] not in READABLE_STATUSES:
-                raise explain(repository["status"]["message"])
-        if HISTORY_NAME.fullmatch(stanza["name"]):
+        is_history = HISTORY_NAME.fullmatch(stanza["name"])
+        status = stanza["repo"][0]["status"]
+        if is_history and status["message"].startswith("[FileMissingError]"):
+            # An interrupted deletion leaves this. It must not keep the other histories from being used.
+            stanza["backup"] = []
+        elif status["code"] not in READABLE_STATUSES:
+            raise explain(status["message"])
+        if is_history:
             found.append(decode_history(stanza))
     return sorted(found, key=lambda history: history.name)
 
@@ -187,9 +193,16 @@ def decode_history(stanza: dict[str, Any]) -> History:
         )
         for backup in stanza["backup"]
     ]
-    version = stanza["db"][-1]["version"] if stanza["db"] else ""
+    server = stanza["db"][-1] if stanza["db"] else {}
     wal = stanza["archive"][-1] if stanza["archive"] else {}
-    return History(stanza["name"], version, backups, f"archive/{stanza['name']}/{wal.get('id')}", wal.get("max"))
+    return History(
+        name=stanza["name"],
+        major_version=server.get("version", ""),
+        system_id=server.get("system-id"),
+        backups=backups,
+        wal_folder=f"archive/{stanza['name']}/{wal.get('id')}",
+        last_segment=wal.get("max"),
+    )
 
 
 def list_files(folder: str, *options: str) -> dict[str, Any]:
@@ -201,7 +214,7 @@ def change(history: str, command: str, *arguments: str, seconds: float | None = 
     """Runs a command that writes to the archive."""
     if not is_written():
         raise Problem(f"this project only reads the archive of {owner()}; remove POSTGRES_COPY_OF to give it its own")
-    options = [] if command == "stop" else [f"--pg1-path={volume.DATA}"]
+    options = [] if command in ("expire", "stop") else [f"--pg1-path={volume.DATA}"]
     pgbackrest(command, f"--stanza={history}", *options, *arguments, seconds=seconds)
 
 

@@ -42,10 +42,12 @@ def begin_history(generation: Generation, existing: list[History]) -> None:
 
 def back_up(history: History) -> None:
     has_recent_full = any(it.is_full and time.time() - it.end < FULL_BACKUP_SECONDS for it in history.backups)
+    # The backup ends when its WAL is archived, which has to share the connection with it.
+    options = ["--type=incr" if has_recent_full else "--type=full", "--no-expire-auto", "--archive-timeout=900"]
     # pgBackRest would fail while another backup is running, instead of waiting for it.
     with BACKUP_LOCK.open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        archive.change(history.name, "backup", "--type=incr" if has_recent_full else "--type=full", seconds=None)
+        archive.change(history.name, "backup", *options, seconds=None)
 
 
 class Archiver:
@@ -59,7 +61,7 @@ class Archiver:
     def run(self) -> None:
         while True:
             if not self.is_primary.is_set():
-                problems.resolve("archive", "backup")
+                problems.resolve("archive", "backup", "expiry")
                 self.next_check = 0.0
                 self.next_search_for_gaps = 0.0
                 self.is_primary.wait()
@@ -77,6 +79,7 @@ class Archiver:
         histories = archive.histories()
         name = archive.current_history(self.generation)
         if not name or has_returned_to(name, histories):
+            check_that_archive_is_ours(self.generation, histories)
             begin_history(self.generation, histories)
             histories = archive.histories()
             name = archive.current_history(self.generation)
@@ -117,12 +120,15 @@ class Archiver:
             try:
                 back_up(own)
             except Problem as error:
-                self.next_check = time.monotonic() + RETRY_SECONDS
                 if not postgres.is_primary():
                     raise Interruption("the next primary makes the backup") from error
                 raise Problem(f"the backup has failed: {error}") from error
             log(f"made a backup in the history {own.name}")
-            delete_expired(own, histories)
+            with problems.reported_as("expiry"):
+                try:
+                    delete_expired(own, histories)
+                except Problem as error:
+                    raise Problem(f"old backups were not deleted, which the next backup tries again: {error}") from error
 
 
 def check_that_no_archive_is_intended() -> None:
@@ -132,6 +138,20 @@ def check_that_no_archive_is_intended() -> None:
         raise Problem(
             f"the database is no longer archived to {record['location']}; check POSTGRES_ARCHIVE and POSTGRES_COPY_OF, "
             f"or set POSTGRES_ARCHIVE={archive.TURNED_OFF} if you want no backups"
+        )
+
+
+def check_that_archive_is_ours(generation: Generation, histories: list[History]) -> None:
+    """A database that started empty by mistake, without its archive, must not become the newest one there."""
+    with_backups = [history for history in histories if history.backups]
+    if generation.is_chosen_by_user() or not with_backups:
+        return
+    with postgres.connect() as session:
+        system_id = session.value("SELECT system_identifier FROM pg_control_system()") % 2**64
+    if with_backups[-1].system_id != system_id:
+        raise Problem(
+            f"this database has no backups, as the archive {archive.location()} has another one; run `fizz exec db dbctl "
+            "restore latest` to continue with that one, or `fizz exec db dbctl backup` to let its backups expire"
         )
 
 
@@ -153,7 +173,8 @@ def check_backup_age(history: History) -> None:
 
 
 def delete_expired(own: History, histories: list[History]) -> None:
-    """Deletes the histories that were replaced before the period that must be restorable. pgBackRest trims the own one."""
+    """Trims the own history, and deletes those that were replaced before the period that must be restorable."""
+    archive.change(own.name, "expire", seconds=None)
     oldest = time.time() - archive.retention_days() * DAY_SECONDS
     old_enough = [it.name for it in histories if it.name <= own.name and it.backups and it.backups[0].end < oldest]
     for history in histories:

@@ -3,14 +3,15 @@
 import json
 import os
 import re
+import shutil
 import signal
-import socket
 import sys
 import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 import psycopg2
@@ -106,6 +107,7 @@ def restore(arguments: Namespace) -> None:
     moment = parse_time(" ".join(arguments.time))
     with replacing_data() as current:
         target = recovery.choose_target(histories_to_restore(current, arguments.history, moment), moment)
+        check_space(settings.DATABASE_HOSTS, target.backup.size_bytes)
         when = recovery.format_time(moment.timestamp() if moment else target.history.end() or 0)
         consequence = " It loses all later writes, and its current data is set aside." if current else ""
         confirm(arguments, f"The database of {settings.variable('PROJECT')} returns to {when}.{consequence}")
@@ -129,8 +131,10 @@ def undo(arguments: Namespace) -> None:
         alternative = "restore it from the archive with `dbctl restore latest --history NAME`"
         if not holder or volume.is_pruned(current.previous) or current.previous not in volume.replaced_on(holder):
             raise Problem(f"the replaced data is not available on the former primary; {alternative}")
-        if not is_running(holder):
+        if free_bytes(holder) is None:
             raise Problem(f"the replaced data is on {holder}, which does not answer; start it, or {alternative}")
+        standbys = [member for member in settings.DATABASE_HOSTS if member != holder]
+        check_space(standbys, volume.replaced_on(holder)[current.previous])
         begun = switch(current, holder, volume.REPLACED / current.previous)
     wait_for_writes(begun)
     print(f"The database has returned to the data of {when}.")
@@ -215,11 +219,12 @@ def replacing_data() -> Iterator[Generation | None]:
         current = generation.current()
         if current and volume.waiting_seed(current):
             raise Problem(f"{settings.MEMBER} is still switching to the data of the last restore; try again in a minute")
+        volume.discard_prepared()
         yield current
 
 
 def wait_for_etcd() -> None:
-    """A project that was just deployed needs some seconds."""
+    """It needs some seconds after a deployment, or for an election."""
     deadline = time.monotonic() + ETCD_SECONDS
     while time.monotonic() < deadline:
         with suppress(Interruption):
@@ -240,15 +245,27 @@ def confirm(arguments: Namespace, announcement: str) -> None:
     raise Problem("nothing was changed")
 
 
-def is_running(member: str) -> bool:
+def free_bytes(member: str) -> int | None:
+    """There is no result if the member does not answer."""
+    if member == settings.MEMBER:
+        return shutil.disk_usage(volume.ROOT).free
     try:
-        socket.create_connection((member, patroni_config.API_PORT), timeout=5).close()
-    except OSError:
-        return False
-    return True
+        with closing(HTTPConnection(member, patroni_config.API_PORT, timeout=5)) as connection:
+            connection.request("GET", "/space")
+            return int(connection.getresponse().read())
+    except (OSError, HTTPException, ValueError):
+        return None
+
+
+def check_space(members: list[str], size_bytes: int) -> None:
+    needed = size_bytes + recovery.SPARE_BYTES
+    for member in members:
+        if (free := free_bytes(member)) is not None and free < needed:
+            raise Problem(f"{member} needs {needed >> 20} MiB for the data, and has {free >> 20} MiB free; make room there")
 
 
 def switch(current: Generation | None, seed: str, directory: Path) -> Generation:
+    wait_for_etcd()
     begun = generation.replace(current, seed, volume.relative(directory))
     log("The members are switching to this data. They continue if you interrupt this command.")
     return begun

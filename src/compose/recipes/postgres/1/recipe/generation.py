@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 
 from . import etcd
-from .problems import Problem
+from .problems import Interruption, Problem
 
 KEY = "/recipe/generation"
 NAME_FORMAT = "%Y%m%d-%H%M%S"
@@ -37,6 +37,9 @@ class Generation:
 
     def patroni_key(self, name: str) -> str:
         return f"/service/{self.scope}/{name}"
+
+    def is_chosen_by_user(self) -> bool:
+        return self.scope != FIRST_SCOPE
 
     def primary(self) -> str | None:
         """The member that is the primary, or was it last."""
@@ -73,7 +76,14 @@ def replace(previous: Generation | None, seed: str, directory: str) -> Generatio
         previous=previous.name if previous else None,
         previous_primary=previous.primary() if previous else None,
     )
-    if not record(previous, generation):
+    if previous and (config := etcd.get(previous.patroni_key("config")).document()):
+        # A paused Patroni would never start the database.
+        etcd.put(generation.patroni_key("config"), config | {"pause": False})
+    try:
+        is_recorded = record(previous, generation)
+    except Interruption as error:
+        raise Problem(f"{error}, and may or may not have begun the switch; check the data when it is back") from error
+    if not is_recorded:
         raise Problem("another command has replaced the database in the meantime; check it, and repeat this one if needed")
     return generation
 

@@ -45,8 +45,8 @@ def import_dump() -> int:
             hand_over(session)
         if done.returncode:
             raise Problem(
-                "nothing was imported; the dump must be complete, and made with `pg_dump --format custom` of PostgreSQL "
-                f"{postgres.MAJOR_VERSION} or older"
+                "nothing was imported, for the reason above; the dump must be complete, and made with "
+                f"`pg_dump --format custom` of PostgreSQL {postgres.MAJOR_VERSION} or older"
             )
         session.execute("ANALYZE")
         return len(session.rows(OWN_TABLES))

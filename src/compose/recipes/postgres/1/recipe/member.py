@@ -28,7 +28,8 @@ def main() -> None:
 
     command = [sys.executable, "-m", "recipe.run_patroni", str(patroni_config.FILE)]
     # By default, a DNS server that has stopped delays each connection for ten seconds.
-    patroni = subprocess.Popen(command, env=settings.PROGRAM_ENVIRONMENT | {"RES_OPTIONS": "timeout:1 attempts:1"})
+    environment = settings.PROGRAM_ENVIRONMENT | {"RES_OPTIONS": "timeout:1 attempts:1"}
+    patroni = subprocess.Popen(command, env=environment, start_new_session=True)
     is_stopping = threading.Event()
     is_replaced = threading.Event()
     is_primary = threading.Event()
@@ -41,7 +42,7 @@ def main() -> None:
         wait_until_replaced(current)
         is_replaced.set()
         # A clean shutdown would hand the primary's role to a member that has not yet seen the new generation.
-        patroni.kill()
+        os.killpg(patroni.pid, signal.SIGKILL)
 
     signal.signal(signal.SIGTERM, stop)
     signal.signal(signal.SIGINT, stop)

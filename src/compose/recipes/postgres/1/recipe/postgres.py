@@ -106,5 +106,5 @@ def stop_programs(directory: Path) -> None:
 
 def has_argument(program: Any, directory: Path) -> bool:
     name, *arguments = program.info["cmdline"] or [""]
-    is_ours = Path(name).name in ("postgres", "initdb", "pg_basebackup", "pg_rewind")
+    is_ours = Path(name).name in ("postgres", "initdb", "pg_rewind")
     return is_ours and any(Path(it.rpartition("=")[2]).is_relative_to(directory) for it in arguments)

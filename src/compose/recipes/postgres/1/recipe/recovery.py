@@ -48,13 +48,6 @@ def choose_target(histories: list[History], moment: datetime | None) -> Target:
             f"the backup is of PostgreSQL {target.history.major_version}, and this recipe has {postgres.MAJOR_VERSION}; "
             "restore it with the version of the recipe that made it"
         )
-    needed = target.backup.size_bytes + SPARE_BYTES
-    free = shutil.disk_usage(volume.ROOT).free
-    if free < needed:
-        raise Problem(
-            f"the restore needs {needed >> 20} MiB, and {settings.MEMBER} has {free >> 20} MiB free; make room, for example "
-            "with `dbctl prune`"
-        )
     return target
 
 
@@ -63,17 +56,33 @@ def latest_target(histories: list[History]) -> Target:
     if not newest.backups:
         earlier = [history.name for history in histories if history.backups][-1]
         raise Problem(f"the newest history {newest.name} has no backup; for the one before it, add `--history {earlier}`")
+    end = (newest.end() or 0) + CLOCK_ERROR_SECONDS
+    if longer := [history for history in histories[:-1] if (history.end() or 0) > end]:
+        raise ambiguity([*longer, newest])
     return Target(newest, newest.backups[-1], None)
 
 
 def target_at(histories: list[History], moment: datetime) -> Target:
     seconds = moment.timestamp()
-    for history in reversed(histories):
-        backups = [backup for backup in history.backups if backup.end <= seconds]
-        if backups and seconds <= (history.end() or 0) + CLOCK_ERROR_SECONDS:
-            return Target(history, backups[-1], moment)
-    periods = "".join(f"\n  {describe_period(history)}" for history in histories if history.backups)
-    raise Problem(f"the archive does not have {format_time(seconds)}; choose `latest`, or a time in these periods:{periods}")
+    begun = [history for history in histories if history.backups and history.backups[0].end <= seconds]
+    ends = {history.name: history.end() or 0 for history in begun}
+    covering = [history for history in begun if seconds <= ends[history.name] + CLOCK_ERROR_SECONDS]
+    if not covering:
+        periods = list_periods(histories)
+        raise Problem(f"the archive does not have {format_time(seconds)}; choose `latest`, or one of these times:{periods}")
+    if any(seconds < ends[history.name] for history in covering[:-1]):
+        raise ambiguity(covering)
+    history = covering[-1]
+    return Target(history, [backup for backup in history.backups if backup.end <= seconds][-1], moment)
+
+
+def ambiguity(histories: list[History]) -> Problem:
+    periods = list_periods(histories)
+    return Problem(f"several databases wrote to the archive at once; choose one with `--history NAME`:{periods}")
+
+
+def list_periods(histories: list[History]) -> str:
+    return "".join(f"\n  History {history.name}: {describe_period(history)}" for history in histories if history.backups)
 
 
 def restore(target: Target, directory: Path) -> None:
@@ -88,7 +97,7 @@ def restore(target: Target, directory: Path) -> None:
     # PostgreSQL takes any status up to 125 for the end of the WAL, but only 1 means that the archive lacks the file.
     fetch = f"pgbackrest archive-get {' '.join(options)} --archive-async %f %p || exit $(($? == 1 ? 1 : 255))"
     server = start_server(directory, fetch, target.time)
-    wait_for_recovery(server)
+    wait_for_recovery(server, target)
     with postgres.connect(port=PORT) as session:
         end = wal.forks_before(wal.timeline_of(wal.current_segment(session)), directory / "pg_wal")[-1]
         session.execute("ALTER SYSTEM RESET restore_command")
@@ -137,7 +146,7 @@ def start_server(directory: Path, fetch: str, moment: datetime | None) -> "subpr
         return subprocess.Popen(command, env=settings.PROGRAM_ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
-def wait_for_recovery(server: "subprocess.Popen[bytes]") -> None:
+def wait_for_recovery(server: "subprocess.Popen[bytes]", target: Target) -> None:
     while server.poll() is None:
         with suppress(Interruption), postgres.connect(port=PORT):
             return
@@ -146,6 +155,8 @@ def wait_for_recovery(server: "subprocess.Popen[bytes]") -> None:
         time.sleep(0.2)
     log = LOG.read_text(errors="replace")
     if "recovery ended before configured recovery target" in log:
+        if later := [backup.end for backup in target.history.backups if backup.end > target.backup.end]:
+            raise Problem(f"the archive has no writes from {last_commit()} to {format_time(later[0])}; choose another time")
         raise Problem(f"this history has no write after {last_commit()}; choose an earlier time, or `latest`")
     errors = [line for line in log.splitlines() if re.search("ERROR|FATAL|PANIC", line) and "database system is" not in line]
     raise Problem(f"the recovery has failed, and its log is {LOG} in {settings.MEMBER}: {' '.join(errors[:2])}")

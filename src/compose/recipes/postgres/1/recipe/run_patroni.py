@@ -1,6 +1,7 @@
 """Runs Patroni with changes for which it has no settings."""
 
 import logging
+import shutil
 import socket
 import threading
 import time
@@ -84,6 +85,11 @@ def get_writable(request: RestApiHandler) -> None:
     request.do_GET()
 
 
+def get_space(request: RestApiHandler) -> None:
+    """Answers `GET /space` with the free bytes in this member's volume."""
+    request.write_response(200, str(shutil.disk_usage("/var/lib/postgresql").free))
+
+
 def is_news(record: logging.LogRecord) -> bool:
     """Patroni logs its role every second, which would push everything else out of the container's log."""
     return not str(record.msg).startswith(("no action. ", "Lock owner: "))
@@ -91,6 +97,7 @@ def is_news(record: logging.LogRecord) -> bool:
 
 if __name__ == "__main__":
     RestApiHandler.do_GET_writable = get_writable
+    RestApiHandler.do_GET_space = get_space
     # Patroni keeps the address of a name for ten minutes. A replaced container has a new address, so Patroni would reach
     # neither a replaced member of etcd, nor a replaced replica for a switchover.
     DnsCachingResolver.__init__ = partialmethod(DnsCachingResolver.__init__, cache_time=0)

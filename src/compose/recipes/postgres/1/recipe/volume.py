@@ -84,12 +84,14 @@ def replaced() -> list[str]:
     return sorted(path.name for path in REPLACED.glob("*"))
 
 
-def replaced_on(member: str) -> list[str]:
-    return etcd.get(f"/recipe/replaced/{member}").document() or []
+def replaced_on(member: str) -> dict[str, int]:
+    """The size in bytes of each generation's tables."""
+    return etcd.get(f"/recipe/replaced/{member}").document() or {}
 
 
 def announce_replaced() -> None:
-    etcd.put(f"/recipe/replaced/{settings.MEMBER}", replaced())
+    sizes = {name: sum(file.stat().st_size for file in (REPLACED / name).glob("base/*/*")) for name in replaced()}
+    etcd.put(f"/recipe/replaced/{settings.MEMBER}", sizes)
 
 
 def is_pruned(name: str) -> bool:
@@ -129,7 +131,8 @@ def preparing() -> Iterator[Path]:
 
 def prepare_empty_database() -> Path:
     with preparing() as directory:
-        postgres.run("initdb", "--data-checksums", "--encoding=UTF8", "--locale=C.UTF-8", "--username=postgres", directory)
+        options = ["--data-checksums", "--encoding=UTF8", "--locale=C.UTF-8", "--username=postgres", "--sync-method=syncfs"]
+        postgres.run("initdb", *options, directory)
         role = f"CREATE ROLE {postgres.MEMBER_ROLE} LOGIN REPLICATION"
         postgres.run("postgres", "--single", "-D", directory, "postgres", stdin=role)
     return directory
