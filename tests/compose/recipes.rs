@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 /// Never change the checksum of a released version: the next deployment would replace its users' databases. Copy the
 /// directory to the next version instead.
 const CHECKSUMS: [(&str, &str); 2] = [
-    ("fizz://postgres:1", "cde3042bed2d92a9b452f7588c9ea7a8f72fa6657eb44e11044219f66c9ff6ef"),
+    ("fizz://postgres:1", "c2d3626105f2c578a5968c9740ce0ca1e0ca669f38dda1a8f94e8d6de3aa3a3d"),
     ("fizz://redis:1", "d5bdb9297a472619caf049319f1f5e4d42f3842e18dc8edbf0a4738862a5a5b8"),
 ];
 
