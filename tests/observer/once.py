@@ -4,6 +4,7 @@ Each run stores a row `VERSION/START/STATUS`. Its start is the machine's uptime,
 """
 
 import time
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from command_line import CommandLine
@@ -12,6 +13,12 @@ from writes import Writes
 
 # These commands start a project's one-shot services. Every step that pushes a commit runs `fizz git`, too.
 REQUESTS = {"up", "start", "restart", "rollback", "init", "git", "env"}
+# The site's migration uses this secret, so its rotation runs the migration again, as the plan announces.
+ROTATION = {"rotate", "postgres_password"}
+
+
+def asks_for_migration(words: Collection[str]) -> bool:
+    return not REQUESTS.isdisjoint(words) or ROTATION.issubset(words)
 
 
 @dataclass(frozen=True)
@@ -36,7 +43,7 @@ class Once:
     def audit(self) -> None:
         now = time.clock_gettime(time.CLOCK_BOOTTIME)
         runs = self.runs()
-        requests = [at for at, words in self.fizz.history if at > self.audited and REQUESTS.intersection(words)]
+        requests = [at for at, words in self.fizz.history if at > self.audited and asks_for_migration(words)]
         for run in runs:
             is_repeated = run.began > self.audited and run.version in self.completed
             if is_repeated and not any(at < run.began for at in requests):
