@@ -33,6 +33,8 @@ services:
     image: busybox
     command: [sh, -c, 'grep -q v{version} /data/log || echo v{version} | tee -a /data/log /files/log; exit {status}']
     volumes: *data
+    # A job that is still running must not count as ready, however slow the machine is.
+    healthcheck: {{test: [CMD, 'false'], start_period: 1h}}
     x-fizz: {{job: {{retries: 0}}}}
 volumes:
   data:
