@@ -33,7 +33,7 @@ def run(generation: Generation, parameters: dict[str, str], is_primary: threadin
             is_primary.set()
             Term(session, generation, parameters).run()
         is_primary.clear()
-        problems.resolve("setup", "queue", "replication")
+        problems.resolve("copy of WAL", "setup", "queue", "replication")
         time.sleep(POLL_SECONDS)
 
 
@@ -46,6 +46,7 @@ class Term:
         self.parameters = parameters
         self.is_set_up = False
         self.next_setup = 0.0
+        self.has_copied_segments = False
         self.has_chosen_replication = False
         self.archived_transactions = ""
         self.next_segment = 0.0
@@ -53,6 +54,10 @@ class Term:
 
     def run(self) -> None:
         while self.session.is_primary():
+            if not self.has_copied_segments:
+                with problems.reported_as("copy of WAL"):
+                    wal.copy_partial_segments()
+                    self.has_copied_segments = True
             if not self.is_set_up and time.monotonic() >= self.next_setup:
                 self.next_setup = time.monotonic() + SETUP_RETRY_SECONDS
                 with problems.reported_as("setup"):

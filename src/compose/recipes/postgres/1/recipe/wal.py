@@ -1,6 +1,8 @@
 """The primary's write-ahead log (WAL), and whether the archive has all of it."""
 
+import shutil
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -56,6 +58,27 @@ def forks_before(timeline: int, folder: Path = FOLDER) -> list[Fork]:
 def queued() -> set[str]:
     """The files that PostgreSQL has yet to archive."""
     return {path.stem for path in FOLDER.glob("archive_status/*.ready")}
+
+
+def copy_partial_segments() -> None:
+    """Gives standbys the segments that promotions have renamed to `NAME.partial` for the archive.
+
+    After several promotions within one segment, PostgreSQL reads an earlier timeline from the file `NAME`. Without it,
+    a standby that has missed those promotions never catches up.
+    """
+    for partial in FOLDER.glob("*.partial"):
+        segment = partial.with_suffix("")
+        if segment.exists():
+            continue
+        # The copy is incomplete, so it must never be archived under this name.
+        archived = FOLDER / "archive_status" / f"{segment.name}.done"
+        archived.touch()
+        volume.sync(archived, archived.parent)
+        # A checkpoint may remove the file meanwhile. PostgreSQL deletes files with this prefix after a crash.
+        with suppress(FileNotFoundError):
+            copy = shutil.copyfile(partial, FOLDER / "xlogtemp.partial-copy")
+            volume.sync(copy)
+            volume.move_durably(copy, segment)
 
 
 def completed_transactions(session: postgres.Session) -> str:
