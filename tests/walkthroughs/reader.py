@@ -88,11 +88,16 @@ class Reader:
         mentions = {text for text in self.page.mentions if re.match("fizz [a-z]", text)}
         unused = sorted(text for text in mentions if not any(it.text.startswith(text) for it in self.done))
         for text in unused:
-            # The parser reports unknown commands and options before it gets to `--help`.
-            nowhere = f"unix://{self.machines.dir}/no-daemon"
-            execute(self.machines.fizz, "--host", nowhere, *shlex.split(text)[1:], "--help")
+            self.check_syntax(text)
         if unused:
             self.note(f"only the syntax of {', '.join(f'`{text}`' for text in unused)} is checked")
+
+    def check_syntax(self, command: str) -> None:
+        """The parser reports unknown commands and options before it gets to `--help`."""
+        nowhere = f"{self.machines.dir}/no-daemon"
+        done = execute(self.machines.fizz, "--host", f"unix://{nowhere}", *shlex.split(command)[1:], "--help", check=False)
+        # `fizz exec` leaves `--help` to the container's command, and goes on to look for the daemon.
+        assert done.returncode == 0 or nowhere in done.stderr, f"`{command}` is not valid: {done.stderr}"
 
     def expect_end(self) -> None:
         assert not self.remaining, f"the script neither runs nor skips: {[item.text for item in self.remaining]}"
