@@ -272,6 +272,7 @@ async fn a_route_fails_if_half_of_ten_or_more_requests_in_a_minute_do() {
         server_errors,
         client_errors,
         slow,
+        ..RequestCounts::default()
     };
     for (counts, cause) in [
         (counts(9, 9, 0, 0), None),
@@ -440,4 +441,33 @@ async fn a_route_whose_requests_all_fail_for_half_a_minute_is_reported_at_once()
     let outage = ("for 24s on node here, all 8 requests have failed".to_owned(), Millis(0));
     assert_eq!(record(28, 1000, 8), [outage]);
     assert_eq!(record(30, 1001, 9), []);
+}
+
+/// The causes of the problems after requests have failed. Each sample is a time, and the durations of the requests that have
+/// ended since the previous one. All are in seconds.
+async fn causes_after_failures(samples: &[(u64, &[u64])]) -> Vec<String> {
+    let mut shop = Shop::deploy(json!({"web": routed()})).await;
+    let mut counts = RequestCounts::default();
+    for (seconds, durations) in samples {
+        for duration in *durations {
+            counts.total += 1;
+            counts.server_errors += 1;
+            counts.duration = counts.duration + Millis::from_secs(*duration);
+        }
+        let route = (key("web"), "a.test".to_owned(), counts);
+        shop.evidence.record_requests(&shop.view, [route], MonotonicTime(seconds * 1000));
+    }
+    let found =
+        assess(&shop.view, &[], &<_>::default(), &shop.evidence, shop.now).take_conditions();
+    found.into_iter().map(|it| it.alert.cause).collect()
+}
+
+#[tokio::test]
+async fn an_outage_begins_when_its_first_request_was_sent() {
+    let hung = causes_after_failures(&[(0, &[]), (10, &[10]), (24, &[0, 0, 0, 0])]).await;
+    assert_eq!(hung, ["for 24s on node here, all 5 requests have failed"]);
+    let refused = causes_after_failures(&[(0, &[]), (10, &[0]), (24, &[0, 0, 0, 0])]).await;
+    assert_eq!(refused, [""; 0]);
+    let long_polls = causes_after_failures(&[(0, &[]), (600, &[600; 5])]).await;
+    assert_eq!(long_polls, [""; 0]);
 }

@@ -19,6 +19,10 @@ use fizz_wire::Gateway;
 /// The period whose requests are judged.
 pub(crate) const REQUEST_WINDOW: Millis = Millis::from_secs(60);
 
+/// How much of the time for which its first requests hung counts towards a failure streak. It is well below the length of
+/// a streak that is a problem, as clients may also abandon several long polls at once.
+const HANG_COUNTED_MAX: Millis = Millis::from_secs(12);
+
 /// How long kills for lack of memory are a problem after the last one.
 const KILLS_REPORTED: Millis = Millis::from_secs(10 * 60);
 
@@ -104,14 +108,17 @@ pub struct RequestCounts {
     pub client_errors: u64,
     /// Those that took longer than a second.
     pub slow: u64,
+    /// The sum of their durations.
+    pub duration: Millis,
 }
 
 /// Failed requests of a route without a successful one in between.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FailureStreak {
     pub(crate) count: u64,
-    pub(crate) first: MonotonicTime,
-    pub(crate) last: MonotonicTime,
+    /// The time from when the first request was sent until the last one ended.
+    pub(crate) length: Millis,
+    last: MonotonicTime,
 }
 
 impl FailureStreak {
@@ -129,11 +136,15 @@ impl FailureStreak {
         match count(|it| it.total) {
             0 => streak,
             total if failed < total => None,
-            total => Some(Self {
-                count: streak.map_or(0, |it| it.count) + total,
-                first: streak.map_or(now, |it| it.first),
-                last: now,
-            }),
+            total => {
+                // The proxy counts a request only when it ends.
+                let hang = Millis(count(|it| it.duration.0) / total).min(HANG_COUNTED_MAX);
+                Some(Self {
+                    count: streak.map_or(0, |it| it.count) + total,
+                    length: streak.map_or(hang, |it| it.length + (now - it.last)),
+                    last: now,
+                })
+            }
         }
     }
 }

@@ -39,13 +39,12 @@ pub(super) fn assess(view: &NodeView, evidence: &Evidence, assessment: &mut Asse
         }
     }
     for (route @ (key, name), streak) in &evidence.failure_streaks {
-        let time = streak.last - streak.first;
-        if time >= STREAK_TIME_MIN
+        if streak.length >= STREAK_TIME_MIN
             && streak.count >= STREAK_REQUESTS_MIN
             && explained.insert(route.clone())
         {
             let node = view.name_of(view.me);
-            let seconds = Millis::from_secs(time.0 / 1000);
+            let seconds = Millis::from_secs(streak.length.0 / 1000);
             let cause =
                 format!("for {seconds} on node {node}, all {} requests have failed", streak.count);
             let outage = problem(key, name, "requests", "fails").because(cause, "fizz http log");

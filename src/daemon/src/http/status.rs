@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use fizz_alerts::RequestCounts;
 use fizz_api as api;
-use fizz_model::ServiceKey;
+use fizz_model::{Millis, ServiceKey};
 use fizz_proxy::{DURATION_BOUNDS_MS, LogEntry, RouteStats};
 use fizz_wire::{self as wire, HttpListenerState};
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
@@ -43,7 +43,9 @@ impl HttpController {
             let [.., client_errors, server_errors] = route.responses;
             let total = route.responses.iter().sum();
             let slow = route.duration_buckets.iter().skip(fast_buckets).sum();
-            Some((key, route.name, RequestCounts { total, server_errors, client_errors, slow }))
+            let duration = Millis(route.duration_sum_us / 1_000);
+            let counts = RequestCounts { total, server_errors, client_errors, slow, duration };
+            Some((key, route.name, counts))
         });
         Some(counts.collect())
     }
