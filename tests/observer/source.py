@@ -36,10 +36,20 @@ class Source:
         if state is None:
             self.fizz.must("git", "add", self.forge.url, "--branch", "main", "-p", self.project, "--trusted")
         else:
-            self.fizz.must("git", "resume" if state == "paused" else "sync", self.project)
+            self.catch_up("resume" if state == "paused" else "sync")
         if self.listing().get("state") == "overridden":
             self.fizz.must("git", "sync", self.project, "--force")
         self.expect_state("current")
+
+    def catch_up(self, command: str) -> None:
+        """Approves the commit if it waits only because the source's last version has left the history."""
+        result = self.fizz.attempt("git", command, self.project)
+        if result.status == 0:
+            return
+        has_commit = any((it.get("automatic") or "").startswith("commit ") for it in self.history())
+        if has_commit or "a version that a user has replaced" not in result.text:
+            raise Refused(str(result))
+        self.fizz.must("git", "approve", self.project, "--yes")
 
     def pause(self) -> None:
         if self.is_followed:

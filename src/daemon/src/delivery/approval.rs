@@ -48,9 +48,8 @@ pub(super) fn missing_approval(
         message: change.message.clone(),
     });
     let mut changes: Vec<Change> = data.collect();
-    if job.undoes_rollback {
-        let message = "the changed variables would bring back a version that a user has replaced";
-        changes.push(Change::new(format!("project {}", job.project), message.to_owned()));
+    if let Some(undone) = job.undone_rollback {
+        changes.push(Change::new(format!("project {}", job.project), undone.message().to_owned()));
     }
     if let Some(running) = &job.taken_over {
         changes.extend(takeover_changes(job, running, project, plan)?);

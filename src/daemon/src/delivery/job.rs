@@ -46,8 +46,8 @@ pub(super) struct Job {
     pub(super) has_running_files: bool,
     /// What the running containers have, if their version was not deployed from this source.
     pub(super) taken_over: Option<Inventory>,
-    /// Whether the files may be those that a user has rolled back.
-    pub(super) undoes_rollback: bool,
+    /// Set if the files may be those that a user has rolled back.
+    pub(super) undone_rollback: Option<UndoneRollback>,
     /// The path of the API's socket in the loader's root.
     pub(super) socket: String,
 }
@@ -61,6 +61,29 @@ impl Job {
     pub(super) fn hash(&self, bytes: &[u8]) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.hash_key);
         hex::encode(&hmac::sign(&key, bytes).as_ref()[..16])
+    }
+}
+
+/// Why a deployment may undo a user's choice of version.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum UndoneRollback {
+    /// Variables have changed, and the files that run can't be loaded again with them.
+    ChangedVariables,
+    /// The source's last version is no longer kept, so a new commit can't be told from changed variables.
+    ForgottenVersion,
+}
+
+impl UndoneRollback {
+    pub(super) fn message(self) -> &'static str {
+        match self {
+            Self::ChangedVariables => {
+                "the changed variables would bring back a version that a user has replaced"
+            }
+            Self::ForgottenVersion => {
+                "this may bring back a version that a user has replaced; Fizz can't tell, because that version is no \
+                 longer in the history"
+            }
+        }
     }
 }
 

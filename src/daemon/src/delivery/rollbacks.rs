@@ -9,7 +9,7 @@ use super::{
     Delivery,
     export::{SharedRoot, commit_of},
     failure::Failure,
-    job::{Goal, Job, Outcome, hash_text},
+    job::{Goal, Job, Outcome, UndoneRollback, hash_text},
     log::Log,
 };
 
@@ -53,7 +53,13 @@ impl Delivery {
             }
         }
         // The files that run can't be loaded again. After a failed rollout, the variables may be its fix.
-        selection.job.undoes_rollback = !rollback.has_failed;
+        if !rollback.has_failed {
+            selection.job.undone_rollback = Some(if rollback.is_kept {
+                UndoneRollback::ChangedVariables
+            } else {
+                UndoneRollback::ForgottenVersion
+            });
+        }
         Ok(())
     }
 

@@ -16,6 +16,8 @@ pub struct Rollback {
     pub unchanged: Option<ContentHash>,
     /// Whether a rollout has failed. Otherwise a user has chosen the running version.
     pub has_failed: bool,
+    /// Whether the version that was rolled back is still kept. Only that version tells which variables it had.
+    pub is_kept: bool,
 }
 
 impl Source<'_> {
@@ -48,7 +50,13 @@ impl Source<'_> {
         let running = self.running();
         let has_failed = self.view.failed_rollout(self.project).is_some();
         let Some(last) = self.last_version() else {
-            return Some(Rollback { skipped: None, running: None, unchanged: None, has_failed });
+            return Some(Rollback {
+                skipped: None,
+                running: None,
+                unchanged: None,
+                has_failed,
+                is_kept: false,
+            });
         };
         let newest = last.skipped.as_ref().map(|it| &it.commit).or(last.origin());
         if running.as_ref().is_some_and(|it| it.origin() == newest) {
@@ -62,6 +70,7 @@ impl Source<'_> {
             running: tried.and_then(|it| it.commit.clone()).map(|(id, _)| id),
             unchanged: tried.map(|it| it.stamp().1),
             has_failed: last.skipped.as_ref().map_or(has_failed, |it| it.has_failed),
+            is_kept: true,
         })
     }
 }

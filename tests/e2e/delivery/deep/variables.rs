@@ -145,6 +145,23 @@ fn a_variable_waits_after_a_rollback_to_a_version_of_a_user() {
 }
 
 #[test]
+fn a_commit_waits_without_blaming_variables_when_the_last_one_has_left_the_history() {
+    let shop = Project::new("forgotten");
+    shop.repository.commit_word("one");
+    shop.add(&[]);
+    shop.run(&["down"]);
+    shop.up(&web("environment: {WORD: two}"));
+    shop.repository.commit_word("two");
+    let error = shop.expect_error(&["git", "resume"]);
+    assert_contains(&error, "that version is no longer in the history");
+    assert!(!error.contains("variables"), "{error}");
+    shop.run(&["git", "approve"]);
+    shop.repository.commit_word("three");
+    shop.sync();
+    assert_eq!(shop.word(), "three");
+}
+
+#[test]
 fn a_failure_names_the_variable_that_has_changed() {
     let shop = Project::new("blamed");
     let check = "healthcheck: {test: 'test $$LOG != broken', interval: 1s, retries: 1}";
