@@ -196,7 +196,8 @@ pub(super) fn restarts_by_policy(record: &ContainerRecord, restart: RestartSpec)
     let has_attempts_left =
         restart.attempts_max.is_none_or(|max| record.consecutive_restarts < max);
     let restarts = match restart.condition {
-        RestartCondition::Unset | RestartCondition::Never => false,
+        RestartCondition::Never => false,
+        RestartCondition::Unset => record.lacked_space(),
         RestartCondition::OnFailure => record.state == ContainerState::Failed,
         RestartCondition::Always => true,
     };

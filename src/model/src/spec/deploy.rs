@@ -97,7 +97,7 @@ pub struct RestartSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestartCondition {
     /// Not set in the Compose file: an ended container is not restarted, and one that fails its liveness check is
-    /// replaced.
+    /// replaced. A start that a full disk has prevented is repeated.
     Unset,
     /// Never, and a container that fails its liveness check is not replaced either.
     Never,

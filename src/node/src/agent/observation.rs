@@ -189,7 +189,9 @@ impl ContainerAgent {
                 record.reason = Some(failure.reason.clone())
             });
         } else {
-            if restarts_by_policy(restart_condition, ContainerEvent::Failed) {
+            let awaits_space = restart_condition == RestartCondition::Unset
+                && failure.reason.starts_with(ContainerRecord::DISK_WAS_FULL);
+            if awaits_space || restarts_by_policy(restart_condition, ContainerEvent::Failed) {
                 local_container.back_off(first_delay, attempts, now.monotonic);
             }
             store.transition(id, ContainerEvent::Failed, Some(failure.reason.clone()), now);

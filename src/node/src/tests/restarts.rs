@@ -44,6 +44,27 @@ fn a_container_that_cannot_start_is_retried_and_reported_as_stuck() {
 }
 
 #[test]
+fn a_start_that_a_full_disk_has_prevented_is_repeated_unless_restarts_are_forbidden() {
+    let mut harness = Harness::new();
+    harness.lack_space_for("large");
+    harness.refuse_image("missing");
+    harness.up(json!({
+        "db": {"image": "large"},
+        "once": {"image": "large", "restart": "no"},
+        "web": {"image": "missing"},
+    }));
+    harness.advance(60_000);
+    assert!(harness.stuck_reason("db").contains("disk was full"));
+    harness.allow_image("large");
+    harness.allow_image("missing");
+    harness.advance(60_000);
+    assert_eq!(harness.running(), ["shop-db-1"]);
+    harness.exit_container("shop-db-1", 1);
+    harness.advance(60_000);
+    assert_eq!(harness.state("shop-db-1"), S::Failed);
+}
+
+#[test]
 fn the_policy_on_failure_has_a_limit_and_does_not_restart_a_completed_container() {
     let mut harness = Harness::new();
     harness.up(json!({"web": {"image": "web", "restart": "on-failure:2"}}));

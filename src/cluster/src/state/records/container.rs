@@ -128,6 +128,18 @@ impl ContainerRecord {
     #[doc(hidden)]
     pub const STOPPED_OUTSIDE: &str = "it was stopped outside Fizz";
 
+    /// The beginning of the reason of a container that could not be created or started for lack of space.
+    #[doc(hidden)]
+    pub const DISK_WAS_FULL: &str = "its node's disk was full";
+
+    /// Whether a full disk has kept it from starting.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn lacked_space(&self) -> bool {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        self.state == ContainerState::Failed && reason.starts_with(Self::DISK_WAS_FULL)
+    }
+
     /// Whether another tool has stopped it.
     #[must_use]
     #[doc(hidden)]

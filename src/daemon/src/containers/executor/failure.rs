@@ -1,17 +1,29 @@
 //! Converts errors to [`Failure`], the result of a failed operation on a container.
 
-use fizz_cluster::secrets::VaultError;
+use std::sync::Arc;
+
+use fizz_cluster::{secrets::VaultError, state::ContainerRecord};
 use fizz_node::Failure;
 use fizz_runtime::RuntimeError;
 
 /// The failure for an error of the runtime. It is transient if the runtime is unavailable.
 pub(super) fn runtime_failure(error: RuntimeError) -> Failure {
-    Failure { is_transient: error.is_unavailable(), reason: error.explain().into() }
+    Failure { is_transient: error.is_unavailable(), reason: naming_full_disk(&error.explain()) }
 }
 
-/// A failure that a retry would not resolve.
+/// A failure that a prompt retry would not resolve.
 pub(super) fn permanent_failure(reason: impl AsRef<str>) -> Failure {
-    Failure { reason: reason.as_ref().into(), is_transient: false }
+    Failure { reason: naming_full_disk(reason.as_ref()), is_transient: false }
+}
+
+/// Puts a full disk first, as the node then repeats the start. The failure is not transient, because only a replica that
+/// has failed moves to a node with space.
+fn naming_full_disk(reason: &str) -> Arc<str> {
+    if reason.to_lowercase().contains("no space left on device") {
+        format!("{}: {reason}", ContainerRecord::DISK_WAS_FULL).into()
+    } else {
+        reason.into()
+    }
 }
 
 /// The failure for a secret that cannot be decrypted. It is transient if only the key is missing: another node may send
@@ -36,4 +48,22 @@ pub(super) fn pull_failure(error: &RuntimeError, hint: Option<String>) -> Failur
     let hint = hint.as_deref().or(error.image_hint());
     let reason = hint.map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}"));
     Failure { reason: reason.into(), is_transient }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_comes_first_whichever_program_reports_it() {
+        let of_engine = |why: &str| {
+            runtime_failure(RuntimeError::Failed { operation: "start".into(), why: why.into() })
+        };
+        let of_daemon = permanent_failure(std::io::Error::from(nix::Error::ENOSPC).to_string());
+        for failure in [of_engine("mkdir /rootfs: no space left on device"), of_daemon] {
+            assert!(failure.reason.starts_with(ContainerRecord::DISK_WAS_FULL), "{failure:?}");
+            assert!(!failure.is_transient);
+        }
+        assert_eq!(&*of_engine("permission denied").reason, "start: permission denied");
+    }
 }

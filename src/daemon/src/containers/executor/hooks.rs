@@ -8,10 +8,7 @@ use fizz_runtime::{ExecRequest, RuntimeState};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
-use super::{
-    ExecutorState,
-    failure::{permanent_failure, runtime_failure},
-};
+use super::{ExecutorState, failure::runtime_failure};
 use crate::{
     containers::commands::{self, CommandOutput},
     redaction::Redactors,
@@ -120,5 +117,7 @@ fn require_success(kind: &str, hook: &HookSpec, result: &CommandOutput) -> Resul
     let output: String = result.output.trim().chars().take(OUTPUT_CHARS_MAX).collect();
     let status = result.status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
     let command = hook.command.join(" ");
-    Err(permanent_failure(format!("{kind} hook `{command}` exited with status {status}: {output}")))
+    // The hook has run, so its output must not be taken for a full disk that prevented the start.
+    let reason = format!("{kind} hook `{command}` exited with status {status}: {output}");
+    Err(Failure { reason: reason.into(), is_transient: false })
 }

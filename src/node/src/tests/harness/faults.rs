@@ -75,6 +75,12 @@ impl Harness {
         self.refused_images.insert(image.to_owned(), failure);
     }
 
+    /// From now on, the disk has no space for containers from an image.
+    pub(crate) fn lack_space_for(&mut self, image: &str) {
+        let reason = state::ContainerRecord::DISK_WAS_FULL.into();
+        self.refused_images.insert(image.to_owned(), Failure { reason, is_transient: false });
+    }
+
     /// From now on, the pulls of an image fail in a way that the node retries.
     pub(crate) fn fail_pulls(&mut self, image: &str) {
         let failure = Failure { reason: "the registry is down".into(), is_transient: true };
