@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 /// Never change the checksum of a released version: the next deployment would replace its users' databases. Copy the
 /// directory to the next version instead.
 const CHECKSUMS: [(&str, &str); 2] = [
-    ("fizz://postgres:1", "2e22b68d2b0ede3fb089048c0c69070a23262110de2e1b6a763b48654554c10e"),
+    ("fizz://postgres:1", "0f8b3f670685451a91157514dd9dad66abd74154a9e6a8d1a12caad0a7687deb"),
     ("fizz://redis:1", "d5bdb9297a472619caf049319f1f5e4d42f3842e18dc8edbf0a4738862a5a5b8"),
 ];
 

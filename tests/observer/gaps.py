@@ -10,6 +10,7 @@ REASONS = {
         "configure": NO_RECIPE,
         "failing-archive": NO_ARCHIVE,
         "import-database": NO_RECIPE,
+        "mistyped-archive": NO_ARCHIVE,
         "power-cut-primary-holder": "the customer uses every node, so none of them holds the entrance",
         "psql": "the database has one replica, so `fizz exec` has no primary to choose",
         "rebuild-from-archive": NO_ARCHIVE,

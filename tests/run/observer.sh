@@ -61,5 +61,5 @@ suite_deep_site_archive() {
         --step 'restore-to-time to=before-failover' --step 'restore-to-time to=after-failover' \
         --step 'restore-to-time to=earlier' --step 'refused-restore reason=too-early' --step 'refused-restore reason=future' \
         --step 'refused-restore reason=archive-refuses' --step second-project --step 'second-project key=wrong' \
-        --step 'failing-archive how=hangs' --step rebuild-from-archive
+        --step 'failing-archive how=hangs' --step mistyped-archive --step rebuild-from-archive
 }

@@ -206,6 +206,15 @@ def failing_archive(site: Site, how: str) -> None:
     site.truth.expect_no_mention("archive")
 
 
+@step(0.3, on="site")
+def mistyped_archive(site: Site) -> None:
+    """A new project has the keys of an archive, but its address is in a variable that nothing reads."""
+    mistake = {"POSTGRES_ARCHIVE": "", "POSTGRES_ARCHIV": f"s3:{site.recipe.bucket.url}"}
+    with site.exposed(), other_project(site, "mistyped", "--detach", **mistake):
+        site.truth.expect_mention("has no backups", "a mistyped variable has turned the archive off")
+    site.truth.expect_no_mention("has no backups")
+
+
 def broken_archive(site: Site, how: str) -> AbstractContextManager:
     return unreachable(site, S3_PORT) if how == "hangs" else refusing_archive(site)
 

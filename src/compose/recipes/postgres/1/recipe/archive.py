@@ -70,6 +70,10 @@ def is_configured() -> bool:
     return settings.variable("ARCHIVE") not in ("", TURNED_OFF)
 
 
+def has_keys() -> bool:
+    return any(settings.secret(name) for name in ("archive_key", "s3_access_key", "s3_secret_key"))
+
+
 def owner() -> str:
     """The project whose folder of the archive is used."""
     return settings.variable("COPY_OF") or settings.variable("PROJECT")

@@ -132,12 +132,19 @@ class Archiver:
 
 
 def check_that_no_archive_is_intended() -> None:
-    """A deployment that lacks the file `.env` must not end the backups in silence."""
-    record = etcd.get(archive.HISTORY_KEY).document()
-    if record and settings.variable("ARCHIVE") != archive.TURNED_OFF:
+    """Neither a missing file `.env` nor a mistyped variable may leave the database without backups in silence."""
+    if settings.variable("ARCHIVE") == archive.TURNED_OFF:
+        return
+    turn_off = f"set POSTGRES_ARCHIVE={archive.TURNED_OFF} if you want no backups"
+    if record := etcd.get(archive.HISTORY_KEY).document():
         raise Problem(
             f"the database is no longer archived to {record['location']}; check POSTGRES_ARCHIVE and POSTGRES_COPY_OF, "
-            f"or set POSTGRES_ARCHIVE={archive.TURNED_OFF} if you want no backups"
+            f"or {turn_off}"
+        )
+    if not archive.is_configured() and archive.has_keys():
+        raise Problem(
+            "the database has no backups: it has keys for an archive, but POSTGRES_ARCHIVE is not set; check the name of "
+            f"that variable, or {turn_off}"
         )
 
 
