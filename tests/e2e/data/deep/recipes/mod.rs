@@ -393,6 +393,8 @@ fn a_copy_of_the_redis_recipe_switches_to_the_included_one_and_gets_a_new_passwo
     recipe.check("the switch", &NODES, || {
         recipe.run(&["stop", "client"]);
         recipe.run(&["down"]);
+        let sentinels = ["redis_sentinel-1", "redis_sentinel-2", "redis_sentinel-3"];
+        recipe.run(&[&["volume", "rm", "--yes"][..], &sentinels].concat());
         recipe
             .origin
             .replace(Origin::Included("volumes: {redis-members: {name: redis_data}}".into()));
