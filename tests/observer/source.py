@@ -47,7 +47,7 @@ class Source:
         if result.status == 0:
             return
         has_commit = any((it.get("automatic") or "").startswith("commit ") for it in self.history())
-        if has_commit or "a version that a user has replaced" not in result.text:
+        if has_commit or "no longer in the history" not in result.text:
             raise Refused(str(result))
         self.fizz.must("git", "approve", self.project, "--yes")
 

@@ -25,7 +25,8 @@ suite_deep_observer_machines() {
     tests "observer on small disks" "${OBSERVE[@]}" --setup 'start=cluster migration=job' \
         --step 'full-disk node=standby' --step 'node-reboot node=owner count=1'
     # The disk is full when the database starts again. Later, the source's last version has left the history.
-    tests "observer without a restart policy" "${OBSERVE[@]}" --setup 'disks=own start=cluster backups=manual restart=unset' \
+    tests "observer without a restart policy" "${OBSERVE[@]}" --seeds 332888 \
+        --setup 'disks=own migration=plain start=cluster standby=20s snapshot=no backups=manual restart=unset' \
         --step 'backup option=none' --step 'restore which=newest stop=option + full-disk node=owner @end' \
         --step 'pause-source command=pause' --step down-with-volumes --step approve-commit
     tests "observer with a neighbour" "${OBSERVE[@]}" --seeds 9865 --setup 'disks=own migration=plain' --step prune \
