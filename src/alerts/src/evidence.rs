@@ -19,8 +19,8 @@ use fizz_wire::Gateway;
 /// The period whose requests are judged.
 pub(crate) const REQUEST_WINDOW: Millis = Millis::from_secs(60);
 
-/// How much of the time for which its first requests hung counts towards a failure streak. It is well below the length of
-/// a streak that is a problem, as clients may also abandon several long polls at once.
+/// The maximum part of the first requests' duration that is added to the length of a [`FailureStreak`]. It is too short to
+/// cause an alert by itself, because clients may abandon several long polls at once.
 const HANG_COUNTED_MAX: Millis = Millis::from_secs(12);
 
 /// How long kills for lack of memory are a problem after the last one.
