@@ -15,11 +15,11 @@ use fizz_node::{
     AnonymousMounts, DataReport, DataSurvey, Event, NodeView, RuntimeStatus, describe_loss,
 };
 use fizz_runtime::{
-    Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
+    KeyedLocks, Runtime, RuntimeError, VolumeInfo, anonymous_mounts, is_anonymous_volume, labels,
 };
 use fizz_storage::probe::{NEVER_EMPTIED, possible_mount_points, probe_known_path, probe_volume};
 use tokio::{
-    sync::{Mutex, mpsc, watch},
+    sync::{Mutex, OwnedMutexGuard, mpsc, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::debug;
@@ -46,6 +46,8 @@ pub(crate) struct DataWatcher {
     events: mpsc::Sender<Event>,
     /// Locked from the first look until the report is sent, so that an older finding never follows a newer one.
     memory: Mutex<Memory>,
+    /// Held for a name either by a report or by a swap. Between the renames of a swap, the data seems to be missing.
+    swaps: KeyedLocks<String>,
     /// Measures the disks that the data is on.
     pub(crate) disks: DataDisks,
 }
@@ -66,6 +68,15 @@ type Situation = (Vec<(String, WallTime)>, Vec<(ContainerId, bool)>);
 
 type Records = Vec<(String, Arc<DataRecord>)>;
 
+/// Data of which no swap begins while this exists.
+#[derive(Default)]
+struct DataAtRest {
+    records: Records,
+    guards: Vec<OwnedMutexGuard<()>>,
+    /// The names that were left out, because their swap has not ended.
+    in_swap: Vec<String>,
+}
+
 impl DataWatcher {
     pub(crate) fn new(
         data_dir: &Path,
@@ -80,7 +91,25 @@ impl DataWatcher {
             directories: KnownDirectories::open(data_dir),
             mount_points: MountPoints::new(Arc::clone(&runtime)),
         };
-        Self { runtime, view, events, memory: Mutex::new(memory), disks: DataDisks::default() }
+        Self {
+            runtime,
+            view,
+            events,
+            memory: Mutex::new(memory),
+            swaps: KeyedLocks::default(),
+            disks: DataDisks::default(),
+        }
+    }
+
+    /// Keeps this data from being looked at, and so from being started on, until the guards are dropped.
+    pub(crate) async fn begin_swap(&self, names: &[String]) -> Vec<OwnedMutexGuard<()>> {
+        // Reports lock in the same order.
+        let names: BTreeSet<&String> = names.iter().collect();
+        let mut guards = vec![];
+        for name in names {
+            guards.push(self.swaps.lock(name.clone()).await);
+        }
+        guards
     }
 
     /// Reports until the daemon stops.
@@ -167,6 +196,7 @@ impl DataWatcher {
         with_survey: bool,
     ) -> Result<BTreeMap<String, io::Result<DataFinding>>, String> {
         let mut memory = self.memory.lock().await;
+        let at_rest = self.wait_for_swaps(records).await;
         let listed = async {
             let volumes = self.runtime.volumes(None).await?;
             self.disks.record_volumes(&volumes);
@@ -177,8 +207,12 @@ impl DataWatcher {
         let survey = timeout(ANSWER_TIMEOUT, listed).await;
         let survey = survey.map_err(|_| "timed out listing the runtime's volumes")?;
         let survey = survey.map_err(|error| error.to_string())?;
-        let findings = memory.look_at(view.me, &records).await;
-        let reported = records.into_iter().filter_map(|(name, record)| {
+        let mut findings = memory.look_at(view.me, &at_rest.records).await;
+        for name in at_rest.in_swap {
+            let why = "an earlier copy is being put in its place";
+            findings.insert(name, Err(io::Error::new(io::ErrorKind::ResourceBusy, why)));
+        }
+        let reported = at_rest.records.into_iter().filter_map(|(name, record)| {
             let finding = findings.get(&name)?.as_ref().ok()?.clone();
             Some((name, (record.since, finding)))
         });
@@ -186,6 +220,22 @@ impl DataWatcher {
         // When the daemon stops, events are no longer received.
         drop(self.events.send(Event::DataReported(Box::new(report))).await);
         Ok(findings)
+    }
+
+    /// Waits for the end of each swap of this data, for as long as a disk may take to answer.
+    async fn wait_for_swaps(&self, records: Records) -> DataAtRest {
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let mut at_rest = DataAtRest::default();
+        for (name, record) in records {
+            match timeout_at(deadline, self.swaps.lock(name.clone())).await {
+                Ok(guard) => {
+                    at_rest.guards.push(guard);
+                    at_rest.records.push((name, record));
+                }
+                Err(_) => at_rest.in_swap.push(name),
+            }
+        }
+        at_rest
     }
 
     /// Finds the data that may have no record yet.

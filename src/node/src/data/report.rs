@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz_cluster::state::{DataCondition, DataFinding, DataKind, DataLoss, DataRecord};
+use fizz_cluster::state::{
+    DataCondition, DataFinding, DataKind, DataLoss, DataRecord, RevertStage,
+};
 use fizz_model::{ContainerId, Millis, ProjectName, WallTime, copied_data_name};
 
 use super::{
@@ -61,6 +63,8 @@ fn apply_finding(
     let mut record = current.clone();
     match (current.mismatch(&finding), finding) {
         _ if current.condition == DataCondition::Released => {}
+        // A revert takes the data away before it puts other data there, and may have been interrupted in between.
+        (Some(_), _) if is_being_reverted(store, name) => {}
         // A service cannot have emptied a directory on a file system that it has never used.
         (Some(DataLoss::Empty), DataFinding::Empty { identity, since })
             if current.condition == DataCondition::Present
@@ -85,6 +89,12 @@ fn apply_finding(
         });
     }
     write_own_data(store, name, Some(record), now);
+}
+
+/// Whether this node may have begun to replace the data. A revert that is failing has left it in its place.
+fn is_being_reverted(store: &Store, name: &str) -> bool {
+    let revert = store.state.reverts().get(&name.to_owned());
+    revert.is_some_and(|revert| revert.node == store.me && revert.stage == RevertStage::Pending)
 }
 
 /// The condition of used data that has been empty since a time. A service may empty its own directory, as a queue does.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fizz_cluster::state::{Change, RevertRecord, RevertStage};
+use fizz_cluster::state::{Change, DataFinding, RevertRecord, RevertStage};
 use fizz_model::WallTime;
 use serde_json::{Value, json};
 
@@ -84,6 +84,23 @@ fn a_revert_stops_the_service_of_a_volume_with_any_sharing() {
         harness.advance(2_000);
         assert_eq!(harness.running(), [""; 0], "{sharing:?}");
     }
+}
+
+#[test]
+fn data_that_a_revert_has_renamed_is_lost_only_if_it_is_still_missing_after_a_failure() {
+    let has_loss = |harness: &Harness| {
+        let state = harness.view().state;
+        state.all_data().any(|(key, _)| state.data_loss(key).is_some())
+    };
+    let mut harness = migrated(0);
+    roll_back_with_data(&mut harness);
+    harness.report_data(&DataFinding::Missing);
+    assert!(!has_loss(&harness));
+
+    let failed = VolumeRequest::Finished(reverts(&harness).remove(0), Err("it is busy".into()));
+    harness.request(Request::Volume(Box::new(failed))).unwrap();
+    harness.report_data(&DataFinding::Missing);
+    assert!(has_loss(&harness));
 }
 
 /// Deploys a version of a project whose migration exits with this status.

@@ -131,12 +131,14 @@ impl VolumeManager {
         for name in &task.volumes_with_files {
             volumes.push(self.volumes.lock(name).await);
         }
+        // A person may start the services between two attempts. Their containers then wait for the end of this one.
+        let swap = self.data.begin_swap(&task.volumes_with_files).await;
         let view = self.node.view();
         if !view.volume_tasks.contains(task) {
             return None;
         }
         let swapped = swap_all(&view, &volumes, names).await;
-        drop(volumes);
+        drop((swap, volumes));
         if let Err(why) = swapped {
             let kept = task.volumes_with_files.iter().map(|name| leftover_data_name(name, time));
             let kept: Vec<String> = kept.collect();

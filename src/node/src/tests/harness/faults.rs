@@ -247,11 +247,15 @@ impl Harness {
 
     /// Reports that all recorded data has content.
     pub(crate) fn fill_data(&mut self) {
+        self.report_data(&state::DataFinding::Filled(state::DataIdentity::Volume("1".into())));
+    }
+
+    /// Reports the same finding for all recorded data.
+    pub(crate) fn report_data(&mut self, finding: &state::DataFinding) {
         let state = self.view().state;
-        let findings = state.all_data().map(|(key, record)| {
-            let finding = state::DataFinding::Filled(state::DataIdentity::Volume("1".into()));
-            (key.name.clone(), (record.since, finding))
-        });
+        let findings = state
+            .all_data()
+            .map(|(key, record)| (key.name.clone(), (record.since, finding.clone())));
         let report = crate::DataReport { findings: findings.collect(), survey: None };
         self.deliver(Event::DataReported(Box::new(report)));
     }
