@@ -124,8 +124,8 @@ def own_macvlan(scenario: Scenario) -> None:
     scenario.refusals.append(("sensors", "external: true"))
 
 
-def add_traefik(scenario: Scenario, project: Project, network: str) -> None:
-    """Adds a site to the scenario's project, and a Traefik that finds it through Docker's socket to the given one."""
+def add_traefik(scenario: Scenario, project: Project, network: str) -> Service:
+    """Returns a new site in the scenario's project. The given one gets a Traefik that finds it through Docker's socket."""
     name = scenario.project.name
     port = scenario.host_port(4)
     labels = {
@@ -153,6 +153,7 @@ def add_traefik(scenario: Scenario, project: Project, network: str) -> None:
     }
     project.services["traefik"] = Service(project.name, "traefik", definition, port=None)
     scenario.published.append(PublishedPort(port, site, host=f"{name}.test"))
+    return site
 
 
 def traefik(scenario: Scenario) -> None:
@@ -168,6 +169,14 @@ def traefik_external(scenario: Scenario) -> None:
 def traefik_neighbour(scenario: Scenario) -> None:
     create_external_network(scenario, "proxy", 4)
     add_traefik(scenario, scenario.neighbour, "proxy")
+
+
+def traefik_replicas(scenario: Scenario) -> None:
+    """No label defines a service for Traefik, so it names one itself. That name must be the same for both replicas."""
+    create_external_network(scenario, "proxy", 4)
+    site = add_traefik(scenario, scenario.neighbour, "proxy")
+    del site.definition["labels"][f"traefik.http.services.{scenario.project.name}.loadbalancer.server.port"]
+    site.definition.update(scale=2, expose=[80])
 
 
 # Each trait with the share of projects that have it. Those that may be refused are rare, as a refusal ends the steps.
@@ -191,6 +200,7 @@ SHARES = {
     traefik: 0.05,
     traefik_external: 0.1,
     traefik_neighbour: 0.1,
+    traefik_replicas: 0.1,
 }
 TRAITS = {trait.__name__.replace("_", "-"): trait for trait in SHARES}
 # A scenario has at most one of these.

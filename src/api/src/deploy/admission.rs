@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use super::{
     compose_checks, engine_networks, existing_volumes::ExistingVolumes, http_checks, moving_in,
     neighbours::Neighbourhood, networks, preflight, request::deploy_request, shadowed_names,
+    traefik_names,
 };
 use crate::{
     app::App,
@@ -137,6 +138,9 @@ async fn admit(
         && let Some(spec) = spec
     {
         warnings.extend(network_warnings(app, spec, dry_run && planned.overlay).await);
+        if adopt {
+            warnings.extend(traefik_names::warnings(app, &neighbourhood, spec).await);
+        }
     }
     warnings.extend(spec.and_then(|spec| standby_copy_warning(state, spec)));
     let other_options = if violations.is_empty() {

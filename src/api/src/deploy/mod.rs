@@ -15,4 +15,5 @@ mod networks;
 mod placeholders;
 mod preflight;
 mod shadowed_names;
+mod traefik_names;
 pub(crate) mod request;

@@ -184,7 +184,7 @@ impl Move<'_> {
             return None;
         }
         let kind = proxy_named_by(service)?;
-        let proxy = self.proxy_name(kind)?;
+        let proxy = proxy_name(self.project, self.neighbours, kind)?;
         let lost = format!("{proxy} reads Docker's socket, and would no longer find this service");
         let own_proxy = "or remove that proxy, as Fizz's own reads the same labels";
         if service.container.engine_network_keys().next().is_none() {
@@ -209,19 +209,23 @@ impl Move<'_> {
             ))
         }
     }
+}
 
-    /// The name of a proxy of this kind in the project or beside it.
-    fn proxy_name(&self, kind: ThirdPartyProxy) -> Option<String> {
-        let mut services = self.project.services.values();
-        let own = services.find(|it| proxy_of_image(&it.container.image) == Some(kind));
-        let other = self.neighbours.iter().find(|it| proxy_of_image(&it.image) == Some(kind));
-        let own = own.map(|service| format!("service {}", service.name));
-        own.or_else(|| other.map(|container| format!("container {}", container.name)))
-    }
+/// The name of a proxy of this kind in the project or beside it.
+pub(super) fn proxy_name(
+    project: &ProjectSpec,
+    neighbours: &[Neighbour],
+    kind: ThirdPartyProxy,
+) -> Option<String> {
+    let mut services = project.services.values();
+    let own = services.find(|it| proxy_of_image(&it.container.image) == Some(kind));
+    let other = neighbours.iter().find(|it| proxy_of_image(&it.image) == Some(kind));
+    let own = own.map(|service| format!("service {}", service.name));
+    own.or_else(|| other.map(|container| format!("container {}", container.name)))
 }
 
 /// The proxy for which a service has labels or variables.
-fn proxy_named_by(service: &ServiceSpec) -> Option<ThirdPartyProxy> {
+pub(super) fn proxy_named_by(service: &ServiceSpec) -> Option<ThirdPartyProxy> {
     let spec = &service.container;
     let prefixes: BTreeSet<&str> =
         spec.labels.keys().filter_map(|name| name.split(['.', '_']).next()).collect();

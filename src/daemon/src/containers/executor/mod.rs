@@ -23,6 +23,7 @@ mod secrets;
 mod sandbox;
 mod shared_pulls;
 mod start_check;
+mod traefik;
 mod workers;
 
 use std::sync::Arc;

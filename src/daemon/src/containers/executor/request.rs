@@ -10,7 +10,7 @@ use fizz_node::{Failure, Launch};
 use fizz_runtime::{CreateContainer, MountedFile, ResolvedNetwork, anonymous_mounts};
 use serde_json::Value;
 
-use super::failure::permanent_failure;
+use super::{failure::permanent_failure, traefik};
 
 /// The request to create a container. Its `slot` is the replica number, and its `template_hash` identifies the version
 /// of the service's definition.
@@ -29,6 +29,8 @@ pub(super) fn container_request(
     for (service, name) in &launch.links {
         links.entry(service.clone()).or_default().push(name.clone());
     }
+    let mut spec = launch.spec.as_ref().clone();
+    traefik::define_default_service(&mut spec.labels, &launch.service);
     Ok(CreateContainer {
         node,
         container: launch.container,
@@ -38,7 +40,7 @@ pub(super) fn container_request(
         slot: launch.slot,
         template_hash: launch.template_hash,
         one_off: launch.one_off,
-        spec: launch.spec.as_ref().clone(),
+        spec,
         networks: resolve_networks(launch)?,
         network_namespace: None,
         volumes,
