@@ -75,6 +75,18 @@ fn expect_all_answers(nodes: &Nodes) {
     nodes.wait_until("the published port answers", || nodes.shell("a", &curl).trim() == "api");
 }
 
+/// Docker itself counts no traffic in the mesh.
+fn expect_counted_traffic(nodes: &Nodes) {
+    docker(nodes, "b", &["exec", "shop-api-1", "sh", "-c", "head -c 5000000 /dev/zero > /large"]);
+    docker(nodes, "a", &["exec", "shop-db-1", "wget", "-qO", "/dev/null", "http://api/large"]);
+    let format = "{{.Name}} {{.NetIO}}";
+    let stats = nodes.run("a", &["-p", "shop", "stats", "--no-stream", "--format", format]);
+    for container in ["shop-api-1", "shop-db-1"] {
+        let line = stats.lines().find(|line| line.starts_with(container)).unwrap();
+        assert_eq!(line.matches("MB").count(), 1, "{stats}");
+    }
+}
+
 fn stop_from_outside(nodes: &Nodes, node: &str, container: &str) {
     docker(nodes, node, &["stop", container]);
     nodes.wait_until("the status names the stop", || {
@@ -101,6 +113,7 @@ fn containers_keep_what_they_have_under_docker() {
     deploy(&nodes, "a", SHOP);
     assert_eq!(nodes.running_containers("b", "api").len(), 1, "only b has the network");
     expect_all_answers(&nodes);
+    expect_counted_traffic(&nodes);
     let names =
         ["a", "b"].map(|node| docker(&nodes, node, &["ps", "-a", "--format", "{{.Names}}"]));
     let pause_containers = names.join("\n").matches("fizz-net-").count();

@@ -16,7 +16,7 @@ use super::{
     containers::inspect,
     errors::{CallError, error_context},
 };
-use crate::{ContainerStats, RuntimeError, RuntimeId, traffic};
+use crate::{ContainerStats, RuntimeError, RuntimeId, labels, traffic};
 
 pub(super) fn stats(
     connection: Arc<Connection>,
@@ -48,12 +48,16 @@ pub(super) fn stats(
         .boxed()
 }
 
-/// The main process of a container whose network the engine has not created, as in the mesh. The engine counts no traffic
-/// there.
+/// The main process of a container that may have links which the engine has not created, as in the mesh. The engine counts
+/// no traffic there.
 async fn process_in_other_network(engine: &Engine, id: &str) -> Option<i64> {
     let container = inspect(engine, id).await.ok()?;
     let mode = container.host_config?.network_mode?;
-    if !mode.starts_with("container:") && !mode.starts_with("ns:") {
+    let joins_namespace = mode.starts_with("container:") || mode.starts_with("ns:");
+    // With the hook, the mesh's link is either the only one, or one beside those of the engine's networks.
+    let all_labels = container.config?.labels.unwrap_or_default();
+    let may_have_hook = mode == "none" || all_labels.contains_key(labels::MESH_LINK);
+    if !joins_namespace && !may_have_hook {
         return None;
     }
     container.state?.pid
