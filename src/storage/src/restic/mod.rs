@@ -13,6 +13,7 @@ mod activity;
 mod damage;
 mod error;
 mod inspection;
+mod locks;
 mod messages;
 mod process;
 mod removal;
@@ -28,7 +29,6 @@ pub mod written_files;
 use std::{collections::BTreeMap, path::Path, sync::atomic::AtomicU64, time::Duration};
 
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
 
 pub use damage::{Loss, Survey};
 pub use error::ResticError;
@@ -51,10 +51,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit of commands that transfer data.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
-
-/// How long a command waits for the locks of others, and the time between its attempts.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The most keys that restic tries.
 const KEYS_MAX: usize = 20;
@@ -245,22 +241,6 @@ impl Restic {
     pub async fn read(&self, id: &str) -> Result<(), ResticError> {
         let arguments = ["dump", "--quiet", "--no-lock", "--no-cache", id, "/"];
         self.0.run_discarding_output(&arguments, TRANSFER_TIMEOUT).await
-    }
-
-    /// Runs a command that locks the repository. Removes the locks of dead processes, and waits for those of others.
-    async fn run_locking(&self, arguments: &[&str]) -> Result<Output, ResticError> {
-        let deadline = Instant::now() + LOCK_TIMEOUT;
-        loop {
-            match self.0.run(arguments, TRANSFER_TIMEOUT).await {
-                Err(ResticError::Locked(_)) if Instant::now() < deadline => {
-                    self.0.run(&["unlock"], QUERY_TIMEOUT).await?;
-                    // Two commands that start together fail on each other's lock. Jitter separates their retries.
-                    let jitter = rand_core::RngCore::next_u32(&mut rand_core::OsRng) % 100;
-                    sleep(LOCK_RETRY_DELAY * jitter / 100).await;
-                }
-                result => return result,
-            }
-        }
     }
 }
 

@@ -66,6 +66,37 @@ impl Drop for Testbed {
 }
 
 #[tokio::test]
+async fn a_removal_waits_for_a_lock_until_more_urgent_work_is_queued() {
+    let (testbed, mut restic) = Testbed::new("locked").await;
+    fs::write(testbed.0.join("data/db"), "rows").unwrap();
+    testbed.pass(&restic, "v", None).await;
+    let urgent_work = tokio_util::task::TaskTracker::new();
+    restic.give_way_to(urgent_work.clone(), Duration::ZERO);
+
+    // It holds a lock until its input ends.
+    let repository = testbed.0.join("repository");
+    let mut other = Command::new("restic");
+    other.args(["backup", "--stdin", "--no-cache", "--repo"]).arg(&repository);
+    other.env("RESTIC_PASSWORD", "word").stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut other = other.spawn().unwrap();
+    while fs::read_dir(repository.join("locks")).unwrap().next().is_none() {
+        assert_eq!(other.try_wait().unwrap(), None);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let request = urgent_work.token();
+    let removed = restic.forget_first_passes("v", "a").await;
+    assert!(matches!(removed, Err(ResticError::Locked(_))), "{removed:?}");
+
+    drop(request);
+    let mut input = other.stdin.take().unwrap();
+    input.write_all(b"other rows").unwrap();
+    drop(input);
+    restic.forget_first_passes("v", "a").await.unwrap();
+    assert!(other.wait().unwrap().success());
+}
+
+#[tokio::test]
 async fn retention_removes_only_old_backups_of_its_volume_and_does_not_count_empty_ones() {
     let (testbed, restic) = Testbed::new("retention").await;
     let volume = "/srv/a,\"b\"";

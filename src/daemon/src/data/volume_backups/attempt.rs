@@ -103,7 +103,7 @@ impl Attempt<'_> {
             self.report_repair(&examined.target, &mut backup).await;
         }
         // Old backups expire only once the new one has passed all checks.
-        let expired = removal::expire(self.context, self.source, &examined.target, &mut backup);
+        let expired = removal::expire(self.context, self.source, examined.target, &mut backup);
         if let Err(why) = expired.await {
             backup.warnings.push(format!("the removal of old snapshots failed: {why}"));
         }

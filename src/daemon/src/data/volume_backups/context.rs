@@ -14,6 +14,7 @@ use fizz_storage::{
     restic::{Credentials, Restic, Snapshot, Trigger},
 };
 use fizz_wire as wire;
+use tokio_util::task::TaskTracker;
 use zeroize::Zeroizing;
 
 use super::{error::BackupError, repositories::KnownRepositories};
@@ -40,6 +41,8 @@ pub(super) struct Context {
     pub(super) log: Arc<EventLog>,
     pub(super) pauses: Pauses,
     pub(super) repositories: KnownRepositories,
+    /// The requests that wait for their turn or have it. A node makes one backup or restore at a time.
+    pub(super) requests: TaskTracker,
     /// For the files of a backup that is verified.
     pub(super) verification_dir: PathBuf,
     /// For restic's cache.

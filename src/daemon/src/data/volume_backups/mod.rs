@@ -35,7 +35,7 @@ use tokio::{
     sync::{Mutex, mpsc},
     time::timeout,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{debug, warn};
 
 use crate::{containers::pauses::Pauses, duty::Duty, services::Services, tasks::Tasks, upgrade};
@@ -94,6 +94,7 @@ impl VolumeBackups {
                 file: config.data_dir.join("paused-for-backup"),
             },
             repositories: KnownRepositories(config.data_dir.join("backup-repositories.json")),
+            requests: TaskTracker::new(),
             verification_dir: config.data_dir.join("backup-verification"),
             cache_dir: config.data_dir.join("restic-cache"),
             run_dir: config.run_dir.join("restic"),
@@ -176,6 +177,11 @@ impl VolumeBackups {
     /// Carries out a request. A reply can't be sent if the client has left, which is no error.
     async fn run_job(&self, BackupJob { source, repository, options, name, action }: BackupJob) {
         let is_configured = repository.is_none();
+        let takes_turn = !matches!(
+            action,
+            BackupAction::List(_) | BackupAction::PlanCreate(_) | BackupAction::PlanRestore { .. }
+        );
+        let _request = takes_turn.then(|| self.context.requests.token());
         match action {
             BackupAction::List(reply) => {
                 let list = async {

@@ -16,14 +16,19 @@ use super::{
     selection,
 };
 
+/// How long the removal after a backup waits for a lock while a person waits for the node. The lock of a machine that has
+/// lost power stays for half an hour, which is when people are most likely to restore.
+const LOCK_TIMEOUT_WITH_REQUESTS: Duration = Duration::from_secs(30);
+
 /// Removes the snapshots that are not backups. Unless the new backup is marked, it also removes the expired ones, and
 /// lists them in `backup`.
 pub(super) async fn expire(
     context: &Context,
     source: &BackupSource,
-    target: &Target,
+    mut target: Target,
     backup: &mut VolumeBackedUp,
 ) -> Result<(), BackupError> {
+    target.restic.give_way_to(context.requests.clone(), LOCK_TIMEOUT_WITH_REQUESTS);
     let restic = &target.restic;
     restic.forget_first_passes(source.as_str(), &context.node_name).await?;
     let view = context.node.view();

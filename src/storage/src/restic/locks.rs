@@ -1,0 +1,55 @@
+//! Waits for the locks of other processes on a repository.
+//!
+//! restic removes the lock of a dead process on the same host. That of another host stays for 30 minutes after its last
+//! renewal, as after a power cut. Fizz does not remove it sooner, because its process may be cut off and still running.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
+
+use super::{QUERY_TIMEOUT, Restic, ResticError, TRANSFER_TIMEOUT, messages::Output};
+
+/// How long a command waits for the locks of others, and the time between its attempts.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// A shorter wait for locks, which applies while more urgent work is queued.
+pub(super) struct ShortWait {
+    urgent_work: TaskTracker,
+    timeout: Duration,
+}
+
+impl Restic {
+    /// From now on, a command waits no longer than `timeout` for a lock if `urgent_work` is not empty.
+    #[doc(hidden)]
+    pub fn give_way_to(&mut self, urgent_work: TaskTracker, timeout: Duration) {
+        self.0.short_wait = Some(ShortWait { urgent_work, timeout });
+    }
+
+    /// Runs a command that locks the repository. Removes the locks of dead processes, and waits for those of others.
+    pub(super) async fn run_locking(&self, arguments: &[&str]) -> Result<Output, ResticError> {
+        let mut locked_since: Option<Instant> = None;
+        loop {
+            match self.0.run(arguments, TRANSFER_TIMEOUT).await {
+                Err(ResticError::Locked(_))
+                    if locked_since.is_none_or(|since| since.elapsed() < self.lock_timeout()) =>
+                {
+                    locked_since.get_or_insert_with(Instant::now);
+                    self.0.run(&["unlock"], QUERY_TIMEOUT).await?;
+                    // Two commands that start together fail on each other's lock. Jitter separates their retries.
+                    let jitter = rand_core::RngCore::next_u32(&mut rand_core::OsRng) % 100;
+                    sleep(LOCK_RETRY_DELAY * jitter / 100).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn lock_timeout(&self) -> Duration {
+        match &self.0.short_wait {
+            Some(wait) if !wait.urgent_work.is_empty() => wait.timeout,
+            Some(_) | None => LOCK_TIMEOUT,
+        }
+    }
+}
