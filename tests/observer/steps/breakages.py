@@ -20,6 +20,8 @@ CRASH_SECONDS_MAX = 90
 @contextmanager
 def crashing_service(shop: Installation) -> Iterator[None]:
     """One web server keeps crashing, until its container is replaced."""
+    # A rebalance after the last step may still be about to replace it.
+    shop.fizz.attempt("watch", shop.project)
     servers = shop.servers.of_kind("web")
     container = container_of(shop, servers[0]) if len(servers) > 1 else None
     if container is None:
