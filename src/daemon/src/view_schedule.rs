@@ -28,7 +28,6 @@ impl ViewUpdate {
             | Event::RuntimeFound(_)
             | Event::Datagram(..)
             | Event::Persisted(_)
-            | Event::ProbeMembers(_)
             | Event::WritesFetched(..)
             | Event::FetchEnded(..) => Self::Keep,
             Event::ContainerObserved(..)
@@ -36,6 +35,8 @@ impl ViewUpdate {
             | Event::HealthChecked(..)
             | Event::NodeInventory(_)
             | Event::PrimaryChecked(..) => Self::Refresh,
+            // Whoever repeats a probe is waiting to read the answer to an earlier one.
+            Event::ProbeMembers(_) => Self::Refresh,
             _ => Self::Publish,
         }
     }
@@ -84,6 +85,12 @@ mod tests {
         let checked = ViewUpdate::after_event(&Event::HealthChecked(ContainerId(1), None));
         let wakes = |second: &u64| schedule.next(checked, MonotonicTime(second * 1_000)) == Publish;
         assert_eq!(Vec::from_iter((1..150).filter(wakes)), [60, 120]);
+    }
+
+    #[test]
+    fn a_requested_probe_shows_earlier_answers_at_once() {
+        let probed = ViewUpdate::after_event(&Event::ProbeMembers(vec![]));
+        assert_eq!(ViewSchedule::default().next(probed, MonotonicTime(100)), Refresh);
     }
 
     #[test]
