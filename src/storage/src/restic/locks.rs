@@ -8,23 +8,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
-use super::{QUERY_TIMEOUT, Restic, ResticError, TRANSFER_TIMEOUT, messages::Output};
+use super::{
+    QUERY_TIMEOUT, Restic, ResticError, TRANSFER_TIMEOUT, lock_timeout::LockTimeout,
+    messages::Output,
+};
 
-/// How long a command waits for the locks of others, and the time between its attempts.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// The longest time between two attempts to lock a repository.
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(3);
-
-/// A shorter wait for locks, which applies while more urgent work is queued.
-pub(super) struct ShortWait {
-    urgent_work: TaskTracker,
-    timeout: Duration,
-}
 
 impl Restic {
     /// From now on, a command waits no longer than `timeout` for a lock if `urgent_work` is not empty.
     #[doc(hidden)]
     pub fn give_way_to(&mut self, urgent_work: TaskTracker, timeout: Duration) {
-        self.0.short_wait = Some(ShortWait { urgent_work, timeout });
+        self.0.lock_timeout = LockTimeout::GivingWay { urgent_work, timeout };
     }
 
     /// Runs a command that locks the repository. Removes the locks of dead processes, and waits for those of others.
@@ -33,7 +29,8 @@ impl Restic {
         loop {
             match self.0.run(arguments, TRANSFER_TIMEOUT).await {
                 Err(ResticError::Locked(_))
-                    if locked_since.is_none_or(|since| since.elapsed() < self.lock_timeout()) =>
+                    if locked_since
+                        .is_none_or(|since| since.elapsed() < self.0.lock_timeout.current()) =>
                 {
                     locked_since.get_or_insert_with(Instant::now);
                     self.0.run(&["unlock"], QUERY_TIMEOUT).await?;
@@ -43,13 +40,6 @@ impl Restic {
                 }
                 result => return result,
             }
-        }
-    }
-
-    fn lock_timeout(&self) -> Duration {
-        match &self.0.short_wait {
-            Some(wait) if !wait.urgent_work.is_empty() => wait.timeout,
-            Some(_) | None => LOCK_TIMEOUT,
         }
     }
 }

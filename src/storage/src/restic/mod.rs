@@ -13,6 +13,7 @@ mod activity;
 mod damage;
 mod error;
 mod inspection;
+mod lock_timeout;
 mod locks;
 mod messages;
 mod process;

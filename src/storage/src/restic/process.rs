@@ -34,7 +34,7 @@ use zeroize::Zeroizing;
 use super::{
     Version, activity,
     error::ResticError,
-    locks::ShortWait,
+    lock_timeout::LockTimeout,
     messages::{Output, as_text, classify},
 };
 
@@ -66,7 +66,7 @@ pub(super) struct Launcher {
     /// The repository, if it is a directory.
     repository_dir: Option<PathBuf>,
     pub(super) cache_dir: PathBuf,
-    pub(super) short_wait: Option<ShortWait>,
+    pub(super) lock_timeout: LockTimeout,
     version: OnceCell<Version>,
 }
 
@@ -95,7 +95,7 @@ impl Launcher {
             url_password: None,
             repository_dir: None,
             cache_dir: cache_dir.to_owned(),
-            short_wait: None,
+            lock_timeout: LockTimeout::Regular,
             version: OnceCell::new(),
         };
         DirBuilder::new().recursive(true).mode(0o700).create(&launcher.directory)?;
