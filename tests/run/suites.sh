@@ -7,13 +7,14 @@
 SUITES_THAT_BUILD=(docs-and-benches deep-library)
 # These run beside the end-to-end tests. The simulator is last, as it has no deadlines and can use whatever CPU time is left.
 SUITES_BESIDE=(
-    observer deep-portability deep-packaging deep-walkthroughs deep-walkthrough-site deep-walkthrough-postgresql deep-examples
-    deep-observer deep-observer-machines deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-sim
+    observer deep-portability deep-packaging deep-walkthroughs deep-examples deep-observer deep-observer-machines deep-sim
 )
-# These need most of the machine, so they follow the end-to-end tests.
+# These need most of the machine, so they follow the end-to-end tests. With less than one core, the standbys of the site's
+# PostgreSQL fall behind, and its commits wait for them for minutes.
 SUITES_AFTER=(
     engines hook deep-podman deep-containerd deep-debian-13 deep-debian-unstable
     deep-like-buildx deep-like-compose-1 deep-like-compose-2 deep-moving-in deep-console
+    deep-site deep-site-recovery deep-site-recipe deep-site-archive deep-walkthrough-site deep-walkthrough-postgresql
 )
 
 # What the options ask for: `named` for the suites in $named_suites, or `ci`, `all` or `list`.
