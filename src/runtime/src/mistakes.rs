@@ -1,9 +1,11 @@
-//! Explains the errors of the engines and of the OCI runtimes that a mistake in a Compose file causes.
+//! Explains the errors of the engines and of the OCI runtimes that a mistake in a Compose file or a command causes.
 //!
 //! Such an error begins with a container's id and a prefix from each program that has passed it on. An explanation begins
 //! with the cause and the key to change, and ends with the innermost message, for which users can search.
 
-use crate::RuntimeError;
+use futures_util::{StreamExt, TryStreamExt};
+
+use crate::{ExecSession, RuntimeError, SessionOutput, StreamKind};
 
 /// The prefixes that the engine, the shim and runc add, from the innermost to the outermost.
 const WRAPPERS: [&str; 4] = [
@@ -47,9 +49,7 @@ impl RuntimeError {
     #[must_use]
     pub fn explain(&self) -> String {
         let Self::Failed { why, .. } = self else { return self.to_string() };
-        let unwrapped = WRAPPERS.iter().find_map(|wrapper| why.split_once(wrapper));
-        let detail = unwrapped.map_or(why.as_str(), |(_, rest)| rest);
-        let detail = detail.trim_end().trim_end_matches(": unknown");
+        let detail = innermost(why);
         if let Some(explanation) = wrong_mount(detail) {
             return explanation;
         }
@@ -60,6 +60,31 @@ impl RuntimeError {
     }
 }
 
+impl ExecSession {
+    /// Engines report a `program` that they can't start as its output. This explains that message, and moves it to standard
+    /// error, so that it does not end up in a file to which the user has redirected the output.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn explaining_failed_start(mut self, program: String) -> Self {
+        let mut unstarted = Some(program);
+        let output = self.session.output.map_ok(move |output| {
+            let Some(program) = unstarted.take() else { return output };
+            let Some(explanation) = failed_exec(&output.bytes, &program) else { return output };
+            // The user's terminal may be in raw mode.
+            SessionOutput { stream: StreamKind::Stderr, bytes: format!("{explanation}\r\n").into() }
+        });
+        self.session.output = output.boxed();
+        self
+    }
+}
+
+/// A message without the prefixes of the programs that have passed it on.
+fn innermost(message: &str) -> &str {
+    let unwrapped = WRAPPERS.iter().find_map(|wrapper| message.split_once(wrapper));
+    let detail = unwrapped.map_or(message, |(_, rest)| rest);
+    detail.trim_end().trim_end_matches(": unknown")
+}
+
 fn known_message(detail: &str) -> Option<String> {
     let lower = detail.to_lowercase();
     let (_, explanation) =
@@ -68,24 +93,72 @@ fn known_message(detail: &str) -> Option<String> {
 }
 
 fn wrong_program(detail: &str) -> Option<String> {
-    // The messages of runc and of crun.
-    let (program, why) = match detail.strip_prefix("exec: \"") {
-        Some(rest) => rest.rsplit_once("\": ")?,
-        None => detail.split_once("executable file `")?.1.rsplit_once("` ")?,
-    };
-    let is_missing = why.contains("not found") || why.contains("no such file");
-    if is_missing && program.contains(' ') {
-        Some(format!(
+    let WrongProgram { program, fault } = WrongProgram::parse(detail)?;
+    Some(match fault {
+        Fault::Missing if program.contains(' ') => format!(
             "the image has no program `{program}`; if `command` or `entrypoint` is a list, make each argument an item"
-        ))
-    } else if is_missing {
-        Some(format!("the image has no program `{program}`; check `command` and `entrypoint`"))
-    } else if why.contains("permission denied") || why.contains("is a directory") {
-        Some(format!(
-            "`{program}` is not an executable file; check its path, and run `chmod +x` on it"
-        ))
-    } else {
-        None
+        ),
+        Fault::Missing => {
+            format!("the image has no program `{program}`; check `command` and `entrypoint`")
+        }
+        Fault::NotExecutable => not_executable(program),
+    })
+}
+
+/// Explains the output of a command if it is the engine's message that `requested` could not be started.
+fn failed_exec(output: &[u8], requested: &str) -> Option<String> {
+    let line = str::from_utf8(output).ok()?.trim_end();
+    if line.contains('\n') || !line.contains("OCI runtime") {
+        return None;
+    }
+    let detail = innermost(line);
+    let WrongProgram { program, fault } = WrongProgram::parse(detail)?;
+    // The command may be an engine's client itself, which reports another program.
+    if program != requested {
+        return None;
+    }
+    let missing = |advice: &str| format!("the container has no program `{program}`; {advice}");
+    let explanation = match fault {
+        Fault::Missing if program.contains(' ') => {
+            missing("remove the quotes around the command, or pass it to `sh -c`")
+        }
+        Fault::Missing if matches!(program, "bash" | "/bin/bash") => missing("try `sh`"),
+        Fault::Missing => missing("check its name, or add it to the image"),
+        Fault::NotExecutable => not_executable(program),
+    };
+    Some(format!("{explanation} ({detail})"))
+}
+
+fn not_executable(program: &str) -> String {
+    format!("`{program}` is not an executable file; check its path, and run `chmod +x` on it")
+}
+
+/// A program that the OCI runtime could not start.
+struct WrongProgram<'a> {
+    program: &'a str,
+    fault: Fault,
+}
+
+enum Fault {
+    Missing,
+    NotExecutable,
+}
+
+impl<'a> WrongProgram<'a> {
+    /// Reads the messages of runc and of crun.
+    fn parse(detail: &'a str) -> Option<Self> {
+        let (program, why) = match detail.strip_prefix("exec: \"") {
+            Some(rest) => rest.rsplit_once("\": ")?,
+            None => detail.split_once("executable file `")?.1.rsplit_once("` ")?,
+        };
+        let fault = if why.contains("not found") || why.contains("no such file") {
+            Fault::Missing
+        } else if why.contains("permission denied") || why.contains("is a directory") {
+            Fault::NotExecutable
+        } else {
+            return None;
+        };
+        Some(Self { program, fault })
     }
 }
 
@@ -122,6 +195,22 @@ mod tests {
         );
         let of_crun = explain("crun: executable file `nosuch` not found in $PATH");
         assert!(of_crun.starts_with("the image has no program `nosuch`"), "{of_crun}");
+    }
+
+    #[test]
+    fn only_the_engines_message_about_the_requested_program_is_explained() {
+        let message = "OCI runtime exec failed: exec failed: unable to start container process: exec: \"bash\": \
+                       executable file not found in $PATH: unknown\r\n";
+        assert_eq!(
+            failed_exec(message.as_bytes(), "bash").unwrap(),
+            "the container has no program `bash`; try `sh` (exec: \"bash\": executable file not found in $PATH)"
+        );
+        assert_eq!(failed_exec(message.as_bytes(), "docker"), None);
+        assert_eq!(failed_exec(format!("a log\n{message}").as_bytes(), "bash"), None);
+        assert_eq!(
+            failed_exec(b"exec: \"bash\": executable file not found in $PATH", "bash"),
+            None
+        );
     }
 
     #[test]

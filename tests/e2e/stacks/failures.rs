@@ -117,6 +117,23 @@ fn the_message_of_a_common_mistake_begins_with_its_cause() {
 }
 
 #[test]
+fn exec_of_a_wrong_program_begins_with_the_cause_and_leaves_the_output_empty() {
+    let file = "services: {web: {image: busybox, command: [sleep, '3600'], stop_grace_period: 0s}}";
+    let stack = Stack::new("wrongexec", file);
+    stack.up();
+    for (program, cause) in [
+        ("bash", "the container has no program `bash`; try `sh`"),
+        ("ls -l", "the container has no program `ls -l`; remove the quotes"),
+    ] {
+        let output = stack.fizz(&["exec", "-T", "web", program]);
+        assert!(output.stderr.starts_with(cause), "{}{}", output.stdout, output.stderr);
+        assert_eq!(output.stdout, "");
+        assert!(matches!(output.code, 126 | 127), "{}", output.code);
+    }
+    stack.down();
+}
+
+#[test]
 fn a_used_host_port_is_reported() {
     let file = r#"
 services:

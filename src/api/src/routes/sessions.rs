@@ -96,9 +96,9 @@ pub(super) async fn exec(
     upgrade: Upgrade,
     extract::Json(exec): extract::Json<wire::Exec>,
 ) -> ApiResult<Response> {
-    if exec.command.is_empty() {
+    let Some(program) = exec.command.first().cloned() else {
         return Err(ApiError::Invalid(vec!["command: must not be empty".to_owned()]));
-    }
+    };
     let permit = app.stream_permit()?;
     let (record, id) = lookup::created_container(&app, &id)?;
     if !record.state.is_up() {
@@ -112,6 +112,7 @@ pub(super) async fn exec(
     let Some((upgrade, after_response)) = upgrade else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
+    let process = process.explaining_failed_start(program);
     let exit_code = async {
         process
             .exit_code
