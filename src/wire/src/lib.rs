@@ -23,6 +23,7 @@ mod credentials;
 mod data;
 mod deployments;
 mod doctor;
+mod engine;
 mod events;
 mod federation;
 pub mod frame;
@@ -100,6 +101,7 @@ pub use doctor::{
     BypassedRule, Check, CheckName, CheckState, Examination, Examiner, Finding, PeerCheck,
     PeerCheckQuery,
 };
+pub use engine::{EngineContainer, EngineContents};
 pub use events::{Event, EventKind, HealthOutcome, ResourceKind};
 pub use federation::{
     AcceptInvitation, CreateInvitation, ExportedService, Federation, Gateway, GatewayLink,

@@ -149,3 +149,40 @@ fn containers_keep_what_they_have_under_docker() {
     assert_eq!(docker(&nodes, "b", &["ps", "-a", "--format", "{{.Names}}"]), "db");
     docker(&nodes, "b", &["network", "inspect", "proxy"]);
 }
+
+/// A Git source deploys from any node, and usually not from the one with the project's data.
+#[test]
+fn every_node_refuses_a_move_to_the_mesh_that_would_cut_off_a_neighbour() {
+    let shop =
+        "{name: shop, services: {db: {image: busybox, command: [sleep, '1000'], init: true}}}";
+    let nodes = Nodes::standalone_on(2, EngineKind::Docker);
+    nodes.load_busybox(&["a", "b"].map(str::to_owned));
+    deploy(&nodes, "a", shop);
+    let guest = ["--name", "guest", "--network", "shop_default", "--label", "login=hunter2"];
+    docker(&nodes, "a", &[&["run", "-d"], &guest[..], &["busybox", "sleep", "1000"]].concat());
+    nodes.run("a", &["init"]);
+    let token = nodes.run("a", &["token", "create"]);
+    nodes.run("b", &["join", &nodes.address("a"), "--token", &token]);
+
+    let file = TempFile::new(&format!("{}-move.yaml", nodes.name));
+    fs::write(&file.0, shop).unwrap();
+    let refusal = "would no longer reach this project, which moves to the mesh: guest";
+    for node in ["a", "b"] {
+        nodes.wait_until(&format!("{node} plans the move, and refuses it"), || {
+            let plan = nodes.fizz(node, &["network", "migrate", "shop", "--dry-run"]).output();
+            String::from_utf8_lossy(&plan.unwrap().stderr).contains(refusal)
+        });
+        for command in [&["network", "migrate", "shop"][..], &["-f", &file.0, "up", "-d"]] {
+            let error = nodes.expect_error(node, command);
+            assert!(error.contains(refusal), "{command:?} on {node}: {error}");
+        }
+    }
+    let socket = nodes.config_path("b").with_file_name("fizz.sock");
+    let request =
+        format!("curl -fsS --unix-socket {} http://fizz/v1/nodes/a/engine", socket.display());
+    let engine = nodes.shell("b", &request);
+    assert!(engine.contains("guest") && !engine.contains("hunter2"), "{engine}");
+
+    docker(&nodes, "a", &["rm", "-f", "guest"]);
+    nodes.run("b", &["-f", &file.0, "up", "--wait"]);
+}

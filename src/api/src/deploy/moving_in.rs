@@ -30,7 +30,7 @@ const AVOID_PAUSE: &str =
 /// The largest number of containers that a message names.
 const NAMES_MAX: usize = 5;
 
-/// A project that moves, and what this node's engine has.
+/// A project that moves, and what the engine of its node has.
 struct Move<'a> {
     project: &'a ProjectSpec,
     /// The running containers of other projects and tools.
@@ -97,11 +97,10 @@ async fn find_losses(
     neighbourhood: &Neighbourhood,
     project: &ProjectSpec,
 ) -> ApiResult<Vec<FieldError>> {
-    let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
-    let neighbours = neighbourhood.containers(app, project).await?;
-    let existing = neighbourhood.networks(app, project).await;
+    let Some(engine) = neighbourhood.home_engine(app, project).await? else { return Ok(vec![]) };
+    let neighbours = engine.neighbours.as_slice();
     let view = app.backend.view();
-    let has_hook = docker.has_hook().await? && cluster_allows_hook(&view.state);
+    let has_hook = engine.has_hook && cluster_allows_hook(&view.state);
     let planned = Move { project, neighbours, has_hook };
     let mut errors = shadowed_names::find(project, neighbours);
     for (key, network) in &project.networks {
@@ -113,9 +112,9 @@ async fn find_losses(
             planned.loss_of_own_network(key, network)
         } else if is_of_other_project {
             None
-        } else if existing.local.contains(&network.name) {
+        } else if engine.networks.contains(&network.name) {
             planned.loss_of_external_network(key, network)
-        } else if let Some(why) = &existing.failure
+        } else if let Some(why) = &engine.network_failure
             && planned.loss_of_external_network(key, network).is_some()
         {
             let error = unknown_network(key, &network.name, why);

@@ -1,11 +1,31 @@
 //! The containers and the networks that share an engine with a project.
 
-use fizz_model::spec::ProjectSpec;
+use std::collections::BTreeSet;
+
+use fizz_model::{NodeId, spec::ProjectSpec};
+use fizz_node::NodeView;
 use fizz_runtime::{Neighbour, labels};
+use fizz_wire::EngineContainer;
 use tokio::sync::OnceCell;
 
 use super::existing_networks::ExistingNetworks;
-use crate::{app::App, confinement::Trust, problem::ApiResult};
+use crate::{
+    app::App,
+    confinement::Trust,
+    problem::{ApiError, ApiResult},
+    routes::engine,
+};
+
+/// What the engine has in which a project runs before it moves to the mesh.
+pub(super) struct HomeEngine {
+    /// The running containers of other projects and tools.
+    pub(super) neighbours: Vec<Neighbour>,
+    /// Its networks, or at least those that the project names as external.
+    pub(super) networks: BTreeSet<String>,
+    /// Why it has not listed its networks. It may then have any network.
+    pub(super) network_failure: Option<String>,
+    pub(super) has_hook: bool,
+}
 
 /// What the engines have beside one project. The checks of a request share it, so that they all get the same answers, and
 /// the engine is asked only once.
@@ -34,11 +54,82 @@ impl Neighbourhood {
         let listed = self.containers.get_or_try_init(|| list(app, project, self.trust)).await?;
         Ok(listed.as_slice())
     }
+
+    /// Asks the engine that runs a project outside the mesh, whichever node has received the request. Returns `None` if that
+    /// engine lacks Docker's API, as other tools then have no containers in it.
+    pub(super) async fn home_engine(
+        &self,
+        app: &App,
+        project: &ProjectSpec,
+    ) -> ApiResult<Option<HomeEngine>> {
+        if let Some(node) = other_home(&app.backend.view(), project) {
+            return self.engine_of_member(app, project, node).await;
+        }
+        let Some(docker) = app.backend.runtime.as_docker() else { return Ok(None) };
+        let neighbours = self.containers(app, project).await?.to_vec();
+        let existing = self.networks(app, project).await;
+        Ok(Some(HomeEngine {
+            neighbours,
+            networks: existing.local.clone(),
+            network_failure: existing.failure.clone(),
+            has_hook: docker.has_hook().await?,
+        }))
+    }
+
+    async fn engine_of_member(
+        &self,
+        app: &App,
+        project: &ProjectSpec,
+        node: NodeId,
+    ) -> ApiResult<Option<HomeEngine>> {
+        let contents = engine::fetch(app, node).await.map_err(|why| {
+            let name = app.backend.view().name_of(node);
+            ApiError::NotReady(vec![format!(
+                "can't tell whether the move of `{}` to the mesh would cut it off from other containers on node {name} \
+                 ({why}); try again once that node is upgraded and its engine answers, or run the command on that node",
+                project.name
+            )])
+        })?;
+        if !contents.has_docker_api {
+            return Ok(None);
+        }
+        let containers = contents.containers.into_iter().map(neighbour).collect();
+        Ok(Some(HomeEngine {
+            neighbours: visible_neighbours(app, project, self.trust, containers),
+            networks: contents.networks,
+            network_failure: None,
+            has_hook: contents.has_hook,
+        }))
+    }
+}
+
+/// The node of a project that is not in the mesh, if that is another one. A dead node does not count, so that the project
+/// can be deployed without it.
+fn other_home(view: &NodeView, project: &ProjectSpec) -> Option<NodeId> {
+    let containers = view.state.containers().filter(|it| it.service.project == project.name);
+    let nodes: BTreeSet<NodeId> = containers.map(|container| container.node).collect();
+    if nodes.contains(&view.me) {
+        return None;
+    }
+    nodes.into_iter().find(|node| !view.is_dead(*node) && !view.state.has_left(*node))
+}
+
+fn neighbour(EngineContainer { name, image, labels, networks }: EngineContainer) -> Neighbour {
+    Neighbour { name, image, labels, networks }
 }
 
 async fn list(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<Neighbour>> {
     let Some(docker) = app.backend.runtime.as_docker() else { return Ok(vec![]) };
-    let mut neighbours = docker.neighbours().await?;
+    Ok(visible_neighbours(app, project, trust, docker.neighbours().await?))
+}
+
+/// Leaves out the project's own containers, and what the client may not learn.
+fn visible_neighbours(
+    app: &App,
+    project: &ProjectSpec,
+    trust: Trust,
+    mut neighbours: Vec<Neighbour>,
+) -> Vec<Neighbour> {
     neighbours.retain(|it| {
         labels::project_of(&it.labels).is_none_or(|owner| owner != project.name.as_str())
             && !it.labels.contains_key(labels::SANDBOX_OF)
@@ -49,5 +140,5 @@ async fn list(app: &App, project: &ProjectSpec, trust: Trust) -> ApiResult<Vec<N
             "(hidden)".clone_into(&mut neighbour.name);
         }
     }
-    Ok(neighbours)
+    neighbours
 }

@@ -11,7 +11,7 @@ use super::neighbours::Neighbourhood;
 use crate::{app::App, problem::ApiResult};
 
 /// The labels in which Compose and Fizz name a container's service, which is one of its names on all its networks.
-const SERVICE_LABELS: [&str; 2] = ["com.docker.compose.service", labels::SERVICE];
+const SERVICE_LABELS: [&str; 2] = [labels::COMPOSE_SERVICE, labels::SERVICE];
 
 /// The warnings for a project in the mesh, as far as this node's engine tells.
 pub(super) async fn warnings(

@@ -29,6 +29,7 @@ mod source_logs;
 pub(crate) mod sources;
 mod variables;
 mod earlier_copies;
+pub(crate) mod engine;
 mod events;
 pub(crate) mod federation;
 pub(crate) mod firewall;
@@ -78,6 +79,7 @@ pub(super) fn table() -> Vec<Route> {
     table.extend(grants());
     table.extend(console::routes());
     table.extend(nodes());
+    table.push(engine::route());
     table.push(firewall::route());
     table.extend(deployments());
     table.extend(rollouts());

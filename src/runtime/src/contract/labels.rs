@@ -31,6 +31,9 @@ pub const RESOURCE: &str = "fizz.resource";
 pub const VOLUME_ID: &str = "fizz.volume-id";
 /// The project for which Docker Compose has created it.
 pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+/// The service for which Docker Compose has created a container.
+#[doc(hidden)]
+pub const COMPOSE_SERVICE: &str = "com.docker.compose.service";
 /// The key in its Compose file of a volume that Docker Compose has created.
 pub const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
 /// The stack for which Swarm has created it.

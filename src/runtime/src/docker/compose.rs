@@ -31,7 +31,6 @@ use crate::{
 /// The label with the project's name, on containers and networks. Images that Compose has built have it, too, and pass
 /// it on to all their containers.
 pub(super) const PROJECT_LABEL: &str = crate::labels::COMPOSE_PROJECT;
-const SERVICE_LABEL: &str = "com.docker.compose.service";
 const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 
@@ -154,7 +153,7 @@ fn describe(id: String, container: ContainerInspectResponse) -> ComposeContainer
         id: RuntimeId(id.into()),
         is_set_aside: before.is_some(),
         name: before.map_or_else(|| name_of(&container).to_owned(), |before| before.name),
-        service: label(SERVICE_LABEL).to_owned(),
+        service: label(labels::COMPOSE_SERVICE).to_owned(),
         replica: (!is_one_off).then(|| label(NUMBER_LABEL).parse().unwrap_or(1)),
         is_running: is_running(&container),
         ports: ports.into_iter().map(|port| port.published).collect(),

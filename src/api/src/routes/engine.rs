@@ -1,0 +1,54 @@
+//! `/v1/nodes/{id}/engine`: what a node's engine has. Another node needs that before it moves a project of this one to the
+//! mesh.
+
+use axum::{Json, extract::State, http::HeaderMap};
+use fizz_model::NodeId;
+use fizz_runtime::{Neighbour, labels};
+use fizz_wire::{EngineContainer, EngineContents};
+
+use crate::{app::App, fan_out, problem::ApiResult, rights::ADMIN, table::Route};
+
+const PATH: &str = "/v1/nodes/{id}/engine";
+
+/// Other labels may have passwords, such as those for a proxy's logins.
+const SHOWN_LABELS: [&str; 7] = [
+    labels::NODE,
+    labels::PROJECT,
+    labels::SERVICE,
+    labels::SANDBOX_OF,
+    labels::COMPOSE_PROJECT,
+    labels::COMPOSE_SERVICE,
+    labels::SWARM_STACK,
+];
+
+pub(super) fn route() -> Route {
+    Route::get(PATH, ADMIN, show)
+        .on_named_node()
+        .summary("Lists the networks and the running containers of a node's engine")
+        .response::<EngineContents>("200", "The networks and the containers")
+}
+
+async fn show(State(app): State<App>) -> ApiResult<Json<EngineContents>> {
+    let Some(docker) = app.backend.runtime.as_docker() else {
+        return Ok(Json(EngineContents::default()));
+    };
+    Ok(Json(EngineContents {
+        has_docker_api: true,
+        has_hook: docker.has_hook().await?,
+        networks: docker.local_networks().await?,
+        containers: docker.neighbours().await?.into_iter().map(render).collect(),
+    }))
+}
+
+fn render(Neighbour { name, image, mut labels, networks }: Neighbour) -> EngineContainer {
+    labels.retain(|label, _| SHOWN_LABELS.contains(&label.as_str()));
+    EngineContainer { name, image, labels, networks }
+}
+
+/// Asks another member what its engine has. The error says why it has not answered.
+pub(crate) async fn fetch(app: &App, node: NodeId) -> Result<EngineContents, String> {
+    let path = PATH.replace("{id}", &node.to_string());
+    let (mut answers, failures) =
+        fan_out::fetch_documents(app, [node], &path, &HeaderMap::new()).await;
+    answers.pop().map(|(_, contents)| contents).ok_or_else(|| failures.concat())
+}
