@@ -51,7 +51,7 @@ def main() -> int:
     for name, complaints in failed:
         print(name, *complaints, sep="\n    ")
     if failed:
-        print(f"Keep released code working. If that is impossible, add the change to {BREAKS} and to the upgrade notes.")
+        print("Code that uses the last release must keep compiling. Put what is new into a new type or function.")
     print(f"{len(results) - len(failed)} passed, {len(failed)} failed")
     return 1 if failed else 0
 
