@@ -128,7 +128,10 @@ def path_of_another_node(difference: Difference, outcome: Outcome) -> bool:
     mount = outcome.mount_of(difference)
     if mount is None or outcome.runs_commit or outcome.nodes.get(difference.viewpoint, FIRST) == FIRST:
         return False
-    return mount.key_path is not None and outcome.warns_of(mount.key_path)
+    # One warning stands for all such mounts, and names their paths.
+    name = re.escape(Path(mount.source).name)
+    is_named = re.search(rf"^warning: .* is not sent with the deployment.*/{name}[,)]", outcome.output, re.M)
+    return mount.key_path is not None and (outcome.warns_of(mount.key_path) or bool(is_named))
 
 
 def read_only_file(difference: Difference, outcome: Outcome) -> bool:

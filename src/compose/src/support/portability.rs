@@ -1,6 +1,9 @@
 //! Warns about settings that only work on a single machine, and not on all nodes of a cluster.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use super::similar_count_note;
 use crate::{
@@ -18,13 +21,15 @@ const SOCKETS: [&str; 3] = ["containerd.sock", "docker.sock", "podman.sock"];
 const READ_ONLY_SYSTEM_TREES: [&str; 4] =
     ["/etc/os-release", "/etc/ssl/certs", "/usr/lib64", "/usr/sbin"];
 
-/// The maximum number of paths outside the project's directory that a warning names.
+/// The maximum number of paths that a warning names for each reason.
 const NAMED_PATHS_MAX: usize = 8;
+
+const OUTSIDE_REASON: &str = "paths outside the project directory are not copied";
 
 /// Warns about bind mounts of project files that containers only read and that are not sent with the deployment.
 /// `unsent_reason` returns why a path is not sent. On other nodes, such a container would find an empty directory. One
-/// warning covers all mounts. A service that also writes to the project's directory is pinned to its node, and finds
-/// the files. Paths outside that directory are never sent, and the warning names them.
+/// warning covers all mounts, and names each path with its reason. A service that also writes to the project's directory
+/// is pinned to its node, and finds the files. Paths outside that directory are never sent.
 pub fn check_project_files(
     root: &Node,
     folder: &Path,
@@ -32,8 +37,7 @@ pub fn check_project_files(
     problems: &mut Problems,
 ) {
     let mut mounts: Vec<(Position, TreePath)> = vec![];
-    let mut first_reason = None;
-    let mut outside_paths = BTreeSet::new();
+    let mut paths_by_reason: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let pinning_paths = written_data_paths(root);
     for_each_service(root, |service, service_path| {
         let placement = service.get("deploy").and_then(|deploy| deploy.get("placement"));
@@ -52,22 +56,18 @@ pub fn check_project_files(
         }
         for (index, position, path, _) in read {
             let Some(reason) = unsent_reason(path) else { continue };
-            first_reason.get_or_insert(reason);
+            paths_by_reason.entry(reason).or_default().insert(path.to_owned());
             mounts.push((position, source_path(service_path, index)));
         }
         for mount in unpinned_outside_mounts(service, folder, &pinning_paths) {
             mounts.push((mount.position, source_path(service_path, mount.index)));
-            outside_paths.insert(mount.path);
+            paths_by_reason.entry(OUTSIDE_REASON).or_default().insert(mount.path);
         }
     });
-    let mut reasons: Vec<String> = first_reason.into_iter().map(str::to_owned).collect();
-    if !outside_paths.is_empty() {
-        let named: Vec<String> = outside_paths.into_iter().take(NAMED_PATHS_MAX).collect();
-        reasons.push(format!(
-            "paths outside the project directory are not copied ({})",
-            named.join(", ")
-        ));
-    }
+    let reasons: Vec<String> = paths_by_reason
+        .into_iter()
+        .map(|(reason, paths)| format!("{reason} ({})", name_paths(paths)))
+        .collect();
     let reasons = reasons.join("; ");
     warn_once(mounts, problems, |others| {
         format!(
@@ -75,6 +75,15 @@ pub fn check_project_files(
              Create it on all nodes, or select a node in `deploy.placement.constraints`"
         )
     });
+}
+
+fn name_paths(paths: BTreeSet<String>) -> String {
+    let unnamed_count = paths.len().saturating_sub(NAMED_PATHS_MAX);
+    let mut named: Vec<String> = paths.into_iter().take(NAMED_PATHS_MAX).collect();
+    if unnamed_count > 0 {
+        named.push(format!("and {unnamed_count} more"));
+    }
+    named.join(", ")
 }
 
 /// A bind mount of a path that may have data.
@@ -274,10 +283,30 @@ mod tests {
             |text: &str| (text != "/srv/shop/small.conf").then_some("it is too large");
         check_project_files(&to_tree(&root), Path::new("/srv/shop"), &unsent_reason, &mut problems);
         assert_eq!(paths(&problems), ["services.web.volumes[3].source"]);
-        assert!(
-            problems.to_string().contains("(and 1 more like it): it is too large."),
-            "{problems}"
-        );
+        let expected = "(and 1 more like it): it is too large (/srv/shop/conf, /srv/shop/html).";
+        assert!(problems.to_string().contains(expected), "{problems}");
+    }
+
+    #[test]
+    fn each_path_that_is_not_sent_is_named_with_its_own_reason() {
+        let mount = |source: &str| json!({"type": "bind", "source": source, "target": "/data", "read_only": true});
+        let root = json!({"services": {
+            "db": {"volumes": [mount("/srv/schema")]},
+            "web": {"volumes": [mount("/srv/shop/html"), mount("/srv/shop/tls.key")]},
+        }});
+        let mut problems = Problems::default();
+        let unsent_reason = |path: &str| match path {
+            "/srv/shop/html" => Some("it is too large"),
+            _ => Some("it is private"),
+        };
+        check_project_files(&to_tree(&root), Path::new("/srv/shop"), &unsent_reason, &mut problems);
+        for expected in [
+            "it is private (/srv/shop/tls.key)",
+            "it is too large (/srv/shop/html)",
+            "are not copied (/srv/schema)",
+        ] {
+            assert!(problems.to_string().contains(expected), "{problems}");
+        }
     }
 
     #[test]
