@@ -90,3 +90,20 @@ async fn the_plan_of_a_restart_includes_the_services_that_restart_with_it() {
     assert_eq!(planned("restart", true).await, ["shop-db-1"]);
     assert_eq!(planned("stop", false).await, ["shop-db-1"]);
 }
+
+#[tokio::test]
+async fn a_replica_whose_stop_still_waits_is_not_announced_as_started() {
+    let harness = Harness::new();
+    let db = json!({"image": "db", "scale": 3, "x-fizz": {"group": "db"}});
+    harness.deploy("shop", json!({"db": db, "web": {"image": "web"}})).await;
+    // The member waits for its turn, while the other replica stops at once.
+    let stop = json!({"action": "stop", "services": ["db", "web"], "index": 1});
+    let response = harness.post("/v1/deployments/shop/actions", stop).await;
+    assert!(response.status.is_success(), "{:?}", response.body);
+
+    let start = json!({"action": "start"});
+    let plan = harness.post("/v1/plans/deployments/shop/actions", start).await.json();
+    let started = json!([{"name": "shop-web-1", "node_name": "here", "action": "start"}]);
+    assert_eq!(plan["containers"], started, "{plan}");
+    assert_eq!(plan["steps"], json!(["the stop of shop-db-1 is cancelled"]), "{plan}");
+}

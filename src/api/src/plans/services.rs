@@ -138,7 +138,12 @@ fn replicas(view: &NodeView, key: &ServiceKey, new: &ReplicaRequests, plan: &mut
         let was_stopped = old.is_some_and(|old| old.stopped.contains(&replica.slot));
         let action = match (was_stopped, new.stopped.contains(&replica.slot)) {
             (false, true) => ContainerAction::Stop,
-            (true, false) => ContainerAction::Start,
+            (true, false) if replica.state.has_ended() => ContainerAction::Start,
+            // A stop may still wait for its turn in a group.
+            (true, false) if !new.restarts.contains_key(&replica.run()) => {
+                plan.steps.push(format!("the stop of {} is cancelled", replica.name));
+                continue;
+            }
             _ if new.restarts.contains_key(&replica.run()) => ContainerAction::Restart,
             _ => continue,
         };
