@@ -21,6 +21,7 @@ fn full_disks_of_bind_mounts_and_volumes_are_in_the_status_and_the_doctor() {
         machine.engine().shell(&mount);
     }
     machine.engine().shell(&format!("head -c 64k /dev/zero > {directory}/read/f"));
+    // Podman 4.3 takes the option `size` for a quota, also of a tmpfs.
     let file = format!(
         r#"
 name: shop
@@ -32,7 +33,7 @@ services:
     volumes: ["{directory}/bind:/a", "bound:/b", "device:/c", "{directory}/read:/d:ro"]
 volumes:
   bound: {{driver_opts: {{type: none, o: bind, device: {directory}/bound}}}}
-  device: {{driver_opts: {{type: tmpfs, device: tmpfs, o: size=64k}}}}
+  device: {{driver_opts: {{type: tmpfs, device: tmpfs, o: nr_blocks=16}}}}
 "#
     );
     machine.deploy(&file, &[]);
