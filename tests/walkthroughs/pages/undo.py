@@ -61,8 +61,11 @@ def rescue(reader: Reader, machines: Machines, database: Database) -> None:
 def upgrade(reader: Reader, machines: Machines, database: Database) -> None:
     reader.run("a", "fizz stop")
     reader.run("a", "fizz exec")
-    machines.write("a", "compose.override.yaml", "services:\n" + reader.file("db:"))
+    # The page edits the file. An override would add its mount to the existing one, unless it has this tag.
+    changes = reader.file("db:").replace("volumes:", "volumes: !override")
+    machines.write("a", "compose.override.yaml", f"services:\n{changes}")
     reader.run("a", "fizz up")
+    reader.run("a", "fizz alert ack")
     errors = [line for line in reader.run("a", "fizz exec").splitlines() if "ERROR" in line]
     assert errors == ['ERROR:  role "postgres" already exists'], errors
     reader.run("a", "fizz start")
