@@ -1,5 +1,6 @@
-"""recover-cluster.md: a cluster of two loses both disks, with a cluster backup and then without one."""
+"""recover-cluster.md: a cluster loses all its disks, with a cluster backup and then without one."""
 
+import json
 from pathlib import Path
 
 from internet import serve_bucket, serve_images
@@ -12,6 +13,11 @@ SERVICES = {
     "db": {"deploy": {"placement": {"constraints": ["node.labels.disk == ssd"]}}},
     "web": {"build": "web", "restart": "always", "deploy": {"replicas": 2}, "ports": ["8080:80"]},
     "worker": {"image": "shop/worker:1", "restart": "always"},
+}
+# Makes the database a group, with a repository of its own. Its members do not replicate.
+GROUP = {
+    "services": {"db": {"deploy": {"replicas": 2}, "x-fizz": {"group": "db"}}},
+    "volumes": {"data": {"x-fizz": {"sharing": "per_replica", "backup": {"to": "s3:https://s3.example.com/backups/group"}}}},
 }
 NAME = "the name of an image, a token or a context"
 
@@ -32,6 +38,7 @@ def follow(reader: Reader, machines: Machines) -> None:
     machines.power_off("a", "b")
     machines.reinstall("a")
     recover_without_a_cluster_backup(reader, machines)
+    recover_a_group(reader, machines)
 
 
 def run_a_shop(machines: Machines, safe: Path) -> None:
@@ -93,6 +100,32 @@ def recover_without_a_cluster_backup(reader: Reader, machines: Machines) -> None
     reader.run("a", "fizz volume restore", repository, Swap("FILE", "password.txt", "a file with its password"))
     reader.run("a", "fizz up")
     Database(machines, "a").expect("lamp")
+
+
+def recover_a_group(reader: Reader, machines: Machines) -> None:
+    database = Database(machines, "a")
+    start_over_with_a_group(machines)
+    machines.shell("a", "fizz up --wait")
+    database.add("desk")
+    machines.shell("a", "fizz volume backup shop_data")
+
+    start_over_with_a_group(machines)
+    reader.run("a", "fizz up --no-start")
+    reader.run("a", "fizz volume restore")
+    reader.run("a", "fizz up")
+    for index in (1, 2):
+        query = f"fizz exec -T --index {index} db psql -U postgres -Atc 'SELECT item FROM orders'"
+        assert machines.shell("a", query).split() == ["desk"]
+
+
+def start_over_with_a_group(machines: Machines) -> None:
+    """Replaces the cluster with a new one that has only the files and the secrets of the project."""
+    machines.power_off("a")
+    machines.reinstall("a")
+    machines.form_cluster("a")
+    create_secrets(machines, "a")
+    write_project(machines, "a", {})
+    machines.write("a", "compose.override.yaml", json.dumps(GROUP))
 
 
 def write_shop(machines: Machines) -> None:
