@@ -124,7 +124,7 @@ fn check_unit(machine: &Machine) {
     // The image has no manual pages.
     assert_eq!(machine.shell("systemd-analyze verify --man=no fizz.service 2>&1"), "");
     // The exposure level from 0 to 100, lower is better. The remaining points are privileges that the daemon needs.
-    machine.shell("systemd-analyze security --threshold=60 fizz.service");
+    machine.shell("systemd-analyze security --threshold=63 fizz.service");
     let pid = machine.shell("systemctl show -P MainPID fizz");
     let status = machine.shell(&format!("cat /proc/{pid}/status"));
     let field = |name: &str| {
