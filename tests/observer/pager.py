@@ -2,6 +2,7 @@
 
 import http.server
 import json
+import math
 import time
 from dataclasses import dataclass
 
@@ -12,12 +13,13 @@ from lab import OUTSIDE, Lab
 PORT = 9000
 
 
-@dataclass(frozen=True)
+@dataclass
 class Page:
-    """A firing alert, and the Unix time at which it arrived."""
+    """A firing alert, and the Unix times at which it and its resolution arrived."""
 
     at: float
     alert: dict
+    resolved: float = math.inf
 
 
 class Pager:
@@ -48,6 +50,15 @@ class Pager:
         for alert in message.get("firing", []):
             self.pages.append(Page(time.time(), alert))
             self.journal.log(f"page: {alert['kind']}: {alert['title']}: {alert['cause']}")
+        for alert in message.get("resolved", []):
+            for page in self.pages:
+                if page.alert["id"] == alert["id"]:
+                    page.resolved = min(page.resolved, time.time())
+            self.journal.log(f"resolved: {alert['kind']}: {alert['title']}")
 
     def alerts(self, since: float = 0) -> list[dict]:
         return [page.alert for page in self.pages if since <= page.at]
+
+    def open_alerts(self, at: float) -> list[dict]:
+        """The alerts that had arrived by then, and whose resolution had not."""
+        return [page.alert for page in self.pages if page.at <= at < page.resolved]

@@ -16,6 +16,8 @@ QUIET_SECONDS = 120
 REPORT_SECONDS = 70
 # An outage that begins this soon after another one continues it, as the alert is still open.
 RELAPSE_SECONDS = 30
+# The alerts that tell the operator that visitors get errors.
+OUTAGE_KINDS = ("route_failing", "service_down")
 ALL_RIGHT = "Everything is all right"
 
 
@@ -50,7 +52,9 @@ class Truth:
         """Called once the faults have ended, so that the receiver is reachable."""
         if began := self.unpaged_outage:
             outage = f"the outage that began at {time.strftime('%T', time.gmtime(began))}"
-            self.judge.expect(3, lambda: self.pager.alerts(since=began), f"no notification followed {outage}")
+            # An alert of an earlier, partial outage may still be open when the notification is due. Fizz does not repeat it.
+            is_open = any(it["kind"] in OUTAGE_KINDS for it in self.pager.open_alerts(at=began + OUTAGE_SECONDS))
+            self.judge.expect(3, lambda: is_open or self.pager.alerts(since=began), f"no notification followed {outage}")
             successes = (it.answered for it in self.customer.acknowledged if began + OUTAGE_SECONDS < it.answered)
             self.paged_outage_ended = next(successes, 0.0)
         self.unpaged_outage = None
