@@ -17,6 +17,12 @@ pub(crate) fn print_tables(tables: &[(&str, Table)]) {
     }
 }
 
+/// Those of the cluster sizes that `--nodes N` allows. Without that option, these are all of them.
+pub(crate) fn sizes(counts: impl IntoIterator<Item = usize>) -> impl Iterator<Item = usize> {
+    let count_max = flag_value("--nodes").map_or(usize::MAX, |count| count as usize);
+    counts.into_iter().filter(move |count| *count <= count_max)
+}
+
 /// The number after a flag on the command line.
 pub(crate) fn flag_value(flag: &str) -> Option<f64> {
     arguments().skip_while(|word| word != flag).nth(1)?.parse().ok()

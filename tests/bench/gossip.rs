@@ -1,10 +1,12 @@
 //! The replication of the state: clusters of whole members (`fizz::node::Node` with its state, gossip and encryption,
 //! but without containers) in a virtual network.
 //!
-//! `cargo bench --bench gossip [-- --seeds N] [TABLE]` prints the tables whose names contain the word. The one-way
-//! latency is 0.2 to 1 ms, and packets are lost independently. Bytes include IPv4 and UDP headers and encryption. The
-//! module docs of `gossip/cluster.rs` and `gossip/stream.rs` describe the models of disks and streams. The figures of
-//! other projects are those of `tests/bench/peers` on the same machine.
+//! `cargo bench --bench gossip [-- --seeds N --nodes N] [TABLE]` prints the tables whose names contain the word.
+//! `--nodes` leaves out larger clusters.
+//!
+//! The one-way latency is 0.2 to 1 ms, and packets are lost independently. Bytes include IPv4 and UDP headers and
+//! encryption. The module docs of `gossip/cluster.rs` and `gossip/stream.rs` describe the models of disks and streams.
+//! The figures of other projects are those of `tests/bench/peers` on the same machine.
 #![expect(clippy::print_stdout, reason = "a bench prints its figures")]
 #![allow(clippy::unwrap_used, reason = "a bench may panic")]
 #![allow(clippy::cast_precision_loss, reason = "figures for people")]
@@ -31,7 +33,7 @@ use fizz::{
     state::{Change, ClusterState, SealedSecret, SecretPath, Write, encode_write},
 };
 use fizz_testing::{HEADER_BYTES, Micros, SECOND, VirtualCluster};
-use goals::{cpu_micros, memory_mib, percentiles, verdict};
+use goals::{cpu_micros, memory_mib, percentiles, sizes, verdict};
 
 const SIZES: [usize; 4] = [8, 64, 256, 1024];
 
@@ -63,7 +65,8 @@ fn join(seeds: u64) {
     println!(
         "  N      seeds  median s   p99 s   max s  bytes/node  streams/node  CPU ms/node  goal s"
     );
-    for (count, goal) in [(8, 1.5), (64, 1.5), (256, 1.5), (1024, 2.0)] {
+    for count in sizes(SIZES) {
+        let goal = if count < 1024 { 1.5 } else { 2.0 };
         let (mut times, mut failures) = (vec![], 0);
         let (mut bytes, mut streams, cpu_before) = (0, 0, cpu_micros());
         let seeds = seeds_for(count, seeds);
@@ -178,7 +181,7 @@ fn update(seeds: u64) {
         println!(
             "  N      loss  seeds   each p50 ms     p99   all: median ms     p99     max   copies"
         );
-        for count in SIZES {
+        for count in sizes(SIZES) {
             for loss in [0, 50, 100, 250] {
                 let seeds = seeds_for(count, seeds);
                 let mut costs = measure_updates(count, seeds, loss, length);
@@ -199,7 +202,6 @@ fn update(seeds: u64) {
             }
         }
     }
-    println!("  peers, 100 bytes to all, no loss: see tests/bench/peers; foca 0.25-0.94 s");
 }
 
 fn sealed_secret(random: &mut Random, length: usize) -> SealedSecret {
@@ -248,11 +250,7 @@ fn newcomer(seeds: u64) {
     println!(
         "  network and disk {network:.1} ms (p99 {network_p99:.1}), CPU of both {cpu:.1} ms (p99 {cpu_p99:.1})"
     );
-    println!(
-        "  together {:.1} ms: {}; chitchat: 2.0 s",
-        network + cpu,
-        verdict(network_p99 + cpu_p99, 250.0)
-    );
+    println!("  together {:.1} ms: {}", network + cpu, verdict(network_p99 + cpu_p99, 250.0));
     println!(
         "  bytes {ratio:.3}x the encoded writes, which are not compressed: {}",
         verdict(ratio, 1.1)
@@ -306,7 +304,7 @@ fn divergence(seeds: u64) {
 fn idle(_: u64) {
     println!("idle for 60 s; goal: 160 bytes/s/node sealed, 5 us/s/node");
     println!("  N      bytes/s/node  packets/s/node  CPU us/s/node   memory MiB");
-    for count in SIZES {
+    for count in sizes(SIZES) {
         let mut cluster = Cluster::formed(count, 1, |_| {});
         cluster.advance(5 * SECOND);
         (cluster.network.bytes, cluster.network.packets) = (0, 0);

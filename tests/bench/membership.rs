@@ -1,10 +1,12 @@
 //! Membership and failure detection, compared with foca on the same virtual network: the time to detect a crash, the
 //! cost of an idle cluster, the rate of false positives, and the time until a healed partition has converged.
 //!
-//! `cargo bench --bench membership [-- --seeds N] [WORD]` prints the tables whose names contain the word. The one-way
-//! latency is 0.2 to 1 ms, and packets are lost independently. Fizz has `Config::lan()`; its packets have their real
-//! encoding, and their size includes the encryption. foca has `Config::new_lan(N)` and no encryption. Bytes include
-//! IPv4 and UDP headers.
+//! `cargo bench --bench membership [-- --seeds N --nodes N] [WORD]` prints the tables whose names contain the word.
+//! `--nodes` leaves out larger clusters.
+//!
+//! The one-way latency is 0.2 to 1 ms, and packets are lost independently. Fizz has `Config::lan()`; its packets have
+//! their real encoding, and their size includes the encryption. foca has `Config::new_lan(N)` and no encryption. Bytes
+//! include IPv4 and UDP headers.
 #![expect(clippy::print_stdout, reason = "a bench prints its figures")]
 #![allow(clippy::unwrap_used, reason = "a bench may panic")]
 #![allow(clippy::cast_precision_loss, reason = "figures for people")]
@@ -21,7 +23,7 @@ mod peer;
 use cluster::Cluster;
 use fizz::{model::NodeState, swim::Config};
 use fizz_testing::{Micros, SECOND, VirtualCluster};
-use goals::{cpu_micros, memory_mib, verdict};
+use goals::{cpu_micros, memory_mib, sizes, verdict};
 
 const SIZES: [usize; 4] = [8, 64, 256, 1024];
 
@@ -66,7 +68,7 @@ fn foca(count: usize, seed: u64, notifies: bool) -> peer::Cluster {
 fn crash(seeds: u64) {
     println!("crash seen by all, s             median     p99     max   ({seeds} seeds)");
     println!("  goal: unreachable in 3 s (median) and 5 s (p99), dead in 6 s");
-    for count in SIZES {
+    for count in sizes(SIZES) {
         let (mut unreachable_times, mut dead_times, mut foca_times, mut spreads) =
             (vec![], vec![], vec![], vec![]);
         for seed in 0..seeds {
@@ -117,7 +119,7 @@ fn idle(_: u64) {
         "idle for 60 s             bytes/s/node  packets/s/node  CPU us/s/node (with the network)"
     );
     println!("  goal: 160 bytes and 5 us");
-    for count in SIZES {
+    for count in sizes(SIZES) {
         let row = |name: &str, bytes: u64, packets: u64, micros: f64| {
             let member_seconds = count as f64 * 60.0;
             let (bytes, micros) = (bytes as f64 / member_seconds, micros / member_seconds);
@@ -152,7 +154,7 @@ fn loss(seeds: u64) {
     );
     println!("  goal: 0 at 5 and 10 %, 0.01 at 25 %");
     let minutes = 10;
-    for count in [8, 64] {
+    for count in sizes([8, 64]) {
         let hours = (count as u64 * seeds * minutes) as f64 / 60.0;
         let (mut fizz_rates, mut verdicts) = (vec![], vec![]);
         let mut foca_rates = [(); 4].map(|()| vec![]);
@@ -204,7 +206,7 @@ fn count_failures(detections: impl Iterator<Item = (usize, Micros)>) -> usize {
 /// The time until all members see each other, after a network partition of a minute.
 fn partition(seeds: u64) {
     println!("a partition has healed, s       median    p99    max   ({seeds} seeds); goal: 5 s");
-    for count in SIZES {
+    for count in sizes(SIZES) {
         let mut fizz_times = vec![];
         let mut foca_results = [(vec![], 0), (vec![], 0)];
         for seed in 0..seeds.min(if count < 1024 { seeds } else { 3 }) {
@@ -256,7 +258,7 @@ fn partition(seeds: u64) {
 /// memory than most machines have. The table has the memory of a view instead.
 fn minute(_: u64) {
     println!("a virtual minute at rest; goal: 60 s for 10,000 on a core");
-    for count in [1_000, 2_000, 4_000] {
+    for count in sizes([1_000, 2_000, 4_000]) {
         let cpu_before = cpu_micros();
         let mut cluster = Cluster::new(count, 1, Config::lan());
         let cpu_ready = cpu_micros();

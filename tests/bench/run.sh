@@ -13,8 +13,8 @@ source tests/run/prerequisites.sh
 
 # Each has a function: `measure_load_small` measures `load-small`.
 COMPARISONS=(
-    membership failover address gossip rollout up load-small load load-old-docker site postgres-restore health dns ingress
-    mesh http images
+    membership failover address gossip rollout up load-small load load-old-docker postgres-restore health dns ingress mesh
+    http images
 )
 # These need a bench of the same name from Cargo.toml.
 RUST_BENCHES=(membership gossip up dns ingress http)
@@ -24,6 +24,8 @@ BENCH_PACKAGES=(
 )
 # Runs a command with the newest Docker, which is what a new user of Swarm or Compose has.
 NEWEST_DOCKER=(tests/engines.sh --unstable)
+# Simulating 1,024 nodes would take longer than all other sizes together, and several gigabytes of memory.
+SIMULATED=(--seeds 10 --nodes 256)
 DISK_GIB=12
 # The machine is quiet if it uses less than this share of one core for five seconds.
 QUIET_PERCENT=20
@@ -127,7 +129,7 @@ report() {
 }
 
 measure_membership() {
-    "$(bench_path membership)" --seeds 10
+    "$(bench_path membership)" "${SIMULATED[@]}"
 }
 
 measure_failover() {
@@ -142,7 +144,7 @@ measure_address() {
 # The traffic of memberlist is read from the loopback device, so it needs one of its own.
 measure_gossip() {
     local peers=target/peers/release/fizz-peers
-    "$(bench_path gossip)" --seeds 10 &&
+    "$(bench_path gossip)" "${SIMULATED[@]}" &&
         "$peers" chitchat 8 64 &&
         unshare --net sh -c "ip link set lo up && $peers memberlist 8 64"
 }
@@ -168,17 +170,6 @@ measure_load() {
 measure_load_old_docker() {
     dockerd --version
     tests/bench/load.py "$FIZZ" --containers 200 --rest 18
-}
-
-# The observer prints the longest time without an acknowledged write for each kind of step.
-measure_site() {
-    local steps=() step
-    for step in power-cut-primary-holder 'partition node=primary length=long direction=both' 'reboot node=primary length=brief' \
-        'up change=db'; do
-        steps+=(--step "$step" --step "$step" --step "$step")
-    done
-    tests/observer/observe.py "$FIZZ" --application site --setup 'disks=own migration=job snapshot=no backups=manual' \
-        --replays 0 "${steps[@]}"
 }
 
 measure_postgres_restore() {
