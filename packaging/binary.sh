@@ -61,7 +61,8 @@ prepare_target() {
     if [[ ! -e $zig/done ]]; then
         # Zig's linker supports older C libraries and other architectures.
         python3 -m venv --clear "$zig"
-        "$zig/bin/pip" install --quiet --disable-pip-version-check "ziglang==$ZIGLANG" "cargo-zigbuild==$CARGO_ZIGBUILD"
+        "$zig/bin/pip" install --quiet --disable-pip-version-check "ziglang==$ZIGLANG" "cargo-zigbuild==$CARGO_ZIGBUILD" ||
+            die "can't download Zig's linker from PyPI; check that this machine reaches pypi.org, or set a mirror in pip.conf"
         touch "$zig/done"
     fi
     [[ -d $(rustc --print target-libdir --target "$target") ]] || rustup target add "$target"
