@@ -6,7 +6,7 @@
 //!
 //! The one-way latency is 0.2 to 1 ms, and packets are lost independently. Bytes include IPv4 and UDP headers and
 //! encryption. The module docs of `gossip/cluster.rs` and `gossip/stream.rs` describe the models of disks and streams.
-//! The figures of other projects are those of `tests/bench/peers` on the same machine.
+//! `tests/bench/peers` measures other projects for comparison.
 #![expect(clippy::print_stdout, reason = "a bench prints its figures")]
 #![allow(clippy::unwrap_used, reason = "a bench may panic")]
 #![allow(clippy::cast_precision_loss, reason = "figures for people")]
