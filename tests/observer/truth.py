@@ -18,8 +18,8 @@ REPORT_SECONDS = 70
 RELAPSE_SECONDS = 30
 # The alerts that tell the operator that visitors get errors.
 OUTAGE_KINDS = ("route_failing", "service_down")
-# The ends of the subjects of these alerts, for the services that a request needs.
-OUTAGE_SERVICES = ("/web", "/db")
+# The services that a request needs.
+OUTAGE_SERVICES = ("web", "db")
 ALL_RIGHT = "Everything is all right"
 
 
@@ -56,7 +56,8 @@ class Truth:
             outage = f"the outage that began at {time.strftime('%T', time.gmtime(began))}"
             # An alert of an earlier, partial outage may still be open when the notification is due. Fizz does not repeat it.
             open_alerts = self.pager.open_alerts(at=began + OUTAGE_SECONDS)
-            is_open = any(it["kind"] in OUTAGE_KINDS and it["subject"].endswith(OUTAGE_SERVICES) for it in open_alerts)
+            subjects = [f"{self.cluster.project}/{service}" for service in OUTAGE_SERVICES]
+            is_open = any(it["kind"] in OUTAGE_KINDS and it["subject"] in subjects for it in open_alerts)
             self.judge.expect(3, lambda: is_open or self.pager.alerts(since=began), f"no notification followed {outage}")
             successes = (it.answered for it in self.customer.acknowledged if began + OUTAGE_SECONDS < it.answered)
             self.paged_outage_ended = next(successes, 0.0)
