@@ -141,6 +141,11 @@ user_cache() {
     echo "${XDG_CACHE_HOME:-$(user_home)/.cache}/fizz"
 }
 
+# Prints the CPU time of the whole machine since its boot, in milliseconds.
+cpu_millis_of_machine() {
+    awk -v hertz="$(getconf CLK_TCK)" '$1 == "cpu" { printf "%.0f\n", ($2 + $3 + $4 + $7 + $8) * 1000 / hertz }' /proc/stat
+}
+
 # sweep DIR: ends every process that has DIR or a path below it in its command line, unmounts what is mounted
 # there, and removes it. Safe to repeat, and for leftovers of a run that was killed.
 sweep() {

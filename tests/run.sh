@@ -27,8 +27,8 @@ DISK_GIB=8
 
 main() {
     parse_arguments "$@"
-    local cpu
-    cpu=$(cpu_of_machine)
+    local cpu_millis
+    cpu_millis=$(cpu_millis_of_machine)
     need_root
     need_disk "$DISK_GIB"
     need_test_packages
@@ -59,7 +59,7 @@ main() {
     report_selection
     echo
     slowest
-    echo "$SECONDS s in total, and $(($(cpu_of_machine) - cpu)) s of the machine's CPU time"
+    echo "$SECONDS s in total, and $((($(cpu_millis_of_machine) - cpu_millis) / 1000)) s of the machine's CPU time"
     report_total
 }
 

@@ -104,17 +104,12 @@ bench_path() {
 wait_until_quiet() {
     local deadline=$((SECONDS + QUIET_WAIT_SECONDS_MAX)) before percent
     while true; do
-        before=$(busy_ticks)
+        before=$(cpu_millis_of_machine)
         sleep 5
-        percent=$((($(busy_ticks) - before) * 100 / 5 / $(getconf CLK_TCK)))
+        percent=$((($(cpu_millis_of_machine) - before) * 100 / 5000))
         ((percent >= QUIET_PERCENT)) || return 0
         ((SECONDS < deadline)) || die "can't measure '$1', because other work uses $percent % of a core; stop that work first"
     done
-}
-
-# Prints the CPU time of the whole machine since its boot, in clock ticks.
-busy_ticks() {
-    awk '$1 == "cpu" { print $2 + $3 + $4 + $7 + $8 }' /proc/stat
 }
 
 # report NAME: prints what is measured on which machine, and then measures it.
@@ -166,7 +161,7 @@ measure_load() {
     "${NEWEST_DOCKER[@]}" tests/bench/load.py "$FIZZ" --limit 1200 --rest 30
 }
 
-# This is the distribution's Docker. Before version 28.2, each replica has a pause container.
+# This is the distribution's Docker, which is 20.10 on Debian 12. Before version 28.2, each replica has a pause container.
 measure_load_old_docker() {
     dockerd --version
     tests/bench/load.py "$FIZZ" --containers 200 --rest 18

@@ -100,11 +100,6 @@ cpu_of_children() {
     awk -v hertz="$(getconf CLK_TCK)" '{ sub(/.*\) /, ""); print int(($14 + $15) / hertz) }' "/proc/$1/stat"
 }
 
-# Prints the CPU time of the whole machine since its boot, in seconds.
-cpu_of_machine() {
-    awk -v hertz="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
-}
-
 # begin_beside FUNCTION...: runs the functions in order in the background, with a lower priority.
 begin_beside() {
     set -m
