@@ -257,8 +257,12 @@ fn partition(seeds: u64) {
 /// A virtual minute of many members in one process. 10,000 members would have 10^8 views of each other, and need more
 /// memory than most machines have. The table has the memory of a view instead.
 fn minute(_: u64) {
+    let counts: Vec<usize> = sizes([1_000, 2_000, 4_000]).collect();
+    if counts.is_empty() {
+        return;
+    }
     println!("a virtual minute at rest; goal: 60 s for 10,000 on a core");
-    for count in sizes([1_000, 2_000, 4_000]) {
+    for count in counts {
         let cpu_before = cpu_micros();
         let mut cluster = Cluster::new(count, 1, Config::lan());
         let cpu_ready = cpu_micros();
