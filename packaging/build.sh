@@ -184,7 +184,11 @@ set_times() {
 
 # Prints the name and address of the person who builds the package, from the same variables as Debian's tools.
 maintainer() {
-    local name=${DEBFULLNAME:-$(git config user.name)} address=${DEBEMAIL:-$(git config user.email)}
+    local name=${DEBFULLNAME:-} address=${DEBEMAIL:-}
+    if command -v git >/dev/null; then
+        name=${name:-$(git config user.name || true)}
+        address=${address:-$(git config user.email || true)}
+    fi
     echo "${name:-$(id -un)} <${address:-$(id -un)@$(uname -n)}>"
 }
 
