@@ -33,7 +33,8 @@ class Difference:
         return any(name in self.command.services or self.needs_named(name) for name in needed)
 
     def __str__(self) -> str:
-        lines = [f"  before: { {name: it.state for name, it in self.before.items()} }"]
+        states = {name: it.state for name, it in self.before.items()}
+        lines = [f"  before: {states}"]
         lines += [f"  {key}: Compose {self.compose.get(key)!r}, Fizz {self.fizz.get(key)!r}" for key in sorted(self.keys())]
         lines += [f"  {tool} printed: {text.strip()[-300:]!r}" for tool, text in zip(("Compose", "Fizz"), self.errors)]
         return "\n".join(lines)
