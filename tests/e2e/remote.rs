@@ -34,9 +34,10 @@ services:
     stop_grace_period: 0s
 "#;
 
-/// Users of the nodes: `ops` may use the daemon, and `guest` may not.
+/// Users of the nodes: `ops` may use the daemon, and `guest` may not. Within the namespaces, they replace the machine's
+/// own users of these names.
 const USERS: &str = r#"
-for file in passwd shadow group; do cp -p /etc/$file .; done
+for file in passwd shadow group; do cp -p /etc/$file .; sed -i -E '/^(ops|guest):/d' $file; done
 printf 'ops:x:4711:4711::/tmp:/bin/sh\nguest:x:4712:4712::/tmp:/bin/sh\n' >> passwd
 printf 'ops:*:19000::::::\nguest:*:19000::::::\n' >> shadow
 printf 'ops:x:4711:\nguest:x:4712:\n' >> group
