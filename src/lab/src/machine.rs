@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     cgroups,
-    model::{LabName, LabNode, Role},
+    model::{Engine, LabName, LabNode, Role},
     reboot,
     record::{LabPaths, LabRecord},
     resolver,
@@ -75,7 +75,7 @@ pub async fn run(name: LabName, role: Role, log: &dyn Fn(&str)) -> Result<(), Er
     }
 }
 
-/// The daemon's temporary files are here, so that they go with a node that is killed.
+/// The temporary files of the daemon and of containerd are here, so that they go with a node that is killed.
 const TEMPORARY_DIR: &str = "/run/tmp";
 
 /// Gives the node its own host name, control groups and mounts, and lets it forward packets.
@@ -195,7 +195,10 @@ impl Machine<'_> {
         command.env_clear().env("PATH", search_path()).env("HOME", "/root");
         // Engines are written in Go, and start programs for each container that spend much of their time on garbage collection.
         command.envs(std::env::var_os("GOGC").map(|percent| ("GOGC", percent)));
-        command.envs((name == "fizz").then_some(("TMPDIR", TEMPORARY_DIR)));
+        // Podman would keep whole images there, which is in memory.
+        if name == "fizz" || self.record.runtime != Engine::Podman {
+            command.env("TMPDIR", TEMPORARY_DIR);
+        }
         let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
         let child = child.map_err(Error::io(format!("can't start {name}")))?;
         let pid = i32::try_from(child.id()).map_err(|_| Error::Exit(1))?;

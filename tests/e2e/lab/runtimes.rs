@@ -67,6 +67,11 @@ fn expect_separate_engines(engine: &EngineCommands) {
     lab.wait_until("the node reports its runtime", |lab| {
         lab.shell("a", "fizz nodes").contains(&column)
     });
+    if runtime != "podman" {
+        // A shim writes a file for each command that it runs in a container, and a power cut leaves that file.
+        let variables = lab.shell("a", "cat /proc/$(pgrep -o containerd-shim)/environ");
+        assert!(variables.contains("TMPDIR="), "the shim uses this machine's /tmp: {variables}");
+    }
 
     lab.run(&["kill", "a"]);
     assert_eq!((count_sleeping(&duration("a")), count_sleeping(&duration("b"))), (0, 1));
