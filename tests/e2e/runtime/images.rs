@@ -124,7 +124,7 @@ async fn an_image_is_pulled_with_progress_for_each_layer() {
 /// Shell functions that push to a registry by its HTTP API, and an empty layer that is already pushed.
 const REGISTRY_FUNCTIONS: &str = r#"
 set -e
-cd "$(mktemp -d)"
+cd "$(mktemp -d -p /run)"
 digest() { echo "sha256:$(sha256sum "$1" | cut -d' ' -f1)"; }
 id() { if $has_containerd_store; then digest $2; else digest $1; fi; } # CONFIGURATION MANIFEST
 size() { stat -c %s "$1"; }
