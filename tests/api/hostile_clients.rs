@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fizz::api::Limits;
 use hyper::Method;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -197,6 +198,9 @@ async fn connections_above_the_limit_are_refused() {
 
 #[tokio::test]
 async fn a_thousand_event_streams_are_served_and_more_are_refused() {
+    // Both ends of each stream are in this process, and a login allows it only 1,024 open files at first.
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
     let mut harness = Harness::with_limits(Limits { streams_max: 1000, ..Limits::default() });
     let mut listeners = Vec::new();
     for _ in 0..1000 {
