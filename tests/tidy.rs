@@ -364,17 +364,11 @@ fn check_top_level_name(name: &str) -> Option<Violation> {
         .then(|| Violation::new(name, "does not belong at the top level; put it in a folder"))
 }
 
-/// The paths of the checkout and its parent folder, if they are long enough to be specific to this machine.
+/// The absolute paths of what the checkout has at its top level. The checkout's own path may be one that examples also use,
+/// such as `/srv/fizz`.
 fn checkout_paths() -> Vec<String> {
-    let root = fs::canonicalize(".").unwrap();
-    let is_specific = |path: &&Path| 2 < path.components().count();
-    let parents = [Some(root.as_path()), root.parent()];
-    parents
-        .into_iter()
-        .flatten()
-        .filter(is_specific)
-        .map(|path| path.display().to_string())
-        .collect()
+    let entries = fs::read_dir(fs::canonicalize(".").unwrap()).unwrap();
+    entries.map(|entry| entry.unwrap().path().display().to_string()).collect()
 }
 
 /// All text files that people write.
@@ -485,12 +479,12 @@ mod tests {
 
     #[test]
     fn leftovers_and_paths_of_this_machine_are_found() {
-        let checkout_paths = ["/srv/build/fizz".to_owned()];
+        let checkout_paths = ["/srv/build/fizz/target".to_owned()];
         for text in [
             concat!("// TO", "DO: later"),
             concat!("    to", "do!()"),
             concat!("#[", "ignore = \"slow\"]"),
-            "cp /srv/build/fizz/target .",
+            "cp /srv/build/fizz/target/debug/fizz .",
         ] {
             assert_eq!(
                 check_leftovers(&file("src/x.rs", text), &checkout_paths).len(),
