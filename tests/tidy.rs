@@ -367,7 +367,12 @@ fn check_top_level_name(name: &str) -> Option<Violation> {
 /// The absolute paths of what the checkout has at its top level. The checkout's own path may be one that examples also use,
 /// such as `/srv/fizz`.
 fn checkout_paths() -> Vec<String> {
-    let entries = fs::read_dir(fs::canonicalize(".").unwrap()).unwrap();
+    let root = fs::canonicalize(".").unwrap();
+    // A folder directly below `/`, such as `/app`, is part of too many other paths.
+    if root.parent() == Some(Path::new("/")) {
+        return vec![];
+    }
+    let entries = fs::read_dir(root).unwrap();
     entries.map(|entry| entry.unwrap().path().display().to_string()).collect()
 }
 
