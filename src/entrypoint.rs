@@ -4,13 +4,13 @@
 
 use std::process::ExitCode;
 
-use crate::{
-    cli::{self, MainAction},
-    daemon::{self, args::DaemonArgs},
-    network::wireguard,
-    proxy, relay, runtime,
-    storage::rsync,
-};
+use fizz_cli::{self as cli, MainAction};
+use fizz_daemon::{self as daemon, args::DaemonArgs};
+use fizz_network::wireguard;
+use fizz_proxy as proxy;
+use fizz_relay as relay;
+use fizz_runtime as runtime;
+use fizz_storage::rsync;
 
 /// Runs the program that the command line selects, and returns its exit status.
 #[must_use]

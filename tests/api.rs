@@ -43,10 +43,8 @@ mod status;
 mod upgrades;
 
 use client::{TIMEOUT, request};
-use fizz::{
-    api::{Limits, wire},
-    node::Event,
-};
+use fizz_api::{Limits, wire};
+use fizz_node::Event;
 use harness::Harness;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -205,10 +203,10 @@ async fn events_are_streamed_and_resume_after_the_last_id() {
 #[tokio::test]
 async fn a_client_that_missed_too_many_events_gets_a_gap_event_first() {
     let mut harness = Harness::new();
-    for _ in 0..fizz::api::events::EVENTS_KEPT_MAX + 5 {
+    for _ in 0..fizz_api::events::EVENTS_KEPT_MAX + 5 {
         harness.log.append(wire::Event { kind: "node.state".into(), ..wire::Event::default() });
     }
-    let last_removed = harness.log.last() - fizz::api::events::EVENTS_KEPT_MAX as u64;
+    let last_removed = harness.log.last() - fizz_api::events::EVENTS_KEPT_MAX as u64;
     let mut events = harness.open_events("/v1/events", Some(1000)).await;
     let (id, kind, _) = events.event().await;
     assert_eq!((id, kind.as_str()), (last_removed, "gap"));

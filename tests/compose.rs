@@ -18,7 +18,7 @@ use std::{
     process::Command,
 };
 
-use fizz::compose::{
+use fizz_compose::{
     LoadOptions, LoadRequest, LoadedProject,
     files::MemoryFiles,
     interpolate::template::{self, Variables},

@@ -16,11 +16,9 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    daemon::store::Store,
-    model::WallTime,
-    state::{Change, SealedSecret, SecretPath},
-};
+use fizz_cluster::state::{Change, SealedSecret, SecretPath};
+use fizz_daemon::store::Store;
+use fizz_model::WallTime;
 
 /// The number of times that the writer is killed.
 const KILLS: u64 = 40;
@@ -123,7 +121,7 @@ fn last_durable_number(directory: &Path) -> u64 {
     highest
 }
 
-fn stored_numbers(state: &fizz::state::ClusterState) -> impl Iterator<Item = u64> {
+fn stored_numbers(state: &fizz_cluster::state::ClusterState) -> impl Iterator<Item = u64> {
     state.secrets().iter().map(|(_, sealed)| decode_number(&sealed.ciphertext))
 }
 

@@ -5,7 +5,8 @@
 mod cluster;
 
 use cluster::Cluster;
-use fizz::{model::NodeState as S, swim::Config};
+use fizz_cluster::swim::Config;
+use fizz_model::NodeState as S;
 use fizz_testing::{Micros, SECOND, VirtualCluster};
 
 /// The time until a probe has failed: it includes the timeouts of the direct and the indirect probes, and the wait for

@@ -1,7 +1,7 @@
 //! Simulates whole clusters in virtual time. Each scenario follows from one seed: there are faults of all kinds, and
 //! after them the cluster must converge.
 //!
-//! There are scenarios with and without deployments. The nodes are real [`fizz::node::Node`] values. Network, disks,
+//! There are scenarios with and without deployments. The nodes are real [`fizz_node::Node`] values. Network, disks,
 //! clocks, streams and users are simulated. See `docs/testing.md` for how to run the simulator and replay a seed.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -90,7 +90,8 @@ use std::{
 };
 
 use counters::{Counters, REQUIRED, WORKLOAD_REQUIRED};
-use fizz::{model::Random, node};
+use fizz_model::Random;
+use fizz_node as node;
 use fizz_testing::MILLI;
 use key_rotations::{CONCURRENT_ROTATIONS, SECRETS_CHECKED};
 use regressions::{REGRESSIONS, WORKLOAD_REGRESSIONS};

@@ -2,7 +2,8 @@
 //! `tests/e2e/cluster` tests them with TLS.
 
 use bytes::Bytes;
-use fizz::{api::Limits, model::AccessToken};
+use fizz_api::Limits;
+use fizz_model::AccessToken;
 use http_body_util::Full;
 use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
@@ -73,7 +74,7 @@ pub(crate) fn request_with_token(
 
 /// Every operation of the OpenAPI document: method, path, and the role and the scope that it needs.
 pub(crate) fn operations() -> Vec<(String, String, String, String)> {
-    let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
     let paths = document["paths"].as_object().unwrap().iter();
     let operations = paths.flat_map(|(path, item)| {
         let methods = ["get", "post", "put", "delete"].into_iter();

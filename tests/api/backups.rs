@@ -1,6 +1,6 @@
 //! Backups by the API: their recipients, and what is refused when one is restored.
 
-use fizz::api::Limits;
+use fizz_api::Limits;
 use serde_json::json;
 
 use crate::harness::Harness;

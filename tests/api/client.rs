@@ -5,7 +5,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use fizz::api::wire::{self, frame};
+use fizz_wire::{self as wire, frame};
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Method, Request, StatusCode, body::Incoming, upgrade::Upgraded};
 use hyper_util::rt::TokioIo;

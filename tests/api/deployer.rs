@@ -1,6 +1,6 @@
 //! Deployments from inside the daemon.
 
-use fizz::api::{Deployer, Limits, wire::Deploy};
+use fizz_api::{Deployer, Limits, wire::Deploy};
 use serde_json::json;
 
 use crate::harness::Harness;

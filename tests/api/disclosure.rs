@@ -42,7 +42,7 @@ async fn messages_name_only_the_projects_of_a_token() {
                   library/web and /vault/db: shop-web-a-1.";
     let expected = "another project, another project and another project keep shop/web, shop-web-1 and project \
                     `shop` from library/web and /vault/db: another project.";
-    let event = |kind: &str, project: Option<&str>| fizz::api::wire::Event {
+    let event = |kind: &str, project: Option<&str>| fizz_wire::Event {
         kind: kind.into(),
         project: project.map(str::to_owned),
         reason: Some(reason.to_owned()),

@@ -13,21 +13,23 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz::{
+use fizz_api::{
+    DaemonHandle, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire,
+};
+use fizz_cluster::{
     access::Authority,
-    api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, RemoteClient, serve, wire},
-    daemon::host_info::advertised_version,
-    model::{
-        ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, RuntimeId,
-        RuntimeState, WallTime,
-    },
-    node::{
-        ApiEvent, Effect, Event, EventSubject, Failure, HealthCheckResult, Launch, Node, NodeView,
-        Now, Observation, RequestId,
-    },
-    runtime::Docker,
     state::{ClusterState, NodeRecord, SealedSecret, WriterId},
 };
+use fizz_daemon::host_info::advertised_version;
+use fizz_model::{
+    ContainerId, ImageId, MonotonicTime, NodeId, NodeState, ObservedContainer, RuntimeId,
+    RuntimeState, WallTime,
+};
+use fizz_node::{
+    ApiEvent, Effect, Event, EventSubject, Failure, HealthCheckResult, Launch, Node, NodeView, Now,
+    Observation, RequestId,
+};
+use fizz_runtime::Docker;
 use http_body_util::Full;
 use hyper::Request;
 use serde_json::{Value, json};
@@ -128,7 +130,7 @@ impl Harness {
             host: Arc::new(NoCluster),
             images: images(&directory, Arc::new(Docker::new(directory.join("no-docker")))),
             pull_times: Arc::new(pull_times(&directory)),
-            address_order: fizz::topology::zone::AddressOrder::default(),
+            address_order: fizz_cluster::topology::zone::AddressOrder::default(),
         };
         let (stop, stopped) = oneshot::channel::<()>();
         let (mut node, mut server) = (JoinSet::new(), JoinSet::new());
@@ -344,7 +346,7 @@ impl SimulatedNode {
     }
 }
 
-type ReplyTo = oneshot::Sender<Result<fizz::node::Response, fizz::node::Refusal>>;
+type ReplyTo = oneshot::Sender<Result<fizz_node::Response, fizz_node::Refusal>>;
 
 fn needs_taken_port(launch: &Launch) -> bool {
     launch.spec.host_ports(false).any(|(_, port)| port == TAKEN_PORT)

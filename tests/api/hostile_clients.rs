@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fizz::api::Limits;
+use fizz_api::Limits;
 use hyper::Method;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::json;
@@ -104,7 +104,7 @@ async fn too_large_heads_are_refused() {
     ] {
         let response = harness.send_raw(head.as_bytes()).await;
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        let problem: fizz::api::wire::Problem = serde_json::from_str(body).unwrap();
+        let problem: fizz_wire::Problem = serde_json::from_str(body).unwrap();
         assert!([414, 431].contains(&problem.status), "{response}");
         assert!(head.starts_with(&format!("HTTP/1.1 {}", problem.status)), "{response}");
         assert!(problem.detail.contains("64 headers, and 65536 bytes"), "{response}");
@@ -208,7 +208,7 @@ async fn a_thousand_event_streams_are_served_and_more_are_refused() {
     }
     harness.get("/v1/events").await.expect_problem(503, "too-many-streams");
     harness.expect_healthy().await;
-    let id = harness.log.append(fizz::api::wire::Event { kind: "x".into(), ..Default::default() });
+    let id = harness.log.append(fizz_wire::Event { kind: "x".into(), ..Default::default() });
     for listener in &mut listeners {
         assert_eq!(listener.event().await.0, id);
     }
@@ -221,12 +221,11 @@ async fn a_client_that_does_not_read_its_events_delays_nobody_and_gets_a_gap_eve
     let mut fast = harness.open_events("/v1/events", None).await;
     let mut gaps = 0;
     // More than the socket's buffer and the log can hold.
-    for _ in 0..4 * fizz::api::events::EVENTS_KEPT_MAX {
+    for _ in 0..4 * fizz_api::events::EVENTS_KEPT_MAX {
         let kind = "x".repeat(500).into();
-        harness.log.append(fizz::api::wire::Event { kind, ..Default::default() });
+        harness.log.append(fizz_wire::Event { kind, ..Default::default() });
     }
-    let last =
-        harness.log.append(fizz::api::wire::Event { kind: "last".into(), ..Default::default() });
+    let last = harness.log.append(fizz_wire::Event { kind: "last".into(), ..Default::default() });
     for listener in [&mut fast, &mut slow] {
         let mut last_id = 0;
         loop {

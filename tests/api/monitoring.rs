@@ -1,6 +1,8 @@
 //! The audit trail, and what tokens may see of the history and the status.
 
-use fizz::{api::wire, history::Sample, model::WallTime};
+use fizz_history::Sample;
+use fizz_model::WallTime;
+use fizz_wire as wire;
 use serde_json::{Value, json};
 
 use crate::{

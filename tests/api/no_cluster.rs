@@ -4,23 +4,22 @@ use std::{io, net::SocketAddr, path::Path, sync::Arc};
 
 use age::x25519;
 use bytes::Bytes;
-use fizz::{
-    alerts::{Report, assess},
-    api::{
-        Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Federation, Host, HostStatus, Http,
-        Ingress, LockStatus, MemberStream, NewToken, TokenStatus, wire,
-    },
-    certificates::acme::Registration,
-    daemon::{clock::Clock, pull_times::PullTimes, store::Store},
-    federation::{Invitation, LINK_PORT},
-    gossip::Epoch,
-    history::{History, SIZE_MIN},
-    model::federation::Roster,
-    model::{BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime},
-    node::{NodeView, Refusal},
-    registry::{self, NodeImages, PeerStream, Peers, Registry},
-    runtime::Runtime,
+use fizz_alerts::{Report, assess};
+use fizz_api::{
+    Acme, Alerts, BinaryInfo, Cluster, DiskSpace, Doctor, Federation, Host, HostStatus, Http,
+    Ingress, LockStatus, MemberStream, NewToken, TokenStatus, wire,
 };
+use fizz_certificates::acme::Registration;
+use fizz_cluster::gossip::Epoch;
+use fizz_daemon::{clock::Clock, pull_times::PullTimes, store::Store};
+use fizz_federation::{Invitation, LINK_PORT};
+use fizz_history::{History, SIZE_MIN};
+use fizz_model::{
+    BlobDigest, ChannelName, ClusterId, Millis, NodeId, TokenId, WallTime, federation::Roster,
+};
+use fizz_node::{NodeView, Refusal};
+use fizz_registry::{self as registry, NodeImages, PeerStream, Peers, Registry};
+use fizz_runtime::Runtime;
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use tokio::sync::watch;
 use zeroize::Zeroizing;

@@ -67,7 +67,7 @@ fn every_reference_in_the_document_resolves() {
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
     }
-    let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
     let before = &document["components"]["schemas"]["FieldChange"]["properties"]["before"];
     assert!(before.is_object() && before.get("type").is_none(), "it is any JSON value: {before}");
     let mut references = BTreeSet::new();

@@ -1,6 +1,6 @@
 //! The rights `build` and `data` of tokens and logins, and the actions that the API lists for them.
 
-use fizz::model::LoginCode;
+use fizz_model::LoginCode;
 use serde_json::{Value, json};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use fizz::api::serve_metrics;
+use fizz_api::serve_metrics;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use fizz::{
-    alerts::{Deadlines, Evidence, PortState, Report, RequestCounts, TakenPort, assess},
-    api::wire::SubjectState,
-    doctor::TaskState,
-    model::{
-        ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
-        spec::{HealthTest, PrimaryCheck},
-    },
-    node::{Activity, NodeView, Spreading},
-    state::{Availability, Change, ContainerRecord, NodeRecord, Rollout, ServiceRecord, Stage},
+use fizz_alerts::{Deadlines, Evidence, PortState, Report, RequestCounts, TakenPort, assess};
+use fizz_cluster::state::{
+    Availability, Change, ContainerRecord, NodeRecord, Rollout, ServiceRecord, Stage,
 };
+use fizz_doctor::TaskState;
+use fizz_model::{
+    ContainerId, ContainerState, Millis, MonotonicTime, ScheduledTime, ServiceKey, WallTime,
+    spec::{HealthTest, PrimaryCheck},
+};
+use fizz_node::{Activity, NodeView, Spreading};
+use fizz_wire::SubjectState;
 use serde_json::{Value, json};
 
 use crate::harness::{FINISHING_SERVICE, Harness};

@@ -1,6 +1,6 @@
 //! Upgrades of the cluster, as far as a single node can test them. `tests/e2e/cluster` has the rest.
 
-use fizz::api::Limits;
+use fizz_api::Limits;
 use serde_json::json;
 
 use crate::harness::Harness;

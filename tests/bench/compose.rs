@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::compose::{LoadRequest, decode, files::MemoryFiles, load, problem::Problems, support};
+use fizz_compose::{LoadRequest, decode, files::MemoryFiles, load, problem::Problems, support};
 use inputs::{Input, Verdict};
 use nix::sys::resource::{UsageWho, getrusage};
 

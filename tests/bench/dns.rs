@@ -23,14 +23,12 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::{NodeId, Random, ServiceKey, Slot},
-    network::dns::{Config, Server, Sockets},
-    topology::zone::{
-        AddressOrder, Addresses, DnsName, NetworkName, Question, RecordKind, Replica, Service,
-        ServicePort, Zone, ZoneInputs,
-    },
+use fizz_cluster::topology::zone::{
+    AddressOrder, Addresses, DnsName, NetworkName, Question, RecordKind, Replica, Service,
+    ServicePort, Zone, ZoneInputs,
 };
+use fizz_model::{NodeId, Random, ServiceKey, Slot};
+use fizz_network::dns::{Config, Server, Sockets};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -1,4 +1,4 @@
-//! The replication of the state: clusters of whole members (`fizz::node::Node` with its state, gossip and encryption,
+//! The replication of the state: clusters of whole members (`fizz_node::Node` with its state, gossip and encryption,
 //! but without containers) in a virtual network.
 //!
 //! `cargo bench --bench gossip [-- --seeds N --nodes N] [TABLE]` prints the tables whose names contain the word.
@@ -26,12 +26,12 @@ mod stream;
 use std::sync::Arc;
 
 use cluster::{Cluster, writer_id};
-use fizz::{
+use fizz_cluster::{
     gossip::{BroadcastPayload, Packet, RelayRange, SEAL_BYTES},
-    model::Random,
-    node::{self, Request},
     state::{Change, ClusterState, SealedSecret, SecretPath, Write, encode_write},
 };
+use fizz_model::Random;
+use fizz_node::{self as node, Request};
 use fizz_testing::{HEADER_BYTES, Micros, SECOND, VirtualCluster};
 use goals::{cpu_micros, memory_mib, percentiles, sizes, verdict};
 
@@ -165,7 +165,7 @@ fn measure_updates(count: usize, seeds: u64, loss_permille: u64, length: usize) 
 fn copy_bytes(name: &str, sealed: SealedSecret) -> u64 {
     let mut state = ClusterState::new(writer_id(0));
     let change = Change::Secret(SecretPath::Registry(name.to_owned()), Some(Arc::new(sealed)));
-    let step = state.write(change, fizz::model::WallTime(1_790_000_000_000));
+    let step = state.write(change, fizz_model::WallTime(1_790_000_000_000));
     let write = encode_write(&step.writes()[0]).unwrap();
     let length = write.len() as u64;
     let payload = BroadcastPayload { writes: vec![write], ..BroadcastPayload::default() };
@@ -216,7 +216,7 @@ fn add_keys(state: &mut ClusterState, keys: std::ops::Range<usize>) -> Vec<Write
     for key in keys {
         let path = SecretPath::Registry(format!("registry-{key:05}.example.com"));
         let sealed = Some(Arc::new(sealed_secret(&mut random, 64)));
-        let wall = fizz::model::WallTime(1_790_000_000_000 + key as u64);
+        let wall = fizz_model::WallTime(1_790_000_000_000 + key as u64);
         writes.extend_from_slice(state.write(Change::Secret(path, sealed), wall).writes());
     }
     writes

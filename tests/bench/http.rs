@@ -10,7 +10,7 @@
 
 use std::fs;
 
-use fizz::proxy::Scheme;
+use fizz_proxy::Scheme;
 
 #[path = "http/bench.rs"]
 mod bench;

@@ -46,7 +46,7 @@ use std::{
 use data_paths::{
     DataPath, FIRST_CONTAINER_PORT, FIRST_PUBLISHED_PORT, Forwarder, pool, pools, published_port,
 };
-use fizz::topology::Pool;
+use fizz_cluster::topology::Pool;
 use goals::{percentiles, verdict};
 use load::{BULK, KEEP_ALIVE, Measurement, NEW_CONNECTIONS, Workload, measure, serve};
 use network::Netns;

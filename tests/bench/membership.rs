@@ -21,7 +21,8 @@ mod goals;
 mod peer;
 
 use cluster::Cluster;
-use fizz::{model::NodeState, swim::Config};
+use fizz_cluster::swim::Config;
+use fizz_model::NodeState;
 use fizz_testing::{Micros, SECOND, VirtualCluster};
 use goals::{cpu_micros, memory_mib, sizes, verdict};
 

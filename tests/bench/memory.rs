@@ -20,15 +20,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fizz::{
-    daemon::store::Store,
-    model::{
-        ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ProjectName,
-        RuntimeId, ServiceKey, Slot, WallTime, mix,
-    },
-    node::{DeployRequest, Effect, Event, NO_RUNTIME, Node, Now, Request, RequestId},
-    state::{Change, ClusterState, ContainerRecord, NodeRecord, StateUpdate},
+use fizz_cluster::state::{Change, ClusterState, ContainerRecord, NodeRecord, StateUpdate};
+use fizz_daemon::store::Store;
+use fizz_model::{
+    ContainerId, ContainerState, ImageId, MonotonicTime, NodeId, NodeState, ProjectName, RuntimeId,
+    ServiceKey, Slot, WallTime, mix,
 };
+use fizz_node::{DeployRequest, Effect, Event, NO_RUNTIME, Node, Now, Request, RequestId};
 use serde_json::json;
 
 #[path = "binary.rs"]
@@ -221,7 +219,7 @@ fn node_record(number: u64) -> NodeRecord {
 fn running_container(
     key: &ServiceKey,
     slot: Slot,
-    template_hash: fizz::model::TemplateHash,
+    template_hash: fizz_model::TemplateHash,
     number: u64,
 ) -> ContainerRecord {
     let network = format!("{}_default", key.project);

@@ -16,14 +16,11 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use fizz::{
-    compose::{decode, json::to_tree, problem::Problems},
-    model::{ContainerId, NodeId, ServiceKey, Slot, WallTime, mix},
-    scheduler::{
-        Count, ExistingContainer, NodeInfo, NodeTable, PlacedContainer, Placement, PlacementGroup,
-        PlacementRequest, PlacementRules, RuntimeAvailability, Schedulability, Usage, place,
-        rebalance,
-    },
+use fizz_compose::{decode, json::to_tree, problem::Problems};
+use fizz_model::{ContainerId, NodeId, ServiceKey, Slot, WallTime, mix};
+use fizz_scheduler::{
+    Count, ExistingContainer, NodeInfo, NodeTable, PlacedContainer, Placement, PlacementGroup,
+    PlacementRequest, PlacementRules, RuntimeAvailability, Schedulability, Usage, place, rebalance,
 };
 use serde_json::{Value, json};
 
@@ -127,7 +124,7 @@ impl Cluster {
             for assignment in placement
                 .assignments
                 .iter()
-                .filter(|assignment| assignment.reason != fizz::scheduler::PlacementReason::Kept)
+                .filter(|assignment| assignment.reason != fizz_scheduler::PlacementReason::Kept)
             {
                 let container = service.placed_container(assignment.slot, WallTime(1));
                 self.usage.add(assignment.node, container);

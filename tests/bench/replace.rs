@@ -39,7 +39,7 @@ use std::{
 };
 
 use filler::Filler;
-use fizz::client::{Route, wire};
+use fizz_client::{Route, wire};
 use goals::verdict;
 use lab::Lab;
 use serde_json::{Value, json};

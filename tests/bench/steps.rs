@@ -23,11 +23,9 @@ mod stream;
 use std::sync::Arc;
 
 use cluster::Cluster;
-use fizz::{
-    model::ContainerState,
-    node::{self, DeployRequest, DownRequest, Event, ParsedCompose, Request},
-    topology::AddressLayout,
-};
+use fizz_cluster::topology::AddressLayout;
+use fizz_model::ContainerState;
+use fizz_node::{self as node, DeployRequest, DownRequest, Event, ParsedCompose, Request};
 use fizz_testing::{Micros, SECOND, VirtualCluster};
 use goals::{percentiles, verdict};
 use serde_json::{Map, Value, json};
@@ -61,10 +59,9 @@ fn main() {
 fn measure(services: usize) {
     let mut cluster = Cluster::empty(MEMBERS, 1);
     cluster.address_plan = Some(
-        AddressLayout::new(fizz::model::ClusterId(1), "10.201.0.0/16".parse().unwrap(), 24)
-            .unwrap(),
+        AddressLayout::new(fizz_model::ClusterId(1), "10.201.0.0/16".parse().unwrap(), 24).unwrap(),
     );
-    cluster.boot(0, fizz::state::ClusterState::new(cluster::writer_id(0)));
+    cluster.boot(0, fizz_cluster::state::ClusterState::new(cluster::writer_id(0)));
     cluster.advance(SECOND);
     for node in 1..MEMBERS {
         cluster.join(node, 0);
@@ -104,7 +101,7 @@ fn measure(services: usize) {
 /// The number of healthy containers with the current template, according to a member.
 fn healthy_containers(cluster: &Cluster, node: usize) -> usize {
     let state = cluster.state(node).unwrap();
-    let is_current = |container: &&Arc<fizz::state::ContainerRecord>| {
+    let is_current = |container: &&Arc<fizz_cluster::state::ContainerRecord>| {
         let template_hash =
             state.services().get(&container.service).map(|service| service.template.hash);
         container.state == ContainerState::Healthy && template_hash == Some(container.template_hash)

@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
-use fizz::{
-    client::{Project, images::build_inputs::build_inputs, recipes::RECIPES},
-    compose::{
-        LoadRequest,
-        files::{Files, MemoryFiles},
-        load,
-        print::{self, Style},
-        recipe::Recipe,
-    },
+use fizz_client::{Project, images::build_inputs::build_inputs, recipes::RECIPES};
+use fizz_compose::{
+    LoadRequest,
+    files::{Files, MemoryFiles},
+    load,
+    print::{self, Style},
+    recipe::Recipe,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use clap::{Arg, Args, Command};
-use fizz::{cli, daemon::args::DaemonArgs};
+use fizz_cli as cli;
+use fizz_daemon::args::DaemonArgs;
 
 use super::page::{assert_generated, cell, read};
 

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use fizz::{
-    compose::{
-        decode, init,
-        json::to_tree,
-        problem::Problems,
-        schema,
-        support::{self, Confinement, Key, Support, ValueFilter},
-    },
-    model::spec::ProjectSpec,
+use fizz_compose::{
+    decode, init,
+    json::to_tree,
+    problem::Problems,
+    schema,
+    support::{self, Confinement, Key, Support, ValueFilter},
 };
+use fizz_model::spec::ProjectSpec;
 use serde_json::{Value, json};
 
 use super::{page::assert_generated, samples};

@@ -6,7 +6,7 @@ use super::page::{assert_generated, cell};
 
 /// Each event kind with its description.
 fn event_kinds() -> Vec<(String, String)> {
-    let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
     let description =
         document["components"]["schemas"]["EventKind"]["description"].as_str().unwrap();
     let kinds = description.lines().filter_map(|line| line.strip_prefix("- `")?.split_once("`: "));

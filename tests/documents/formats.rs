@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fizz::state::EncodingVersion;
+use fizz_cluster::state::EncodingVersion;
 
 use super::page::read;
 

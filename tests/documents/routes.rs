@@ -8,7 +8,7 @@ const METHODS: [&str; 4] = ["get", "post", "put", "delete"];
 
 #[test]
 fn the_guide_has_every_route() {
-    let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
     let mut text = String::from(
         "| Route | What it does | Query | Body | Answer | Token |\n|---|---|---|---|---|---|\n",
     );

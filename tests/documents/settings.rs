@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Arg, Args, Command};
-use fizz::daemon::args::DaemonArgs;
+use fizz_daemon::args::DaemonArgs;
 
 use super::page::{assert_generated, cell, read};
 

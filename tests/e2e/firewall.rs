@@ -2,13 +2,11 @@
 
 use std::{future::ready, net::Ipv4Addr};
 
-use fizz::{
-    model::{ClusterId, NodeId, Random},
-    network::{
-        changes::{InterfaceCache, RulesetChanges},
-        firewall::{Rules, Table, TableLoader},
-    },
-    topology::{AddressLayout, Isolation, zone::NetworkName},
+use fizz_cluster::topology::{AddressLayout, Isolation, zone::NetworkName};
+use fizz_model::{ClusterId, NodeId, Random};
+use fizz_network::{
+    changes::{InterfaceCache, RulesetChanges},
+    firewall::{Rules, Table, TableLoader},
 };
 use futures_util::FutureExt;
 use serde_json::Value;

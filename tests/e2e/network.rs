@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::network::{
+use fizz_network::{
     Gateway, Namespace, NetworkError, VethPair, firewall::Forwarding, floating, host, udp_flows,
 };
 use nix::sched::{CloneFlags, setns};
@@ -33,7 +33,7 @@ impl Netns {
         Self(name)
     }
 
-    /// The namespace for functions of `fizz::network`.
+    /// The namespace for functions of `fizz_network`.
     pub(crate) fn open(&self) -> Namespace {
         Namespace::open(&self.path()).unwrap()
     }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use fizz::{
+use fizz_cluster::{
     gossip::{
         AckPayload, BroadcastPayload, Clock, Packet, REDUNDANCY, RelayRange, SEAL_BYTES, fragment,
         relay_targets,
     },
-    model::{NodeId, NodeState, Random},
     swim::{Config, Incarnation, Input, Message, MessageKind, Output, Swim},
 };
+use fizz_model::{NodeId, NodeState, Random};
 use fizz_testing::{MILLI, Micros, Network, NetworkEvent, SECOND, VirtualCluster};
 
 /// The time at which all wall clocks start: a time in 2026, in milliseconds.

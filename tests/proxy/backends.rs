@@ -2,10 +2,8 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use fizz::{
-    model::spec::BackendProtocol,
-    proxy::{Route, WithoutBackend},
-};
+use fizz_model::spec::BackendProtocol;
+use fizz_proxy::{Route, WithoutBackend};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Frame};
 use tokio::{

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fizz::proxy::Certificate;
+use fizz_proxy::Certificate;
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, Full, StreamBody, combinators::BoxBody};
 use hyper::{

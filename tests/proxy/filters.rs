@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, io::Read};
 
-use fizz::{
-    model::spec::{Cors, ForwardAuth, PathMatch, RateLimit, Redirect, RouteFilters, StickyCookie},
-    proxy::{self, Route},
+use fizz_model::spec::{
+    Cors, ForwardAuth, PathMatch, RateLimit, Redirect, RouteFilters, StickyCookie,
 };
+use fizz_proxy::{self as proxy, Route};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Frame};
 

@@ -8,11 +8,9 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::spec::RouteTls,
-    proxy::{
-        Applied, Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, Supervisor,
-    },
+use fizz_model::spec::RouteTls;
+use fizz_proxy::{
+    Applied, Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, Supervisor,
 };
 use tokio::time::{sleep, timeout};
 

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use fizz::proxy::Certificates;
+use fizz_proxy::Certificates;
 use http_body_util::BodyExt;
 use hyper::{Request, body::Frame};
 use nix::{

@@ -1,9 +1,7 @@
 //! What a backend and a client see of each other, and which requests are refused.
 
-use fizz::{
-    model::spec::{BackendProtocol, PathMatch, RouteTls},
-    proxy::{Certificates, Route},
-};
+use fizz_model::spec::{BackendProtocol, PathMatch, RouteTls};
+use fizz_proxy::{Certificates, Route};
 use futures_util::StreamExt;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Request, body::Frame};

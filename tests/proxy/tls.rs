@@ -1,9 +1,7 @@
 //! TLS towards clients and towards backends.
 
-use fizz::{
-    model::spec::BackendProtocol,
-    proxy::{Certificates, Route},
-};
+use fizz_model::spec::BackendProtocol;
+use fizz_proxy::{Certificates, Route};
 use hyper::Request;
 use tokio_rustls::rustls::{
     HandshakeKind,

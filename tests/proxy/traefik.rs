@@ -7,10 +7,8 @@
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, process::Stdio};
 
-use fizz::{
-    compose::{self, LoadRequest, decode, files::MemoryFiles, problem::Problems},
-    proxy::{self, Certificate, Certificates, Route},
-};
+use fizz_compose::{self as compose, LoadRequest, decode, files::MemoryFiles, problem::Problems};
+use fizz_proxy::{self as proxy, Certificate, Certificates, Route};
 use http_body_util::BodyExt;
 use hyper::{Request, client::conn::http1};
 use hyper_util::rt::TokioIo;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{ClusterId, PublicKey},
-    node::MeshConfig,
+use fizz_cluster::{
     state::{ClusterState, NodeRecord},
     topology::{AddressLayout, assign_blocks, mesh_nodes},
 };
+use fizz_model::{ClusterId, PublicKey};
+use fizz_node::MeshConfig;
 
 use crate::{machine::Machine, simulation::Simulation};
 
@@ -64,7 +64,7 @@ impl Simulation {
         let mut running = state
             .containers()
             .filter(|container| container.state.is_up() && container.one_off.is_none());
-        let uses_overlay = |container: &fizz::state::ContainerRecord| {
+        let uses_overlay = |container: &fizz_cluster::state::ContainerRecord| {
             state
                 .deployments()
                 .get(&container.service.project)

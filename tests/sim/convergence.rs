@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
+use fizz_cluster::{
     gossip::Keyring,
-    model::{NodeId, NodeState},
-    node::{EXTERNAL_SECRETS, NodeView},
     secrets,
     state::{ClusterState, SecretPath, VersionVector},
 };
+use fizz_model::{NodeId, NodeState};
+use fizz_node::{EXTERNAL_SECRETS, NodeView};
 use fizz_testing::{MILLI, SECOND};
 
 use crate::{

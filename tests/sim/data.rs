@@ -1,12 +1,10 @@
 //! The scenario of a database whose operator gives random commands, while its data disappears in random ways. No
 //! container starts on empty data where used data existed, unless the operator has reset or deleted that.
 
-use fizz::{
-    model::NodeId,
-    node::{DeployRequest, DownRequest, Request, ServiceVerb, VolumeRequest},
-    scheduler::is_path,
-    state::{Availability, ClusterState, EncodingVersion},
-};
+use fizz_cluster::state::{Availability, ClusterState, EncodingVersion};
+use fizz_model::NodeId;
+use fizz_node::{DeployRequest, DownRequest, Request, ServiceVerb, VolumeRequest};
+use fizz_scheduler::is_path;
 use fizz_testing::{MILLI, Micros, SECOND};
 use serde_json::json;
 

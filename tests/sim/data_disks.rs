@@ -4,15 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{ContainerId, RuntimeState, WallTime, spec::ServiceFizzSettings},
-    node::{
-        DataReport, DataSurvey, Effect, Event, Failure, Launch, NodeInventory, Request,
-        VolumeAction, VolumeRequest, VolumeTask, copied_data_name,
-    },
-    scheduler::{is_path, mounted_data},
-    state::{DataFinding, DataIdentity},
+use fizz_cluster::state::{DataFinding, DataIdentity};
+use fizz_model::{ContainerId, RuntimeState, WallTime, spec::ServiceFizzSettings};
+use fizz_node::{
+    DataReport, DataSurvey, Effect, Event, Failure, Launch, NodeInventory, Request, VolumeAction,
+    VolumeRequest, VolumeTask, copied_data_name,
 };
+use fizz_scheduler::{is_path, mounted_data};
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use fizz::{
-    model::ProjectName,
-    state::{Change, ClusterState, Dot, Write},
-};
+use fizz_cluster::state::{Change, ClusterState, Dot, Write};
+use fizz_model::ProjectName;
 
 use crate::simulation::Simulation;
 

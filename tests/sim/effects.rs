@@ -1,12 +1,12 @@
 //! Carries out the effects of nodes as `src/daemon/src/event_loop.rs` does: some datagrams are sent at once, everything else
 //! waits until the writes before it are durable.
 
-use fizz::{
+use fizz_cluster::{
     gossip::{Epoch, Key},
-    model::NodeState,
-    node::{Effect, Event, Request},
     state::{Change, SealedSecret, SecretPath, Write},
 };
+use fizz_model::NodeState;
+use fizz_node::{Effect, Event, Request};
 use fizz_testing::{MILLI, Micros};
 
 use crate::{
@@ -121,7 +121,12 @@ impl Simulation {
     }
 
     /// Stores a group that has become durable.
-    pub(crate) fn store(&mut self, index: usize, rows: Vec<fizz::state::Row>, writes: &[Write]) {
+    pub(crate) fn store(
+        &mut self,
+        index: usize,
+        rows: Vec<fizz_cluster::state::Row>,
+        writes: &[Write],
+    ) {
         self.machines[index].disk.write_rows(rows);
         for write in writes {
             self.update_trace(write.dot.sequence);

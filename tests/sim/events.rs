@@ -1,10 +1,8 @@
 //! The events of the simulation, and the machine that handles each of them.
 
-use fizz::{
-    model::SecretsLockId,
-    node::{Event, Fetch},
-    state::WriterId,
-};
+use fizz_cluster::state::WriterId;
+use fizz_model::SecretsLockId;
+use fizz_node::{Event, Fetch};
 
 use crate::{machine::Disk, slow_runtime::RuntimeOperation};
 

@@ -6,16 +6,16 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use fizz::{
-    model::Millis,
-    node::{
-        RecordRequest, Request,
-        floating::{
-            FloatingState, Heard, KEEPER_LIFETIME, KEEPER_RENEWAL, KEEPER_RESTART_LIFETIME, Keeper,
-            Surroundings, is_deferring,
-        },
+use fizz_cluster::state::{
+    AddressFrame, Availability, ClaimKey, ClaimRecord, FloatingRecord, HardwareAddress,
+};
+use fizz_model::Millis;
+use fizz_node::{
+    RecordRequest, Request,
+    floating::{
+        FloatingState, Heard, KEEPER_LIFETIME, KEEPER_RENEWAL, KEEPER_RESTART_LIFETIME, Keeper,
+        Surroundings, is_deferring,
     },
-    state::{AddressFrame, Availability, ClaimKey, ClaimRecord, FloatingRecord, HardwareAddress},
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 

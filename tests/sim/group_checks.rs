@@ -3,10 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{ContainerId, ObservedContainer, RuntimeState},
-    node::{Effect, Event, HealthCheckResult, Request},
-};
+use fizz_model::{ContainerId, ObservedContainer, RuntimeState};
+use fizz_node::{Effect, Event, HealthCheckResult, Request};
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{events::SimEvent, runtime, simulation::Simulation, users::Purpose};

@@ -3,11 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use fizz::{
-    model::{NodeId, Slot},
-    node::{DeployRequest, Request, RollbackRequest, ServiceVerb, VolumeRequest},
-    state::Availability,
-};
+use fizz_cluster::state::Availability;
+use fizz_model::{NodeId, Slot};
+use fizz_node::{DeployRequest, Request, RollbackRequest, ServiceVerb, VolumeRequest};
 use fizz_testing::SECOND;
 use serde_json::{Map, json};
 

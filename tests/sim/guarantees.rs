@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{
-        ContainerId, ContainerState, NodeId, ProjectName, RuntimeState, ScheduledTime, ServiceKey,
-        Slot, TemplateHash,
-    },
-    node::Effect,
-    state::ContainerRecord,
+use fizz_cluster::state::ContainerRecord;
+use fizz_model::{
+    ContainerId, ContainerState, NodeId, ProjectName, RuntimeState, ScheduledTime, ServiceKey,
+    Slot, TemplateHash,
 };
+use fizz_node::Effect;
 use fizz_testing::{Micros, SECOND};
 
 use crate::{simulation::Simulation, slow_runtime::TASK, stacks::ServiceKind};

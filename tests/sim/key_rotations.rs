@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use fizz::{
+use fizz_cluster::{
     gossip::{Epoch, Keyring},
-    node::{EXTERNAL_SECRETS, NodeView, Request},
     secrets::{self, WrappingKeys},
     state::{Change, ClusterState, Dot, SecretPath, Write, WriterId},
 };
+use fizz_node::{EXTERNAL_SECRETS, NodeView, Request};
 use fizz_testing::SECOND;
 
 use crate::{

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use fizz::model::{RuntimeState, TemplateHash};
+use fizz_model::{RuntimeState, TemplateHash};
 use fizz_testing::Micros;
 
 use crate::machine::Machine;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fizz::{
-    node::{Event, Refusal, Request, RequestId, Response},
-    state::{WriterId, encode_write},
-};
+use fizz_cluster::state::{WriterId, encode_write};
+use fizz_node::{Event, Refusal, Request, RequestId, Response};
 use fizz_testing::SECOND;
 
 use crate::{
@@ -63,7 +61,7 @@ impl Simulation {
                 self.counters.count(counter);
                 if let Some(write) = pending.write {
                     let bytes = encode_write(&write).unwrap().len();
-                    if fizz::gossip::PACKET_BYTES_MAX < bytes {
+                    if fizz_cluster::gossip::PACKET_BYTES_MAX < bytes {
                         self.counters.count("writes too long for a packet");
                     }
                     self.history

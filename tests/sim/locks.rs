@@ -1,13 +1,13 @@
 //! Locks of the cluster's secrets. Members fetch a lock's key from each other. After an outage of all of them, people
 //! give it, as they have its shares.
 
-use fizz::{
+use fizz_cluster::{
     gossip::Key,
-    model::SecretsLockId,
-    node::{Event, LockRequest, NodeView, Request},
     secrets::{current_lock, next_lock_id, secrets_lock_records, wrapping_of},
     state::SecretPath,
 };
+use fizz_model::SecretsLockId;
+use fizz_node::{Event, LockRequest, NodeView, Request};
 use fizz_testing::MILLI;
 use zeroize::Zeroizing;
 

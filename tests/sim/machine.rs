@@ -7,13 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use fizz::{
+use fizz_cluster::{
     gossip::Keyring,
-    model::{
-        MonotonicTime, NodeId, NodeName, NodeState, Now, ObservedContainer, Random, RuntimeId,
-        WallTime,
-    },
-    node::{ClusterConfig, Effect, Node},
     state::{
         self, ClusterState, EncodingVersion, NodeRecord, Row, StateUpdate, VersionVector, Write,
         WriterId,
@@ -21,6 +16,10 @@ use fizz::{
     swim::Config,
     topology::AddressLayout,
 };
+use fizz_model::{
+    MonotonicTime, NodeId, NodeName, NodeState, Now, ObservedContainer, Random, RuntimeId, WallTime,
+};
+use fizz_node::{ClusterConfig, Effect, Node};
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{events::SimEvent, missing_replicas::MissingReplicas};
@@ -215,7 +214,8 @@ impl Machine {
         random: &mut Random,
     ) -> Self {
         let [high, low] = u16::try_from(index).unwrap().to_be_bytes();
-        let keys = Keyring::new(fizz::gossip::Epoch(0), fizz::gossip::Key::default());
+        let keys =
+            Keyring::new(fizz_cluster::gossip::Epoch(0), fizz_cluster::gossip::Key::default());
         let id = random.next_u128();
         // The first member and two thirds of the others have the first release.
         let encoding_max = if index != 0 && id.is_multiple_of(3) {

@@ -1,7 +1,7 @@
 //! A project whose migration is an ordinary service that exits, as in most Compose files. Users deploy new versions,
 //! stop, start and restart it, while machines lose power.
 
-use fizz::node::{DeployRequest, Request, ServiceVerb};
+use fizz_node::{DeployRequest, Request, ServiceVerb};
 use fizz_testing::SECOND;
 use serde_json::json;
 

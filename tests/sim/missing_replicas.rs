@@ -8,12 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use fizz::{
-    model::{ContainerId, NodeId, ServiceKey, Slot, spec::ServiceSpec},
-    node::{Effect, Event, Node, NodeView, RuntimeStatus},
-    reconcile,
-    state::{ClusterState, ContainerRecord, DesiredState},
-};
+use fizz_cluster::state::{ClusterState, ContainerRecord, DesiredState};
+use fizz_model::{ContainerId, NodeId, ServiceKey, Slot, spec::ServiceSpec};
+use fizz_node::{Effect, Event, Node, NodeView, RuntimeStatus};
+use fizz_reconcile as reconcile;
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::simulation::Simulation;

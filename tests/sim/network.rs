@@ -1,6 +1,6 @@
 //! The simulated network: datagrams are delayed, lost, duplicated, corrupted, or blocked by a partition.
 
-use fizz::model::Random;
+use fizz_model::Random;
 use fizz_testing::{MILLI, Micros, Partitions, latency};
 
 use crate::counters::Counters;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use fizz::model::ProjectName;
+use fizz_model::ProjectName;
 use fizz_testing::{Micros, SECOND};
 
 use crate::simulation::Simulation;

@@ -4,13 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use fizz::{
-    model::WallTime,
-    node::{
-        NodeView, Request, RollbackRequest, ServiceVerb, VolumeRequest, last_version_with_data,
-        leftover_data_name,
-    },
-    state::{Availability, NoticeKind, RevertStage},
+use fizz_cluster::state::{Availability, NoticeKind, RevertStage};
+use fizz_model::WallTime;
+use fizz_node::{
+    NodeView, Request, RollbackRequest, ServiceVerb, VolumeRequest, last_version_with_data,
+    leftover_data_name,
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 

@@ -4,11 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{NodeId, RuntimeState, Slot},
-    node::{DeployRequest, DownRequest, Launch, Request, ServiceVerb, VolumeRequest},
-    state::{Availability, EncodingVersion},
-};
+use fizz_cluster::state::{Availability, EncodingVersion};
+use fizz_model::{NodeId, RuntimeState, Slot};
+use fizz_node::{DeployRequest, DownRequest, Launch, Request, ServiceVerb, VolumeRequest};
 use fizz_testing::{Micros, SECOND};
 use serde_json::json;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use fizz::{
+use fizz_cluster::{
     gossip::{Epoch, Key, Keyring, PacketSealer},
-    model::NodeId,
-    node::{KeyRotation, Request},
     state::{ClusterState, SealedSecret},
 };
+use fizz_model::NodeId;
+use fizz_node::{KeyRotation, Request};
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{
@@ -444,7 +444,7 @@ impl Simulation {
         let from = self.random.below(self.machines.len());
         let (id, target) = (self.machines[from].id, self.machines[to].id);
         let keys = Keyring::new(self.machines[to].disk.keys.newest(), Key::new(self.random_key()));
-        let packet = fizz::gossip::Packet::UseStream { number: 1 }.encode().unwrap();
+        let packet = fizz_cluster::gossip::Packet::UseStream { number: 1 }.encode().unwrap();
         let incarnation = u32::MAX - self.random.below(1_000) as u32;
         let sealed = PacketSealer::new(id, incarnation).seal(target, &packet, &keys, keys.newest());
         let noise = self.random.below(1_300);

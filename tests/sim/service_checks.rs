@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{ContainerState, NodeId, ProjectName, RuntimeState, ServiceKey, Slot},
-    node::{Node, Placements},
-    state::{
-        Availability, Change, ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage,
-        Write,
-    },
+use fizz_cluster::state::{
+    Availability, Change, ClusterState, ContainerRecord, DesiredState, ServiceRecord, Stage, Write,
 };
+use fizz_model::{ContainerState, NodeId, ProjectName, RuntimeState, ServiceKey, Slot};
+use fizz_node::{Node, Placements};
 
 use crate::{
     guarantees::has_completed,

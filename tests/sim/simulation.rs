@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use fizz::{
-    gossip::Key,
-    model::{NodeId, Random, mix},
-    node::{Event, RequestId},
-};
+use fizz_cluster::gossip::Key;
+use fizz_model::{NodeId, Random, mix};
+use fizz_node::{Event, RequestId};
 use fizz_testing::{MILLI, Micros, Queue};
 
 use crate::{

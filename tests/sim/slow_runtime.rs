@@ -1,10 +1,8 @@
 //! A container runtime whose operations take time. It keeps running while its node does not, and stops when its machine
 //! loses power. The image's name determines how a container behaves.
 
-use fizz::{
-    model::{ContainerId, RuntimeId, RuntimeState, WallTime, spec::PublishedPorts},
-    node::{Effect, Event, Failure, HealthCheckResult, Launch},
-};
+use fizz_model::{ContainerId, RuntimeId, RuntimeState, WallTime, spec::PublishedPorts};
+use fizz_node::{Effect, Event, Failure, HealthCheckResult, Launch};
 use fizz_testing::{MILLI, Micros, SECOND};
 
 use crate::{
@@ -142,7 +140,7 @@ impl Simulation {
             RuntimeOperation::Exit(id, started_at, code) => {
                 let running = RuntimeState::Running { started_at, paused: false };
                 let is_same_process =
-                    |container: &&fizz::model::ObservedContainer| container.state == running;
+                    |container: &&fizz_model::ObservedContainer| container.state == running;
                 let Some(exited) = self.machines[index].containers.get(&id).filter(is_same_process)
                 else {
                     return;
@@ -186,7 +184,7 @@ impl Simulation {
 
     fn start_container(&mut self, index: usize, launch: &Launch, run_id: u64) {
         let container = launch.container;
-        let published_ports = |ports: &[fizz::model::spec::PortSpec]| {
+        let published_ports = |ports: &[fizz_model::spec::PortSpec]| {
             let fixed_ports = ports.iter().filter_map(|port| match port.published {
                 PublishedPorts::One(port) => Some(port),
                 PublishedPorts::Range(..) | PublishedPorts::Any => None,
@@ -257,7 +255,7 @@ impl Simulation {
         &mut self,
         index: usize,
         code: i64,
-        is_selected: impl Fn(&fizz::model::ObservedContainer) -> bool,
+        is_selected: impl Fn(&fizz_model::ObservedContainer) -> bool,
     ) {
         let wall = self.machines[index].now(self.queue.now).wall;
         for exited in
@@ -320,8 +318,8 @@ impl Simulation {
 }
 
 /// A published port, as the runtime reports it.
-fn observed_port(port: u16) -> fizz::model::ObservedPort {
-    fizz::model::ObservedPort {
+fn observed_port(port: u16) -> fizz_model::ObservedPort {
+    fizz_model::ObservedPort {
         protocol: "tcp".into(),
         target: port,
         host_ip: String::new(),

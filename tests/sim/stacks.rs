@@ -1,9 +1,7 @@
 //! The deployments of scenarios: one or two services with random settings.
 
-use fizz::{
-    model::{ProjectName, Random, ServiceKey},
-    node::{DeployRequest, Request},
-};
+use fizz_model::{ProjectName, Random, ServiceKey};
+use fizz_node::{DeployRequest, Request};
 use serde_json::{Value, json};
 
 use crate::slow_runtime::{CRASHING, TASK, UNCREATABLE, UNHEALTHY};

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use fizz::{
+use fizz_cluster::{
     gossip::Fetched,
-    node::{AdmitNodeRequest, Event, Fetch, Request},
     state::{
         self, Admission, ApplyOutcome, ClusterState, UnreadableWrites, VersionVector, WriterId,
         decode_inventory, decode_vector, decode_writes, encode_inventory, encode_vector,
         encode_write_in,
     },
 };
+use fizz_node::{AdmitNodeRequest, Event, Fetch, Request};
 use fizz_testing::{MILLI, SECOND};
 
 use crate::{

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use fizz::{
+use fizz_cluster::{
     gossip::Epoch,
-    model::{NodeId, Random},
-    node::{DeployRequest, DownRequest, Request},
     state::{Change, SealedSecret, SecretPath, Write, WriterId},
 };
+use fizz_model::{NodeId, Random};
+use fizz_node::{DeployRequest, DownRequest, Request};
 use serde_json::json;
 
 /// What a request is for, which determines what happens when it is answered.
@@ -16,13 +16,18 @@ pub(crate) enum Purpose {
     /// A user writes this key.
     Write { key: String },
     /// A member that fetches state is readmitted.
-    Readmit { client: usize, run_id: u64, stream: u64, seen: Arc<fizz::state::VersionVector> },
+    Readmit {
+        client: usize,
+        run_id: u64,
+        stream: u64,
+        seen: Arc<fizz_cluster::state::VersionVector>,
+    },
     /// A joining node is admitted.
     Admit { newcomer: usize, writer: WriterId },
     /// A member is removed from the cluster. `leaves`: whether it leaves by itself.
     Remove { node: usize, leaves: bool },
     /// A daemon pauses this container if it may.
-    Pause(fizz::model::ContainerId),
+    Pause(fizz_model::ContainerId),
     /// Nothing depends on the response.
     Other,
 }

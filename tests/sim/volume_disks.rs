@@ -3,13 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::{NodeId, RuntimeState, WallTime},
-    node::{
-        DataReport, Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask,
-        leftover_data_name,
-    },
-    state::{DataFinding, DataIdentity},
+use fizz_cluster::state::{DataFinding, DataIdentity};
+use fizz_model::{NodeId, RuntimeState, WallTime};
+use fizz_node::{
+    DataReport, Event, NodeInventory, Request, VolumeAction, VolumeRequest, VolumeTask,
+    leftover_data_name,
 };
 use fizz_testing::{MILLI, Micros, SECOND};
 

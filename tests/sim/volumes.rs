@@ -1,10 +1,8 @@
 //! The scenario of a project whose data moves between the nodes during faults. The data never has two writers, and no
 //! write is lost, except those since the standby copy with which another node takes over.
 
-use fizz::{
-    node::{DeployRequest, Request, VolumeRequest},
-    state::MovePhase,
-};
+use fizz_cluster::state::MovePhase;
+use fizz_node::{DeployRequest, Request, VolumeRequest};
 use fizz_testing::{MILLI, Micros, SECOND};
 use serde_json::json;
 

@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use fizz::{
-    model::{ContainerId, ProjectName, Random, RuntimeState, WallTime},
-    node::{DownRequest, Request, RollbackRequest, ServiceVerb},
-    state::Availability,
-};
+use fizz_cluster::state::Availability;
+use fizz_model::{ContainerId, ProjectName, Random, RuntimeState, WallTime};
+use fizz_node::{DownRequest, Request, RollbackRequest, ServiceVerb};
 use fizz_testing::{Micros, SECOND};
 
 use crate::{

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fizz::{
-    model::mix,
-    state::{Change, ClusterState, Digest, Dot, VersionVector, Write, WriterId, encode_write},
+use fizz_cluster::state::{
+    Change, ClusterState, Digest, Dot, VersionVector, Write, WriterId, encode_write,
 };
+use fizz_model::mix;
 
 /// A write that is durable on at least one node.
 struct KnownWrite {

@@ -9,10 +9,8 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::{ClusterId, NodeId},
-    topology::AddressLayout,
-};
+use fizz_cluster::topology::AddressLayout;
+use fizz_model::{ClusterId, NodeId};
 use ipnet::{IpNet, Ipv4Net};
 use serde_json::Value;
 use tokio::time::Instant;

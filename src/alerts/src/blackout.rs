@@ -22,7 +22,6 @@ const TOPIC: &str = "blackout";
 
 /// Finds out whether all nodes were down while this one's machine was.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct BlackoutWatch {
     started: WallTime,
     stage: Stage,

@@ -17,7 +17,6 @@ const PASSWORDS_DISABLED: [&str; 3] = [
 
 /// How the connection to a mail server is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum MailSecurity {
     /// With TLS from its start (RFC 8314).
     Tls,

@@ -86,7 +86,6 @@ pub(crate) struct PortEvidence {
 
 /// A published port on which another program of the node listens.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct TakenPort {
     /// The service that publishes it.
     pub service: ServiceKey,
@@ -98,7 +97,6 @@ pub struct TakenPort {
 
 /// The requests of a route since its proxy started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RequestCounts {
     /// All of them.
     pub total: u64,

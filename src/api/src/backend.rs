@@ -221,7 +221,6 @@ pub trait Cluster: Send + Sync {
 
 /// What a node finds out about an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum AddressUse {
     /// It is in one of the node's subnets, and no machine answers for it.
     Free,

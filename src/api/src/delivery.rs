@@ -7,7 +7,6 @@ use fizz_wire as wire;
 use futures_util::future::BoxFuture;
 
 /// The daemon's work with repositories and registries. An error is a text for the user.
-#[doc(hidden)]
 pub trait Delivery: Send + Sync {
     /// The record and the credentials of a repository with a new token or new host keys. It keeps the keys that it has.
     fn prepare_repository<'a>(

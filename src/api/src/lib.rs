@@ -20,7 +20,6 @@ mod delivery;
 mod deploy;
 mod disclosure;
 mod disk_use;
-#[doc(hidden)]
 pub mod dns_settings;
 pub mod events;
 mod exposition;
@@ -36,7 +35,6 @@ pub mod metrics;
 mod mounts;
 mod names;
 mod own_ports;
-#[doc(hidden)]
 pub mod pasted_files;
 mod plans;
 mod fan_out;
@@ -54,7 +52,6 @@ mod route_map;
 mod routes;
 mod secret_variables;
 mod server;
-#[doc(hidden)]
 pub mod source_settings;
 mod stored_images;
 mod table;

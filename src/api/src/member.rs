@@ -226,7 +226,6 @@ pub async fn post_bytes_to_member<T: DeserializeOwned>(
 }
 
 /// Sends a JSON document to another member, and reads that of its response.
-#[doc(hidden)]
 pub async fn post_to_member<T: DeserializeOwned>(
     stream: MemberStream,
     path: &str,
@@ -258,7 +257,6 @@ pub async fn request_member(stream: MemberStream, method: &str, path: &str) -> R
 
 /// A connection to another member for several requests in a row. It must be dropped after a request that has failed or
 /// was cancelled.
-#[doc(hidden)]
 pub struct MemberConnection {
     sender: http1::SendRequest<Body>,
     /// Reads and writes the stream. It is only polled during a request.

@@ -5,7 +5,6 @@ use fizz_runtime::{Runtime, RuntimeError};
 use serde_json::Value;
 
 /// A path of the host that a container mounts.
-#[doc(hidden)]
 pub struct ContainerMount<'a> {
     /// The path on the host.
     pub source: &'a str,
@@ -14,7 +13,6 @@ pub struct ContainerMount<'a> {
 }
 
 /// The mounts in a runtime's description of a container. Docker and Podman have `Mounts`, containerd has the OCI spec.
-#[doc(hidden)]
 #[must_use]
 pub fn container_mounts(description: &Value) -> Vec<ContainerMount<'_>> {
     let list =

@@ -85,7 +85,6 @@ pub async fn serve(
 }
 
 /// Where connections come from.
-#[doc(hidden)]
 pub struct Listeners {
     /// Local clients.
     pub socket: Arc<UnixListener>,
@@ -96,7 +95,6 @@ pub struct Listeners {
 }
 
 /// Like [`serve`], with the routes that reach repositories and registries.
-#[doc(hidden)]
 pub async fn serve_with_delivery(
     Listeners { socket: listener, mut members, mut clients }: Listeners,
     backend: DaemonHandle,

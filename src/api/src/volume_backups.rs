@@ -7,11 +7,9 @@ use fizz_wire as wire;
 use tokio::sync::oneshot;
 
 /// What follows the name of a directory in the name of the one to which a restore downloads its data.
-#[doc(hidden)]
 pub const RESTORE_STAGING_SUFFIX: &str = ".fizz-restoring";
 
 /// The route that restores a backup.
-#[doc(hidden)]
 pub const RESTORE_PATH: &str = "/v1/volume-backups/restore";
 
 /// Receives the result, or the reason for the failure in words for people.
@@ -80,11 +78,9 @@ pub enum BackupAction {
 }
 
 /// The number of digits of a backup's id that restic prints.
-#[doc(hidden)]
 pub const SHORT_ID_DIGITS: usize = 8;
 
 /// Finds the one backup that has `text` as its name, or else as the first digits of its id.
-#[doc(hidden)]
 pub fn find_backup<'a, T>(
     backups: &'a [T],
     id_and_name: impl Fn(&T) -> (&str, Option<&str>),

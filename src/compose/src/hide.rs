@@ -101,7 +101,6 @@ fn without_indices(path: &str) -> String {
 }
 
 /// Whether a name, or the path of a value, says that the value is a credential.
-#[doc(hidden)]
 #[must_use]
 pub fn names_credential(path: &str) -> bool {
     let path = path.to_ascii_uppercase().replace('-', "_");

@@ -37,16 +37,13 @@ pub mod merge;
 pub mod suggest;
 pub mod normalise;
 mod tree_query;
-#[doc(hidden)]
 pub mod placeholders;
-#[doc(hidden)]
 pub mod secret_variables;
 pub mod print;
 pub mod problem;
 pub mod project;
 mod proxy_labels;
 mod reader;
-#[doc(hidden)]
 pub mod recipe;
 mod recipe_loading;
 mod request;

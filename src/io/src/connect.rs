@@ -49,7 +49,6 @@ pub async fn connect(uri: &Uri) -> Result<TcpStream, AnyError> {
 
 /// Sends a request to the server in its URL, on a new connection, with the proxies of this process. `tls` is for an
 /// `https://` URL.
-#[doc(hidden)]
 pub async fn send_to_url<B>(
     request: Request<B>,
     tls: Option<&TlsConnector>,
@@ -61,7 +60,6 @@ where
 }
 
 /// Like [`send_to_url`], with these proxies.
-#[doc(hidden)]
 pub async fn send_with_proxies<B>(
     mut request: Request<B>,
     tls: Option<&TlsConnector>,

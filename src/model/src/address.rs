@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 /// Whether an address is public: neither local to a host nor of a private network (RFC 6890).
-#[doc(hidden)]
 #[must_use]
 pub fn is_public_address(address: IpAddr) -> bool {
     match address {

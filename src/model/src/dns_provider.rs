@@ -6,7 +6,6 @@ use crate::InvalidName;
 
 /// How Fizz changes the records of a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum DnsProviderKind {
     /// Dynamic updates with a TSIG key, as BIND, Knot and PowerDNS accept them.
     Rfc2136,

@@ -236,7 +236,6 @@ fn version_key(text: &str) -> Vec<(u8, usize, Vec<u8>)> {
 
 /// Whether a name of `fizz env` is that of a file: its path from the project's directory, such as `./app.ini`.
 #[must_use]
-#[doc(hidden)]
 pub fn is_file_name(name: &str) -> bool {
     let path = name.strip_prefix("./").unwrap_or_else(|| name.trim_start_matches("../"));
     path != name
@@ -245,11 +244,9 @@ pub fn is_file_name(name: &str) -> bool {
 }
 
 /// The most files of `fizz env` in a project.
-#[doc(hidden)]
 pub const STORED_FILES_MAX: usize = 64;
 
 /// The maximum size of a file of `fizz env`.
-#[doc(hidden)]
 pub const STORED_FILE_BYTES_MAX: usize = 256 << 10;
 
 #[cfg(test)]

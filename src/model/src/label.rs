@@ -6,11 +6,9 @@ use std::net::IpAddr;
 const VALUE_BYTES_MAX: usize = 256;
 
 /// The label with the addresses at which visitors reach a node.
-#[doc(hidden)]
 pub const PUBLIC_ADDRESS_LABEL: &str = "fizz.public-address";
 
 /// Parses the value of [`PUBLIC_ADDRESS_LABEL`].
-#[doc(hidden)]
 pub fn parse_public_addresses(value: &str) -> Result<Vec<IpAddr>, String> {
     if value == "none" {
         return Ok(Vec::new());

@@ -13,7 +13,6 @@ pub mod credential_text;
 mod device;
 mod dns_provider;
 pub mod federation;
-#[doc(hidden)]
 pub mod git;
 mod host;
 mod id;

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 /// A number with a noun whose plural ends in `s`: `1 node`, `3 nodes`.
-#[doc(hidden)]
 #[must_use]
 pub fn counted<N: Copy + Display + From<u8> + PartialEq>(count: N, noun: &str) -> String {
     let ending = if count == N::from(1_u8) { "" } else { "s" };

@@ -8,7 +8,6 @@ use crate::id::InvalidName;
 
 /// What an untrusted client may do in its projects, beyond running images with volumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ProjectRights {
     /// It may build images on the nodes.
     pub build: bool,

@@ -110,7 +110,6 @@ impl fmt::Display for Millis {
 
 /// Days from 1970-01-01 in the proleptic Gregorian calendar. The calculation uses years that begin in March, so that
 /// the leap day is the last day of a year.
-#[doc(hidden)]
 #[must_use]
 pub fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };

@@ -58,7 +58,6 @@ impl InterfaceCache {
 
 /// The changes of the links, IPv4 addresses and IPv4 routes in this thread's network namespace.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct RouteChanges {
     notifications: Option<Socket>,
     generation: u64,

@@ -353,7 +353,6 @@ pub fn enable_route_localnet(link: &str) -> io::Result<()> {
 }
 
 /// Whether another program has undone [`enable_ipv6`] or [`enable_route_localnet`] for a link.
-#[doc(hidden)]
 #[must_use]
 pub fn has_lost_sysctls(link: &str) -> bool {
     let wrong_values = [

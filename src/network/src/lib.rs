@@ -6,7 +6,6 @@
 
 pub mod udp_flows;
 mod address_marks;
-#[doc(hidden)]
 pub mod changes;
 mod diag;
 pub mod dns;
@@ -14,7 +13,6 @@ pub mod echo;
 mod error;
 pub mod file_server;
 pub mod firewall;
-#[doc(hidden)]
 pub mod floating;
 mod gateway;
 pub mod host;

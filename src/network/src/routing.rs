@@ -20,7 +20,6 @@ const REPLY_RULE_PRIORITY: u32 = 32_000;
 
 /// What a container reaches through its link to the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Routing {
     /// The destinations that always use the link.
     pub destinations: BTreeSet<IpNet>,
@@ -32,7 +31,6 @@ pub struct Routing {
 
 /// The link that has a container's default route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum DefaultRoute {
     /// The link to the mesh, which is the only one.
     #[default]

@@ -50,7 +50,6 @@ pub async fn tcp_listeners(namespace: &Namespace) -> io::Result<Vec<SocketAddr>>
 }
 
 /// Whether a TCP or UDP socket of a namespace accepts clients from outside it.
-#[doc(hidden)]
 pub async fn has_listeners(namespace: &Namespace) -> io::Result<bool> {
     for (protocol, state) in [(IPPROTO_TCP, StateFlags::LISTEN), (IPPROTO_UDP, StateFlags::CLOSE)] {
         let sockets = diag::list(namespace, protocol, state).await?;
@@ -79,7 +78,6 @@ pub async fn reset_leftover_connections(namespace: &Namespace) -> Result<usize, 
 
 /// A TCP connection in a namespace.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Connection {
     /// The address of the other end.
     pub peer: IpAddr,
@@ -88,7 +86,6 @@ pub struct Connection {
 }
 
 /// Resets the selected connections of a namespace that are open or being opened, and returns their number.
-#[doc(hidden)]
 pub async fn reset_connections(
     namespace: &Namespace,
     is_selected: impl Fn(Connection) -> bool,

@@ -13,13 +13,11 @@ mod console;
 mod data;
 mod deployments;
 mod dispatch;
-#[doc(hidden)]
 pub mod dns;
 mod effect;
 mod event;
 mod failed_hooks;
 mod federation;
-#[doc(hidden)]
 pub mod floating;
 mod gc;
 mod groups;
@@ -31,14 +29,12 @@ mod notifications;
 mod placement;
 mod preflight;
 mod projects;
-#[doc(hidden)]
 pub mod reboot;
 mod refusal;
 mod rehearsal;
 mod request;
 mod response;
 mod secrets;
-#[doc(hidden)]
 pub mod sources;
 mod store;
 mod trial_launch;

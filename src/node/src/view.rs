@@ -316,7 +316,6 @@ pub struct CheckResult {
 
 /// What becomes of a service whose replicas all run on one node, although another node could run one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Spreading {
     /// They spread out once the nodes that returned have been stable.
     Automatic,

@@ -178,7 +178,6 @@ pub fn runs_or_will_run(
 
 /// Whether a container has ended, and only a request or an update would make its replica run again.
 #[must_use]
-#[doc(hidden)]
 pub fn has_final_result(container: &ContainerRecord, restart: RestartSpec) -> bool {
     container.state.has_ended()
         && !container.is_withdrawn()

@@ -15,7 +15,6 @@ use super::{
 
 /// Adds this node's steps for the restarts that users have requested of a service. `requests_of` has the requests of
 /// each service.
-#[doc(hidden)]
 pub fn plan_restarts<'a>(
     project: &Project<'_>,
     name: &ServiceName,

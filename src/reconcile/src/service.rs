@@ -88,7 +88,6 @@ pub fn plan(project: &Project<'_>, is_selected: impl Fn(&ServiceName) -> bool) -
 
 /// The replicas of a job that [`plan`] gives no container because of its other replicas, each with what it waits for.
 #[must_use]
-#[doc(hidden)]
 pub fn queued_replicas(view: &ServiceView<'_>) -> Vec<(Assignment, String)> {
     if !view.spec.deploy.mode.is_job() || view.record.desired_state != DesiredState::Run {
         return vec![];

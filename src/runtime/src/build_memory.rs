@@ -19,7 +19,6 @@ const KILL_MESSAGES: [&str; 3] = [" 137", "cannot allocate memory", KILLED_ON_PO
 
 /// The memory that the commands of a build may use. As in Docker, they may use as much swap in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BuildMemory {
     pub(crate) mib: u64,
 }

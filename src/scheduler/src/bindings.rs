@@ -21,7 +21,6 @@ pub struct ReplicaBindings {
 
 /// A volume or path of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BoundData {
     /// The volume's name, or the path.
     pub name: String,

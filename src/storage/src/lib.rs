@@ -1,7 +1,6 @@
 //! The data of volumes and bind mounts: copies between nodes by rsync, and backups by restic. The module `node` decides
 //! what happens to the data.
 
-#[doc(hidden)]
 pub mod confined_mounts;
 mod copies;
 mod digest;

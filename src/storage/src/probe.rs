@@ -17,7 +17,6 @@ use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
 /// The time of emptying of something that no container can have emptied.
-#[doc(hidden)]
 pub const NEVER_EMPTIED: WallTime = WallTime(u64::MAX);
 
 /// A directory with more entries, at all depths, has content without a further look.
@@ -64,7 +63,6 @@ pub fn probe_path(path: &Path) -> io::Result<DataFinding> {
 /// Tells apart the directories that were at one path. Unlike a [`DataIdentity`], it differs between two disks at one mount
 /// point. It has no device number, which may change at each boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct DirectoryId {
     file_system: u64,
     inode: u64,
@@ -82,7 +80,6 @@ impl DirectoryId {
 
 /// Like [`probe_path`], but only the directory that is `known` to have had content can have been emptied by a container.
 /// Also returns the directory if it has content now.
-#[doc(hidden)]
 pub fn probe_known_path(
     path: &Path,
     known: Option<DirectoryId>,
@@ -112,7 +109,6 @@ fn finding(path: &Path, identity: DataIdentity) -> io::Result<DataFinding> {
 /// The empty directories and empty files in a directory, relative to it. An engine creates these where it mounts something
 /// inside of the directory. `None` if the directory has any other content than these and their parents, or can't be read.
 #[must_use]
-#[doc(hidden)]
 pub fn possible_mount_points(root: &Path) -> Option<BTreeSet<PathBuf>> {
     let mut leaves = BTreeSet::new();
     let mut directories = vec![PathBuf::new()];

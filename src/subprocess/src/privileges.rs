@@ -23,7 +23,6 @@ const CAPABILITY_VERSION: u32 = 0x2008_0522;
 
 /// Makes a directory the root of this process, which then runs as `nobody`. The process must be root, have one thread, and
 /// use no descriptor but the standard streams.
-#[doc(hidden)]
 pub fn confine_to(root: &Path, process_name: &CStr) -> io::Result<()> {
     if !Uid::effective().is_root() {
         return Err(io::Error::other("cannot chroot, as the daemon does not run as root"));

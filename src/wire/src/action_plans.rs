@@ -7,7 +7,6 @@ use super::{DataChange, text_enum::text_enum};
 
 /// What a request would do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct ActionPlan {
     /// What would happen, as sentences for people.
     pub steps: Vec<String>,
@@ -21,7 +20,6 @@ pub struct ActionPlan {
 
 /// A container that a request would change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct PlannedContainer {
     /// Its name.
     pub name: String,

@@ -26,7 +26,6 @@ text_enum! {
 
 /// An address that one node at a time answers for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct FloatingAddress {
     /// The IPv4 or IPv6 address.
     pub address: String,
@@ -49,7 +48,6 @@ pub struct FloatingAddress {
 /// A request to add a floating address.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct AddAddress {
     /// The IPv4 or IPv6 address, without a prefix length.
     pub address: String,
@@ -64,7 +62,6 @@ pub struct AddAddress {
 /// A request to move a floating address.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct MoveAddress {
     /// The node that is to hold it. By default, the next candidate.
     #[serde(default)]
@@ -74,7 +71,6 @@ pub struct MoveAddress {
 /// A floating address in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SavedAddress {
     /// When it was added.
     pub created_ms: u64,

@@ -178,7 +178,6 @@ text_enum! {
 
 /// Something that should exist, with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Subject {
     /// Its name, as in the `subject` of alerts.
     pub name: String,
@@ -275,7 +274,6 @@ pub struct CreateSilence {
 /// A request to acknowledge notices.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Acknowledge {
     /// The id or the subject of notices, a project, or `*` for all.
     pub subject: String,

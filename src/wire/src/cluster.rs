@@ -53,7 +53,6 @@ pub struct Joined {
 /// A request that tells a member where another member is now.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Locate {
     /// The address of the other member: `HOST:PORT`.
     pub address: String,
@@ -61,7 +60,6 @@ pub struct Locate {
 
 /// The member that was found at an address.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Located {
     /// Its name.
     pub node: String,

@@ -166,7 +166,6 @@ text_enum! {
 
 /// The disk space that a volume or path takes on one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct DataSize {
     /// The volume's name, or the absolute path.
     pub name: String,

@@ -38,7 +38,6 @@ text_enum! {
 /// What a user sets for the provider of a zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct DnsSettings {
     /// `rfc2136`, `cloudflare`, `hetzner` or `route53`.
     pub kind: String,
@@ -58,7 +57,6 @@ pub struct DnsSettings {
 /// The provider of a zone, with its credentials: a request to add it, or a part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SetDnsProvider {
     /// Its settings.
     pub settings: DnsSettings,
@@ -69,7 +67,6 @@ pub struct SetDnsProvider {
 
 /// A zone with a provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct DnsProvider {
     /// The zone's name.
     pub zone: String,
@@ -93,7 +90,6 @@ pub struct DnsProvider {
 
 /// A host in a zone with a provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct DnsHost {
     /// Its name.
     pub name: String,
@@ -105,7 +101,6 @@ pub struct DnsHost {
 /// A request to take over existing records.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct AdoptDnsRecords {
     /// The hosts. If there are none, all whose records can be taken over.
     #[serde(default)]
@@ -114,7 +109,6 @@ pub struct AdoptDnsRecords {
 
 /// The records that a deployment creates for a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct PlannedDnsRecord {
     /// The host.
     pub host: String,

@@ -7,7 +7,6 @@ use utoipa::ToSchema;
 
 /// The networks and the running containers of a node's engine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct EngineContents {
     /// Whether the engine has Docker's API. Otherwise the other fields are empty.
     pub has_docker_api: bool,
@@ -21,7 +20,6 @@ pub struct EngineContents {
 
 /// A running container, whoever has created it.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct EngineContainer {
     /// Its name.
     pub name: String,

@@ -20,7 +20,6 @@ text_enum! {
 
 /// An image of a project, and the newest one in its registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct ImageStatus {
     /// The project.
     pub project: String,

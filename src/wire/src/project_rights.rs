@@ -45,7 +45,6 @@ impl ProjectRight {
 /// A document about an access token or a login, with the further field `allow`. The library's types for those documents
 /// are exhaustive, so they can't have it themselves.
 #[derive(Clone, Debug, Serialize)]
-#[doc(hidden)]
 pub struct WithRights<T> {
     /// The other fields.
     #[serde(flatten)]

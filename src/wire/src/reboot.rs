@@ -50,7 +50,6 @@ text_enum! {
 /// A request to reboot nodes, one after the other.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct StartReboot {
     /// The nodes, in order.
     #[serde(default)]
@@ -68,7 +67,6 @@ pub struct StartReboot {
 
 /// A rolling reboot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Reboot {
     /// Its state.
     pub state: RebootState,
@@ -85,7 +83,6 @@ pub struct Reboot {
 
 /// A node's part in a reboot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct NodeReboot {
     /// The node's name.
     pub name: String,

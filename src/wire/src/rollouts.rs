@@ -131,7 +131,6 @@ text_enum! {
 
 /// A version of a deployment, with its source and its result.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct ProjectVersion {
     /// Its number, its author and its services.
     #[serde(flatten)]

@@ -73,7 +73,6 @@ pub struct SecretsLock {
 
 /// The value of a generated secret.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct RevealedSecret {
     /// The value.
     #[schema(value_type = String)]

@@ -50,7 +50,6 @@ text_enum! {
 /// What a user sets for a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SourceSettings {
     /// The URL of its Git repository. Absent if it is a pasted file.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,7 +79,6 @@ pub struct SourceSettings {
 /// A request to add or replace a source. It has no `Debug`, as it has credentials.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SetSource {
     /// Its settings.
     pub settings: SourceSettings,
@@ -104,7 +102,6 @@ pub struct SetSource {
 
 /// The source of a project.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Source {
     /// The project.
     pub project: String,
@@ -139,7 +136,6 @@ pub struct Source {
 
 /// A commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Commit {
     /// Its full id.
     pub id: String,
@@ -150,7 +146,6 @@ pub struct Commit {
 /// A request to do something with a source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SourceAction {
     /// What to do.
     pub action: SourceVerb,
@@ -165,7 +160,6 @@ pub struct SourceAction {
 /// A request for the plan of a source, with changes that are not stored.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[doc(hidden)]
 pub struct PlanSource {
     /// A Compose file in place of the pasted one. With it, the project needs no source yet.
     pub file: Option<String>,
@@ -183,7 +177,6 @@ pub struct PlanSource {
 
 /// What a deployment of a source would change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct SourcePlan {
     /// The plan.
     pub plan: Plan,
@@ -197,7 +190,6 @@ pub struct SourcePlan {
 
 /// A part of the output of an attempt to deploy a source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct SourceLog {
     /// When the attempt began. Another time means another attempt, whose lines are counted from 0.
     pub started_ms: u64,
@@ -209,7 +201,6 @@ pub struct SourceLog {
 
 /// The text of a pasted Compose file.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct SourceFile {
     /// The text.
     pub file: String,
@@ -221,7 +212,6 @@ pub struct SourceFile {
 /// A file beside a pasted Compose file.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct PastedFile {
     /// Its path from the directory of the Compose file, such as `conf/nginx.conf`.
     pub path: String,
@@ -231,7 +221,6 @@ pub struct PastedFile {
 
 /// What a forge needs to report pushes.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Webhook {
     /// The URLs that reach it. Each is enough.
     pub urls: Vec<String>,
@@ -241,7 +230,6 @@ pub struct Webhook {
 
 /// A variable of a project.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct Variable {
     /// Its name.
     pub name: String,
@@ -253,7 +241,6 @@ pub struct Variable {
 /// A request to change variables, all at once.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SetVariables {
     /// The new values by name. Null removes a variable.
     pub variables: BTreeMap<String, Option<String>>,
@@ -262,7 +249,6 @@ pub struct SetVariables {
 /// A request to read variables without storing them.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct ParseVariables {
     /// A text in the format of `.env`.
     pub text: String,
@@ -270,7 +256,6 @@ pub struct ParseVariables {
 
 /// The variables of a text in the format of `.env`.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct ParsedVariables {
     /// The variables with their values.
     pub variables: Vec<Variable>,
@@ -281,7 +266,6 @@ pub struct ParsedVariables {
 /// The sources and variables in a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SavedSources {
     /// The sources by project.
     pub projects: BTreeMap<String, SourceSettings>,
@@ -312,7 +296,6 @@ impl SavedSources {
 /// The keys of a Git repository in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct SavedRepositoryKeys {
     /// The public half of its SSH key.
     pub deploy_key: Option<String>,

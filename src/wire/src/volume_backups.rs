@@ -70,7 +70,6 @@ pub struct VolumeProtection {
 
 /// The volume of a group, which stands for those of all its members.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct GroupProtection {
     /// Its name.
     pub volume: String,
@@ -173,7 +172,6 @@ pub struct VolumeBackedUp {
 
 /// A backup that was removed by request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct VolumeBackupRemoved {
     /// The backup.
     pub snapshot: VolumeSnapshot,

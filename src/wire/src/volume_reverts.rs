@@ -7,7 +7,6 @@ use super::text_enum::text_enum;
 
 /// Data that a restore, a move, a failover or a revert has set aside, or a snapshot from before an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct EarlierCopy {
     /// Its name or path.
     pub name: String,
@@ -25,7 +24,6 @@ pub struct EarlierCopy {
 /// A request to replace data with an earlier copy. Its services are stopped meanwhile.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct RevertVolume {
     /// The volume's name, or the absolute path of the data.
     pub volume: String,
@@ -36,7 +34,6 @@ pub struct RevertVolume {
 text_enum! {
     /// The stage of a revert.
     pub enum RevertState {
-        #![doc(hidden)]
         /// The services stop, and the copy is put in place.
         Pending = "pending",
         /// The copy could not be put in place. The services stay stopped while the node tries again.
@@ -50,7 +47,6 @@ text_enum! {
 
 /// The last revert of a volume or path.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct VolumeRevert {
     /// Its stage.
     pub state: RevertState,

@@ -11,18 +11,18 @@ use std::{
     sync::Arc,
 };
 
-use fizz::{
+use fizz_cluster::{
     gossip::{Epoch, Key, Keyring},
-    model::{NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId},
-    node::{
-        AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView,
-        Now, Request, RequestId,
-    },
     state::{
         Admission, Change, ClusterState, Digest, NodeRecord, SecretPath, StateUpdate, WriterId,
     },
     swim::Config,
     topology::AddressLayout,
+};
+use fizz_model::{NodeId, NodeState, ObservedContainer, PublicKey, Random, RuntimeId};
+use fizz_node::{
+    AdmitNodeRequest, ClusterConfig, Effect, Event, EventSubject, MeshConfig, Node, NodeView, Now,
+    Request, RequestId,
 };
 use fizz_testing::{MILLI, Micros, Network, NetworkEvent, VirtualCluster};
 

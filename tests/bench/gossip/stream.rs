@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use fizz::{
+use fizz_cluster::{
     gossip::Fetched,
-    node::{Event, Fetch},
     state::{
         ClusterState, VersionVector, decode_write, encode_inventory, encode_vector, encode_write,
     },
 };
+use fizz_node::{Event, Fetch};
 use fizz_testing::Micros;
 
 use super::cluster::{Cluster, Delivery, writer_id};

@@ -2,10 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 
-use fizz::{
-    model::spec::RouteTls,
-    proxy::{Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, Supervisor},
-};
+use fizz_model::spec::RouteTls;
+use fizz_proxy::{Backend, Certificate, Certificates, Listen, Route, Routes, Scheme, Supervisor};
 use serde_json::json;
 
 use crate::{HOST, binary, server::Server};

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::proxy::Scheme;
+use fizz_proxy::Scheme;
 use nix::{
     sys::signal::{Signal, kill},
     time::clock_getcpuclockid,

@@ -11,10 +11,8 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::{ContainerId, spec::Protocol},
-    topology::{Backend, Pool, PublishedPort},
-};
+use fizz_cluster::topology::{Backend, Pool, PublishedPort};
+use fizz_model::{ContainerId, spec::Protocol};
 use tokio::runtime::Handle;
 
 use crate::{

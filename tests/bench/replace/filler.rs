@@ -8,13 +8,13 @@ use std::{
     sync::Arc,
 };
 
-use fizz::{
-    daemon::{clock::Clock, store::Store},
-    model::{ContainerId, NodeId, ProjectName, PublicKey, Random, RuntimeId, ServiceKey, Slot},
-    state::{
-        Change, ClusterState, ContainerRecord, DeploymentRecord, IpAllocation, MeshRecord,
-        NodeRecord, RevisionKey, RevisionRecord, Rollout, ServiceRecord, Template, WriterId,
-    },
+use fizz_cluster::state::{
+    Change, ClusterState, ContainerRecord, DeploymentRecord, IpAllocation, MeshRecord, NodeRecord,
+    RevisionKey, RevisionRecord, Rollout, ServiceRecord, Template, WriterId,
+};
+use fizz_daemon::{clock::Clock, store::Store};
+use fizz_model::{
+    ContainerId, NodeId, ProjectName, PublicKey, Random, RuntimeId, ServiceKey, Slot,
 };
 use ipnet::Ipv4Net;
 

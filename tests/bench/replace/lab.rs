@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fizz::client::{Client, Route};
+use fizz_client::{Client, Route};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

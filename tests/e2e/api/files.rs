@@ -3,7 +3,8 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use fizz::{model::spec::VolumeSpec, runtime::labels};
+use fizz_model::spec::VolumeSpec;
+use fizz_runtime::labels;
 use http_body_util::Full;
 use hyper::Request;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use fizz::api::wire;
+use fizz_wire as wire;
 use http_body_util::Full;
 use hyper::Request;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Logs of containers (`GET /v1/logs`).
 
-use fizz::model::{ContainerState, WallTime};
+use fizz_model::{ContainerState, WallTime};
 use hyper::Method;
 use serde_json::Value;
 
@@ -78,7 +78,7 @@ async fn logs_of_several_containers_are_ordered_by_time() {
 #[tokio::test]
 async fn followed_logs_include_new_containers_and_restarts_without_duplicates() {
     let mut api = TestApi::new();
-    let write_line = |container: &mut fizz::runtime::CreateContainer| {
+    let write_line = |container: &mut fizz_runtime::CreateContainer| {
         let script = "echo >>/runs; echo run $(wc -l </runs); sleep 3600";
         container.spec.command = command_line(&["sh", "-c", script]);
     };

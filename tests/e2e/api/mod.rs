@@ -22,15 +22,15 @@ use std::{
 };
 
 use client::Client;
-use fizz::{
+use fizz_api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, serve, wire};
+use fizz_cluster::{
     access::Authority,
-    api::{DaemonHandle, EventLog, Limits, Metrics, PendingRequest, serve, wire},
-    model::{ContainerState, MonotonicTime, NodeState, RuntimeId, ServiceKey, Slot, WallTime},
-    node::{NodeView, Now, Refusal, Request, Response, RuntimeStatus},
-    runtime::{CreateContainer, Docker, Runtime, RuntimeState},
     secrets::LockKeys,
     state::{Change, ClusterState, ContainerRecord, NodeRecord, OneOff, SealedSecret, WriterId},
 };
+use fizz_model::{ContainerState, MonotonicTime, NodeState, RuntimeId, ServiceKey, Slot, WallTime};
+use fizz_node::{NodeView, Now, Refusal, Request, Response, RuntimeStatus};
+use fizz_runtime::{CreateContainer, Docker, Runtime, RuntimeState};
 use no_cluster::{NoCluster, pull_times};
 use tokio::{
     net::UnixListener,
@@ -54,7 +54,7 @@ struct TestState {
     cluster: Mutex<ClusterState>,
     view_sender: watch::Sender<Arc<NodeView>>,
     events: Arc<EventLog>,
-    node: fizz::model::NodeId,
+    node: fizz_model::NodeId,
 }
 
 impl TestApi {
@@ -101,7 +101,7 @@ impl TestApi {
             acme: Arc::new(NoCluster),
             host: Arc::new(NoCluster),
             pull_times: Arc::new(pull_times(&directory)),
-            address_order: fizz::topology::zone::AddressOrder::default(),
+            address_order: fizz_cluster::topology::zone::AddressOrder::default(),
         };
         // There are no other members and no remote clients.
         let ((_, members), (_, clients)) = (mpsc::channel(1), mpsc::channel(1));
@@ -183,7 +183,7 @@ impl TestState {
     }
 
     /// Removes the record of a container.
-    fn forget(&self, id: fizz::model::ContainerId) {
+    fn forget(&self, id: fizz_model::ContainerId) {
         let mut cluster = self.cluster.lock().unwrap();
         let _ = cluster.write(Change::Container(id, None), WallTime(3));
         self.view_sender.send_replace(Arc::new(view(self.node, &cluster)));
@@ -224,7 +224,7 @@ async fn run_released_containers(
     }
 }
 
-fn view(node: fizz::model::NodeId, cluster: &ClusterState) -> NodeView {
+fn view(node: fizz_model::NodeId, cluster: &ClusterState) -> NodeView {
     NodeView {
         me: node,
         state: Arc::new(cluster.clone()),

@@ -1,6 +1,6 @@
 //! Sessions with processes in containers: exec and attach.
 
-use fizz::api::wire::frame;
+use fizz_wire::frame;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 

@@ -8,10 +8,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use fizz::{
-    model::spec::BackupCredential,
-    storage::restic::{Pass, Restic, ResticError},
-};
+use fizz_model::spec::BackupCredential;
+use fizz_storage::restic::{Pass, Restic, ResticError};
 use serde_json::Value;
 
 use super::{

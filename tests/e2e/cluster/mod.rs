@@ -30,7 +30,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::gossip::{Epoch, Key, Keyring, Token};
+use fizz_cluster::gossip::{Epoch, Key, Keyring, Token};
 use nodes::Nodes;
 
 pub(crate) const THREE_ALIVE: [(&str, &str); 3] = [("a", "alive"), ("b", "alive"), ("c", "alive")];

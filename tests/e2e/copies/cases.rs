@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use fizz::daemon::volume_pass::{PassError, PassKind};
+use fizz_daemon::volume_pass::{PassError, PassKind};
 use rustix::fs::XattrFlags;
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use fizz::daemon::volume_pass::{LargeFiles, PassKind};
+use fizz_daemon::volume_pass::{LargeFiles, PassKind};
 use rustix::fs::XattrFlags;
 
 use super::{COUNT_RUNS, Link, MIB, noise, overwrite_unnoticed, rsync_pairs, runs};

@@ -19,12 +19,10 @@ use std::{
     },
 };
 
-use fizz::{
-    daemon::volume_pass::{self, LargeFiles, Pass, PassError, PassKind, Sender},
-    model::NodeId,
-    runtime::NoRuntime,
-    storage::{VolumeStore, rsync::Programs},
-};
+use fizz_daemon::volume_pass::{self, LargeFiles, Pass, PassError, PassKind, Sender};
+use fizz_model::NodeId;
+use fizz_runtime::NoRuntime;
+use fizz_storage::{VolumeStore, rsync::Programs};
 
 const MIB: usize = 1 << 20;
 
@@ -177,7 +175,7 @@ impl Link {
         let is_settled = crate::wait::poll_until(|| {
             let tree = self.stores[0].source_tree(source.to_str().unwrap(), source.clone());
             self.runtime.block_on(async {
-                tree.list_and_hash(fizz::storage::Writers::Running).await.unwrap();
+                tree.list_and_hash(fizz_storage::Writers::Running).await.unwrap();
                 tree.list().await.unwrap().unhashed().is_empty()
             })
         });

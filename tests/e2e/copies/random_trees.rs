@@ -12,7 +12,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use fizz::daemon::volume_pass::PassKind;
+use fizz_daemon::volume_pass::PassKind;
 use proptest::{
     collection::vec,
     prelude::*,

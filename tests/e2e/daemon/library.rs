@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use fizz::client::{
+use fizz_client::{
     Client, DeployOptions, Project, ProjectOptions, deploy, plan,
     wire::{PlannedAction, ProblemKind},
 };

@@ -12,10 +12,8 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    network::dns::{DnsError, Sockets},
-    topology::zone::Zone,
-};
+use fizz_cluster::topology::zone::Zone;
+use fizz_network::dns::{DnsError, Sockets};
 
 use crate::network::Netns;
 use crate::wait::TIMEOUT;

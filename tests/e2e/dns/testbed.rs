@@ -10,11 +10,11 @@ use std::{
     thread,
 };
 
-use fizz::{
-    model::{NodeId, ServiceKey, Slot},
-    network::dns::{Config, Server, Sockets, ZoneHandle},
-    topology::zone::{AddressOrder, Addresses, NetworkName, Replica, Zone, ZoneInputs},
+use fizz_cluster::topology::zone::{
+    AddressOrder, Addresses, NetworkName, Replica, Zone, ZoneInputs,
 };
+use fizz_model::{NodeId, ServiceKey, Slot};
+use fizz_network::dns::{Config, Server, Sockets, ZoneHandle};
 use nix::sched::{CloneFlags, setns};
 use tokio::{runtime::Handle, time::Instant};
 use tokio_util::sync::CancellationToken;

@@ -6,15 +6,13 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::{
-        ContainerId, NodeId, Slot, TemplateHash,
-        spec::{CommandLine, ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec},
-    },
-    runtime::{
-        Containerd, CreateContainer, Docker, ExecRequest, LogsRequest, ResolvedNetwork, Runtime,
-        RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeId, RuntimeState, labels,
-    },
+use fizz_model::{
+    ContainerId, NodeId, Slot, TemplateHash,
+    spec::{CommandLine, ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec},
+};
+use fizz_runtime::{
+    Containerd, CreateContainer, Docker, ExecRequest, LogsRequest, ResolvedNetwork, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeEventKind, RuntimeId, RuntimeState, labels,
 };
 use futures_util::{StreamExt, stream::BoxStream};
 

@@ -5,10 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use fizz::{
-    model::spec::Protocol,
-    topology::{Backend, Pool, PublishedPort},
-};
+use fizz_cluster::topology::{Backend, Pool, PublishedPort};
+use fizz_model::spec::Protocol;
 
 use super::testbed::{
     ANSWER_TIMEOUT, Answer, CONTAINER_PORT, Dataplane, IngressTestbed, PUBLISHED_PORT, backend,

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use fizz::{model::spec::Protocol, topology::Pool};
+use fizz_cluster::topology::Pool;
+use fizz_model::spec::Protocol;
 use nix::sys::socket::{setsockopt, sockopt::UdpGsoSegment};
 use tokio::net::TcpSocket;
 

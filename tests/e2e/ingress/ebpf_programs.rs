@@ -8,11 +8,9 @@ use std::{
     path::Path,
 };
 
-use fizz::{
-    model::spec::Protocol,
-    network::ingress::Role,
-    topology::{Pool, PublishedPort},
-};
+use fizz_cluster::topology::{Pool, PublishedPort};
+use fizz_model::spec::Protocol;
+use fizz_network::ingress::Role;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::topology::Pool;
+use fizz_cluster::topology::Pool;
 use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, listen, setsockopt, socket,
     sockopt,

@@ -8,11 +8,9 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::spec::Protocol,
-    network::{dns, firewall},
-    topology::{Pool, PublishedPort},
-};
+use fizz_cluster::topology::{Pool, PublishedPort};
+use fizz_model::spec::Protocol;
+use fizz_network::{dns, firewall};
 use tokio::runtime;
 
 use super::{

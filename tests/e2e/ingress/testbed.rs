@@ -12,15 +12,13 @@ use std::{
 };
 
 use aya::maps::{HashMap, Map, MapData};
-use fizz::{
-    model::{ContainerId, spec::Protocol},
-    network::{
-        Gateway, VethPair,
-        firewall::{self, Rules},
-        host,
-        ingress::{AttachPoint, DesiredIngress, FailedBackend, Ingress, Role},
-    },
-    topology::{Backend, Isolation, Pool, PublishedPort},
+use fizz_cluster::topology::{Backend, Isolation, Pool, PublishedPort};
+use fizz_model::{ContainerId, spec::Protocol};
+use fizz_network::{
+    Gateway, VethPair,
+    firewall::{self, Rules},
+    host,
+    ingress::{AttachPoint, DesiredIngress, FailedBackend, Ingress, Role},
 };
 use nix::{
     mount::{MsFlags, mount},

@@ -16,13 +16,11 @@ use std::{
     time::Duration,
 };
 
-use fizz::{
-    model::{ClusterId, NodeId, PublicKey, WallTime},
-    network::{
-        NetworkError,
-        wireguard::{ApplyResult, Device, Driver, SelectedDevice, select_device},
-    },
-    topology::{AddressLayout, Mesh, MeshNode},
+use fizz_cluster::topology::{AddressLayout, Mesh, MeshNode};
+use fizz_model::{ClusterId, NodeId, PublicKey, WallTime};
+use fizz_network::{
+    NetworkError,
+    wireguard::{ApplyResult, Device, Driver, SelectedDevice, select_device},
 };
 use nix::sys::{
     signal::{Signal, kill},

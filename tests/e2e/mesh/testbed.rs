@@ -8,10 +8,10 @@ use std::{
     process::{Child, Stdio},
 };
 
-use fizz::{
-    model::{ClusterId, NodeId, PublicKey, WallTime},
-    network::wireguard::{ApplyResult, DesiredDevice, Device, PeerStatus, SecretKey, Userspace},
-    topology::{AddressLayout, Mesh, MeshNode},
+use fizz_cluster::topology::{AddressLayout, Mesh, MeshNode};
+use fizz_model::{ClusterId, NodeId, PublicKey, WallTime};
+use fizz_network::wireguard::{
+    ApplyResult, DesiredDevice, Device, PeerStatus, SecretKey, Userspace,
 };
 use nix::{
     sys::signal::{Signal, kill},

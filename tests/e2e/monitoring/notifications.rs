@@ -3,7 +3,8 @@
 use std::fs;
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use fizz::{model::NodeId, scheduler::Turn};
+use fizz_model::NodeId;
+use fizz_scheduler::Turn;
 use ring::hmac;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, io::Cursor, path::Path, process::Command, time::Duration};
 
-use fizz::registry::{Digest, ImageName, RegistryError, Store, StoredImage};
+use fizz_registry::{Digest, ImageName, RegistryError, Store, StoredImage};
 use serde_json::Value;
 
 use super::{CREDENTIALS, Server, run};

@@ -14,10 +14,8 @@ use std::{
     },
 };
 
-use fizz::{
-    model::NodeId,
-    registry::{PeerStream, Peers, Registry, Store},
-};
+use fizz_model::NodeId;
+use fizz_registry::{PeerStream, Peers, Registry, Store};
 use futures_util::future::BoxFuture;
 use tokio::{net::TcpListener, runtime::Runtime};
 

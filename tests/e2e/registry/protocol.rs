@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::registry::Digest;
+use fizz_registry::Digest;
 use serde_json::{Value, json};
 
 use super::{CREDENTIALS, PASSWORD, Server, run};

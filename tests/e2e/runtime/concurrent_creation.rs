@@ -1,10 +1,8 @@
 //! An engine continues the requests of a daemon that was killed, while the next daemon repeats them. So a creation must
 //! succeed if the same one is in progress.
 
-use fizz::{
-    model::spec::{NetworkSpec, VolumeSpec},
-    runtime::labels,
-};
+use fizz_model::spec::{NetworkSpec, VolumeSpec};
+use fizz_runtime::labels;
 use futures_util::future::join_all;
 use tokio::time::{Duration, sleep};
 

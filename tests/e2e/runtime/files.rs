@@ -3,10 +3,8 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use fizz::{
-    model::spec::{Mount, MountKind},
-    runtime::RuntimeError,
-};
+use fizz_model::spec::{Mount, MountKind};
+use fizz_runtime::RuntimeError;
 use futures_util::{StreamExt, stream};
 
 use crate::harness::Fixture;

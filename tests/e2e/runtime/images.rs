@@ -1,12 +1,10 @@
 //! Images: pulled, built, inspected, pushed and removed.
 
-use fizz::{
-    model::{
-        Millis,
-        spec::{HealthSpec, HealthTest},
-    },
-    runtime::{BuildRequest, Credentials, Progress, RuntimeError},
+use fizz_model::{
+    Millis,
+    spec::{HealthSpec, HealthTest},
 };
+use fizz_runtime::{BuildRequest, Credentials, Progress, RuntimeError};
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 

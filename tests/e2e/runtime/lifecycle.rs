@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, future::ready, path::Path};
 
-use fizz::{
-    model::{ContainerId, Millis},
-    runtime::{ObservedContainer, RuntimeError, RuntimeEventKind, RuntimeId, RuntimeState},
-};
+use fizz_model::{ContainerId, Millis};
+use fizz_runtime::{ObservedContainer, RuntimeError, RuntimeEventKind, RuntimeId, RuntimeState};
 use futures_util::StreamExt;
 
 use crate::{

@@ -2,10 +2,10 @@
 
 use std::{fs, path::Path, process};
 
-use fizz::model::spec::{
+use fizz_model::spec::{
     BlkioSpec, ByteRate, DeviceRequest, DeviceSpec, IoRate, LoggingSpec, Ulimit,
 };
-use fizz::runtime::CreateContainer;
+use fizz_runtime::CreateContainer;
 use serde_json::json;
 
 use crate::harness::Fixture;
@@ -14,7 +14,7 @@ use crate::harness::Fixture;
 const CGROUP: &str =
     "for file in /sys/fs/cgroup/$1 /sys/fs/cgroup/$2; do [ -f $file ] && cat $file && break; done";
 
-async fn cgroup(fixture: &Fixture, id: &fizz::runtime::RuntimeId, v1: &str, v2: &str) -> String {
+async fn cgroup(fixture: &Fixture, id: &fizz_runtime::RuntimeId, v1: &str, v2: &str) -> String {
     fixture.sh(id, &format!("set -- {v1} {v2}; {CGROUP}")).await
 }
 

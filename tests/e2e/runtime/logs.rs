@@ -1,10 +1,8 @@
 //! Logs of containers.
 
-use fizz::model::spec::LoggingSpec;
-use fizz::{
-    model::WallTime,
-    runtime::{LogLine, LogsRequest, RuntimeError, StreamKind},
-};
+use fizz_model::WallTime;
+use fizz_model::spec::LoggingSpec;
+use fizz_runtime::{LogLine, LogsRequest, RuntimeError, StreamKind};
 use futures_util::StreamExt;
 
 use super::lifecycle::wait_for_output;
@@ -15,7 +13,7 @@ use crate::{
 
 async fn read_logs(
     fixture: &Fixture,
-    id: &fizz::runtime::RuntimeId,
+    id: &fizz_runtime::RuntimeId,
     request: LogsRequest,
 ) -> Vec<LogLine> {
     fixture.runtime.logs(id, request).map(Result::unwrap).collect().await

@@ -19,7 +19,7 @@ mod security;
 mod sessions;
 mod volumes;
 
-use fizz::runtime::{CreateContainer, RuntimeError, RuntimeId};
+use fizz_runtime::{CreateContainer, RuntimeError, RuntimeId};
 
 use crate::harness::Fixture;
 

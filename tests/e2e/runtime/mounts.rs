@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeMap, os::unix::fs::PermissionsExt};
 
-use fizz::{
-    model::spec::{BindMount, Mount, MountKind, Propagation, VolumeSpec},
-    runtime::{CreateContainer, MountedFile, RuntimeError},
-};
+use fizz_model::spec::{BindMount, Mount, MountKind, Propagation, VolumeSpec};
+use fizz_runtime::{CreateContainer, MountedFile, RuntimeError};
 use serde_json::json;
 
 use crate::harness::Fixture;

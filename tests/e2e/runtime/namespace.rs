@@ -1,12 +1,10 @@
 //! Containers in a network namespace that exists already.
 
-use fizz::{
-    model::{
-        Millis,
-        spec::{NetworkMode, NetworkSpec, PortSpec, Protocol, PublishedPorts},
-    },
-    runtime::{BuildRequest, RuntimeError, Sandbox, SandboxRequest, labels},
+use fizz_model::{
+    Millis,
+    spec::{NetworkMode, NetworkSpec, PortSpec, Protocol, PublishedPorts},
 };
+use fizz_runtime::{BuildRequest, RuntimeError, Sandbox, SandboxRequest, labels};
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 

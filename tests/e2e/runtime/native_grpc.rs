@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use fizz::runtime::{BuildRequest, Docker, Runtime};
+use fizz_runtime::{BuildRequest, Docker, Runtime};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{UnixListener, UnixStream},

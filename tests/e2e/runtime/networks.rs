@@ -2,12 +2,10 @@
 
 use std::net::IpAddr;
 
-use fizz::{
-    model::spec::{
-        GatewayPriority, IpamPool, IpamSpec, NetworkAttachment, NetworkMode, NetworkSpec,
-    },
-    runtime::{CreateContainer, RuntimeError, RuntimeId, labels},
+use fizz_model::spec::{
+    GatewayPriority, IpamPool, IpamSpec, NetworkAttachment, NetworkMode, NetworkSpec,
 };
+use fizz_runtime::{CreateContainer, RuntimeError, RuntimeId, labels};
 use serde_json::{Value, json};
 
 use crate::{

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::runtime::{Containerd, Docker, Runtime, RuntimeError, RuntimeEventKind, RuntimeState};
+use fizz_runtime::{Containerd, Docker, Runtime, RuntimeError, RuntimeEventKind, RuntimeState};
 use futures_util::StreamExt;
 
 use crate::harness::Fixture;
@@ -28,7 +28,7 @@ async fn expect_unreachable(runtime: &dyn Runtime) {
         matches!(&error, RuntimeError::Unreachable { address, .. } if address == "/nowhere/docker.sock"),
         "{error}"
     );
-    let error = runtime.events(fizz::model::NodeId(1)).next().await.unwrap().unwrap_err();
+    let error = runtime.events(fizz_model::NodeId(1)).next().await.unwrap().unwrap_err();
     assert!(matches!(error, RuntimeError::Unreachable { .. }), "{error}");
 }
 

@@ -1,12 +1,10 @@
 //! Published and exposed ports.
 
-use fizz::{
-    model::{
-        Slot,
-        spec::{NetworkMode, PortSpec, Protocol, PublishedPorts},
-    },
-    runtime::{ObservedPort, RuntimeError},
+use fizz_model::{
+    Slot,
+    spec::{NetworkMode, PortSpec, Protocol, PublishedPorts},
 };
+use fizz_runtime::{ObservedPort, RuntimeError};
 
 use crate::{
     harness::{Fixture, command_line},
@@ -79,7 +77,7 @@ async fn ports_are_published_as_requested() {
 #[tokio::test]
 async fn an_error_about_a_port_in_use_suggests_another_port() {
     let fixture = Fixture::new();
-    let change = |container: &mut fizz::runtime::CreateContainer| {
+    let change = |container: &mut fizz_runtime::CreateContainer| {
         container.spec.network = NetworkMode::Bridge;
         container.spec.ports = vec![port(80, PublishedPorts::One(18200))];
     };

@@ -1,7 +1,7 @@
 //! A container's process: its command, environment, user, directory and host name.
 
 use crate::harness::{Fixture, command_line};
-use fizz::model::spec::CommandLine;
+use fizz_model::spec::CommandLine;
 
 #[tokio::test]
 async fn command_and_entrypoint_override_the_images_and_can_be_empty() {

@@ -1,6 +1,6 @@
 //! Registries with token authentication and with TLS. For containerd, Fizz itself talks to them; Docker and Podman do so themselves.
 
-use fizz::runtime::RuntimeError;
+use fizz_runtime::RuntimeError;
 use tokio::sync::mpsc;
 
 use crate::{harness::Fixture, wait::shell_poll_until};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fizz::model::spec::NamespaceMode;
+use fizz_model::spec::NamespaceMode;
 
 use crate::harness::{Fixture, command_line};
 
@@ -11,7 +11,7 @@ const NET_ADMIN: u64 = 1 << 12;
 const CHOWN: u64 = 1;
 
 /// The bounding set of a container's first process.
-async fn capabilities(fixture: &Fixture, id: &fizz::runtime::RuntimeId) -> u64 {
+async fn capabilities(fixture: &Fixture, id: &fizz_runtime::RuntimeId) -> u64 {
     let bits = fixture.sh(id, "grep CapBnd /proc/1/status | awk '{print $2}'").await;
     u64::from_str_radix(&bits, 16).unwrap()
 }
@@ -202,10 +202,10 @@ async fn unknown_modes_are_refused() {
         .request_with(|request| request.spec.security.isolation = Some("default".to_owned()));
     fixture.runtime.create(&isolated).await.unwrap();
     for change in [
-        |security: &mut fizz::model::spec::Security| security.isolation = Some("vault".to_owned()),
-        |security: &mut fizz::model::spec::Security| security.isolation = Some("hyperv".to_owned()),
-        |security: &mut fizz::model::spec::Security| security.cgroup = Some("both".to_owned()),
-        |security: &mut fizz::model::spec::Security| security.userns = Some("vault".to_owned()),
+        |security: &mut fizz_model::spec::Security| security.isolation = Some("vault".to_owned()),
+        |security: &mut fizz_model::spec::Security| security.isolation = Some("hyperv".to_owned()),
+        |security: &mut fizz_model::spec::Security| security.cgroup = Some("both".to_owned()),
+        |security: &mut fizz_model::spec::Security| security.userns = Some("vault".to_owned()),
     ] {
         let request = fixture.request_with(|request| change(&mut request.spec.security));
         assert!(fixture.runtime.create(&request).await.is_err(), "{:?}", request.spec.security);

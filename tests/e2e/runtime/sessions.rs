@@ -1,7 +1,7 @@
 //! Commands in running containers, and the input and output of containers.
 
 use bytes::Bytes;
-use fizz::runtime::{AttachRequest, ExecRequest, RuntimeError, Session, SessionInput, StreamKind};
+use fizz_runtime::{AttachRequest, ExecRequest, RuntimeError, Session, SessionInput, StreamKind};
 use futures_util::StreamExt;
 
 use crate::{

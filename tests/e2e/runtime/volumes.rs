@@ -2,10 +2,8 @@
 
 use std::{fs, process::Command};
 
-use fizz::{
-    model::spec::{Mount, MountKind, VolumeSpec},
-    runtime::{CreateContainer, RuntimeError, labels},
-};
+use fizz_model::spec::{Mount, MountKind, VolumeSpec};
+use fizz_runtime::{CreateContainer, RuntimeError, labels};
 
 use crate::harness::Fixture;
 

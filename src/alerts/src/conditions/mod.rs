@@ -66,7 +66,6 @@ pub fn conditions(
 }
 
 /// Identifies a problem until it changes its kind, as when a degraded service goes down.
-#[doc(hidden)]
 #[must_use]
 pub fn id_with_kind(alert: &Alert) -> String {
     format!("{} {}", alert.id, alert.kind)

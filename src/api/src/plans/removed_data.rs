@@ -12,7 +12,6 @@ use crate::{app::App, fan_out::Scope, routes::volumes::list_all};
 
 /// Whether `fizz down --volumes` deletes a volume with these labels: Fizz has created it for the project, or the project
 /// has taken it over from Docker Compose or Swarm, and no other project uses it.
-#[doc(hidden)]
 #[must_use]
 pub fn is_deleted_with_project(
     view: &NodeView,

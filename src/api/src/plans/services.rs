@@ -170,7 +170,6 @@ fn one_off(view: &NodeView, container: &ContainerRecord, plan: &mut ActionPlan) 
 }
 
 /// Adds the running containers of these services to a plan.
-#[doc(hidden)]
 pub fn plan_interruption(
     view: &NodeView,
     services: &[ServiceKey],

@@ -147,7 +147,6 @@ fn follows_prereleases_by_default(view: &NodeView, project: &ProjectName) -> boo
 }
 
 /// A project keeps the folder of its data.
-#[doc(hidden)]
 #[must_use]
 pub fn present_folder(view: &NodeView, project: &ProjectName) -> String {
     let of_source = view.state.sources().get(project).map(|it| &it.folder);

@@ -27,7 +27,6 @@ const EXAMINED_BYTES_MAX: u64 = 1 << 20;
 
 /// What the build of a service reads.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct BuildInputs {
     /// The hash of the service's `build`, its context without the ignored files, and the builds of its base images.
     pub hash: [u8; 32],
@@ -36,7 +35,6 @@ pub struct BuildInputs {
 }
 
 /// Reads the inputs of a service's build.
-#[doc(hidden)]
 pub fn build_inputs(project: &Project, service: &ServiceSpec) -> Result<BuildInputs, Error> {
     let mut hash = Sha256::new();
     let mut stand_ins = vec![];

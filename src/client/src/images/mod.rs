@@ -14,7 +14,6 @@ pub mod image_archive;
 pub mod image_catalog;
 pub mod image_transfer;
 mod node_images;
-#[doc(hidden)]
 pub mod own_names;
 pub(crate) mod pins;
 pub(crate) mod proxies;

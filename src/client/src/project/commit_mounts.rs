@@ -21,7 +21,6 @@ use crate::error::Error;
 
 /// What the mounts of a commit need besides its model.
 #[derive(Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct MountedFiles {
     /// The sets that must be stored before the model is deployed.
     pub sets: Vec<FileSet>,

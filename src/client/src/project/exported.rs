@@ -22,7 +22,6 @@ const NESTING: &str = "a/b/c";
 
 /// Where the files of a commit are.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Export {
     /// A folder that has nothing else. Every path below it was written as a relative one.
     pub scope: PathBuf,

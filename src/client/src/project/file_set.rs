@@ -24,7 +24,6 @@ pub(super) const FILES_MAX: usize = 50_000;
 
 /// The first layer of a set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct FileList {
     /// See [`Self::VERSION`].
     pub version: u32,
@@ -44,15 +43,22 @@ impl FileList {
 /// What Git has at a path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
 pub enum FileEntry {
-    File { bytes: u64, digest: Digest, is_program: bool },
+    /// A regular file.
+    File {
+        /// Its size.
+        bytes: u64,
+        /// The digest of its content.
+        digest: Digest,
+        /// Whether it is executable.
+        is_program: bool,
+    },
+    /// A symbolic link, with its target.
     Link(String),
 }
 
 /// A set whose contents are still in the export.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct FileSet {
     /// The mounted path in the export, without symbolic links.
     pub source: PathBuf,

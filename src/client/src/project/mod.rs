@@ -448,7 +448,6 @@ pub fn name(options: &ProjectOptions) -> Result<String, Error> {
 }
 
 /// Makes a project's name of a folder's name: in lower case, and without characters that are not allowed.
-#[doc(hidden)]
 #[must_use]
 pub fn normalize(folder: &str) -> String {
     let lower = folder.to_lowercase();

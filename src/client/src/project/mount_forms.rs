@@ -15,7 +15,6 @@ const PLACEHOLDERS: [&str; 4] = [".empty", ".gitignore", ".gitkeep", ".keep"];
 
 /// What the mounts of a commit depend on besides its files.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct MountRules {
     /// Whether a source deploys the commit. Otherwise `fizz up` does, once.
     pub is_source: bool,

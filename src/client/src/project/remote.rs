@@ -17,7 +17,6 @@ use crate::error::Error;
 
 /// The export of a repository in the user's cache. Its path is always the same, as it is a part of the deployed model.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Checkout {
     /// Where its files are.
     pub export: Export,

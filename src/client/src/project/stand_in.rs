@@ -12,7 +12,6 @@ const GIT_CRYPT_HEADER: &[u8] = b"\0GITCRYPT\0";
 
 /// What a commit has in place of a file's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum StandIn {
     /// The pointer to a file in Git LFS.
     LfsPointer,

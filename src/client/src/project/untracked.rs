@@ -20,8 +20,8 @@ use super::{
 use crate::error::Error;
 
 /// A project on this machine, and what Git tracks of it.
-#[doc(hidden)]
 pub struct WorkingTree {
+    /// The project.
     pub project: Project,
     root: PathBuf,
     tracked: BTreeSet<PathBuf>,

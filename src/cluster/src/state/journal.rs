@@ -26,7 +26,6 @@ pub(super) enum Entry {
 
 /// What may differ between two copies of a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct StateChanges {
     /// The containers whose records or addresses have changed.
     pub containers: BTreeSet<ContainerId>,

@@ -12,7 +12,6 @@ use crate::state::{ClusterState, ContainerRecord, StateChanges};
 
 /// Everything that the topology of a node follows from.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct TopologyInputs {
     /// The address plan of the cluster.
     pub plan: AddressLayout,

@@ -10,7 +10,6 @@ use crate::state::{ClusterState, ContainerRecord};
 
 /// The values of the placeholders for a container of a service with this spec.
 #[must_use]
-#[doc(hidden)]
 pub fn identity_of<'a>(
     state: &'a ClusterState,
     container: &'a ContainerRecord,

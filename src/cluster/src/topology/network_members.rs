@@ -12,12 +12,10 @@ use super::{TopologyInputs, mesh_nodes, node_blocks::NodeBlocks, zone::NetworkNa
 use crate::state::{ClusterState, Collection};
 
 /// The addresses of the containers on each network. A set that has not changed stays the same allocation.
-#[doc(hidden)]
 pub type MemberSets = BTreeMap<NetworkName, Arc<BTreeSet<Ipv4Addr>>>;
 
 /// Remembers the members of the networks that were asked for last.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct NetworkMembers(Option<Known>);
 
 #[derive(Debug)]

@@ -13,7 +13,6 @@ type Projects = BTreeMap<ProjectName, Arc<ProjectSpec>>;
 /// One on an unreachable node counts only until it has a successor, as nobody updates its record. Until then it may
 /// well be working, for example while its node's daemon restarts.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Primaries<'a> {
     projects: &'a Projects,
     passing: BTreeMap<(&'a ProjectName, &'a str), Vec<&'a ContainerRecord>>,

@@ -21,7 +21,6 @@ type Replacements = BTreeMap<ServiceKey, Vec<Replica>>;
 
 /// Builds the zone when it is needed, from the previous one if it can.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ZoneCache {
     order: AddressOrder,
     inputs: Arc<TopologyInputs>,

@@ -33,7 +33,6 @@ const RESERVED_NAMES: [&str; 2] = [".fizz-", ".before-"];
 
 /// What the rights of a client allow in one project.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Allowance {
     /// Whether services may have `build`.
     pub builds: bool,

@@ -41,7 +41,6 @@ pub fn check_images(project: &ProjectSpec, images: &BTreeMap<ServiceName, ImageI
 
 /// Reports each service that builds an image under a name that is not reserved for the project.
 #[must_use]
-#[doc(hidden)]
 pub fn check_built_names(project: &ProjectSpec) -> Problems {
     let mut problems = Problems::default();
     for (name, service) in &project.services {

@@ -173,7 +173,6 @@ pub fn check_engine_socket(root: &Node, problems: &mut Problems) {
 }
 
 /// Warns about services that use their host by `host-gateway` or `network_mode: host`, unless they choose their nodes.
-#[doc(hidden)]
 pub fn check_host_access(root: &Node, problems: &mut Problems) {
     let mut gateways: Vec<(Position, TreePath)> = vec![];
     let mut host_networks: Vec<(Position, TreePath)> = vec![];

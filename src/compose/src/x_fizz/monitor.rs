@@ -18,7 +18,6 @@ const RETRIES: u32 = 3;
 
 /// `x-fizz.monitor` of a service. It is not part of the service's spec, so no decision about a container can depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Monitor {
     /// The command.
     pub test: HealthTest,

@@ -63,7 +63,6 @@ struct OciState {
 }
 
 /// Runs the hook's program, if these arguments of the binary ask for it.
-#[doc(hidden)]
 pub fn run_attach_hook(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let [command, socket]: [OsString; 2] = arguments.collect::<Vec<_>>().try_into().ok()?;
     if command != COMMAND {

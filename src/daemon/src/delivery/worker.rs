@@ -60,7 +60,6 @@ const MEMORY_BYTES_MAX: u64 = 2 << 30;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// Runs the loader, if these arguments of the binary ask for it.
-#[doc(hidden)]
 pub fn run_loader(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let [command, root]: [OsString; 2] = arguments.collect::<Vec<_>>().try_into().ok()?;
     (command == COMMAND).then(|| {

@@ -10,7 +10,6 @@ use super::{Facts, Finding, Severity, examine};
 
 /// A finding that fails its check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Failure {
     /// The name of the check.
     pub check: &'static str,
@@ -21,7 +20,6 @@ pub struct Failure {
 }
 
 /// All failures that have no kind of alert of their own.
-#[doc(hidden)]
 #[must_use]
 pub fn failures(mut facts: Facts) -> Vec<Failure> {
     remove_facts_with_own_alerts(&mut facts);

@@ -6,7 +6,6 @@ use crate::{Millis, Schedule, TimeZone, registry::Reference};
 
 /// `x-fizz.auto_update` of a service.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct AutoUpdateSpec {
     /// Which images count as newer.
     pub track: UpdateTrack,
@@ -20,7 +19,6 @@ pub struct AutoUpdateSpec {
 
 /// Which images count as newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum UpdateTrack {
     /// Other images with the same tag.
     Digest,
@@ -32,7 +30,6 @@ pub enum UpdateTrack {
 
 /// A tag that is a version, such as `v1.2.3-alpine`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct TagVersion<'a> {
     prefix: &'a str,
     /// Its numbers, from the major version on.
@@ -56,7 +53,6 @@ impl<'a> TagVersion<'a> {
 /// The images that may replace each other: one tag, or the versions that a track allows. Those have as many numbers as
 /// the service's tag, and its suffix. It prints as `docker.io/library/redis:7.2.*-alpine`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct ImageSeries {
     /// The registry and the repository.
     pub name: String,

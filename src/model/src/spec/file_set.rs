@@ -12,7 +12,6 @@ const MOUNTED: &str = "read-only";
 
 /// A file set that a container gets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct FileSetUse {
     /// The digest of the set's manifest.
     pub digest: BlobDigest,

@@ -21,7 +21,6 @@ pub struct HealthSpec {
 
 /// `x-fizz.primary`: the check that only the primary among a service's replicas passes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct PrimaryCheck {
     /// The test.
     pub test: HealthTest,

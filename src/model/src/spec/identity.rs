@@ -11,7 +11,6 @@ const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// The values of the placeholders for one container.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Identity<'a> {
     /// The key of its service.
     pub key: &'a ServiceKey,

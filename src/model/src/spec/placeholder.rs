@@ -3,7 +3,6 @@
 
 /// A placeholder, by its name in Swarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Placeholder<'a> {
     /// `.Service.Name` or `.Service.ID`
     Service,
@@ -92,7 +91,6 @@ pub(super) fn expand_actions<'a>(
 
 /// The name that Swarm gives the service of a stack: `shop_db`.
 #[must_use]
-#[doc(hidden)]
 pub fn swarm_service_name(project: &str, service: &str) -> String {
     format!("{project}_{service}")
 }

@@ -11,7 +11,6 @@ const URL_RESERVED: &AsciiSet =
 
 /// `{{secret "KEY"}}` or `{{secret "KEY" | urlquery}}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SecretReference<'a> {
     /// The secret's key in its project.
     pub key: &'a str,

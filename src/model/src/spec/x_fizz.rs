@@ -102,7 +102,6 @@ pub struct VolumeFizzSettings {
 
 /// `x-fizz.sharing` of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum VolumeSharing {
     /// Each replica has a volume of its own, whose name ends with the replica's number.
     PerReplica,

@@ -69,7 +69,6 @@ pub async fn apply(rules: &Rules) -> Result<(), FirewallError> {
 /// Loads this node's table again and again. It keeps its socket, as closing one after a transaction waits until no
 /// processor uses the old elements any more.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct TableLoader {
     socket: Option<Socket>,
 }
@@ -131,7 +130,6 @@ async fn commit(script: &str) -> Result<(), FirewallError> {
 }
 
 /// A number that changes when another program changes a table of nftables.
-#[doc(hidden)]
 pub fn foreign_generation() -> io::Result<u32> {
     Ok(generation()?.wrapping_sub(OWN_TRANSACTIONS.load(Ordering::Relaxed)))
 }

@@ -19,7 +19,6 @@ pub(super) const IP_VERSIONS: [u8; 2] = [4, 6];
 
 /// The content of this node's table. Copies share their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Table {
     plan: AddressLayout,
     /// Everything except the following sets.

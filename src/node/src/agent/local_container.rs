@@ -56,7 +56,6 @@ pub(super) struct RemovalRequest {
 
 /// What a program has asked of the runtime for a container that does not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum RuntimeRequest {
     /// It has stopped the process that ended at this time.
     Stop(WallTime),

@@ -15,7 +15,6 @@ use super::overlay::overlay_unavailable_reason;
 use crate::{FieldError, projects::parsed_compose::Definition, store::Store};
 
 /// `x-fizz.placeholders`, and volumes with the slot in their names.
-#[doc(hidden)]
 pub const PLACEHOLDERS: Feature = Feature {
     name: "Swarm's placeholders",
     encoding_version: EncodingVersion(12),
@@ -23,7 +22,6 @@ pub const PLACEHOLDERS: Feature = Feature {
 };
 
 /// `{{secret "KEY"}}` and `x-fizz.generate`. An older node would give containers the reference as their password.
-#[doc(hidden)]
 pub const SECRET_VARIABLES: Feature = Feature {
     name: "secrets in variables and generated secrets",
     encoding_version: EncodingVersion(13),
@@ -31,7 +29,6 @@ pub const SECRET_VARIABLES: Feature = Feature {
 };
 
 /// `x-fizz.engine_networks`.
-#[doc(hidden)]
 pub const ENGINE_NETWORKS: Feature = Feature {
     name: "networks of the container engine",
     encoding_version: EncodingVersion(15),

@@ -11,7 +11,6 @@ const ALL: [&str; 6] =
     ["/depends_on", "/deploy", "/healthcheck", "/pre_stop", "/restart", "/x-fizz"];
 
 /// Whether two templates differ in such settings. The number of replicas does not count, as no rollback restores it.
-#[doc(hidden)]
 #[must_use]
 pub fn has_other_settings(first: &Template, second: &Template) -> bool {
     differ(&first.definition, &second.definition, &ALL)

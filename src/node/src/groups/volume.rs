@@ -24,7 +24,6 @@ pub(crate) const GROUP_VOLUMES: Feature = Feature {
 
 /// The volume of a group.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct GroupVolume<'a> {
     state: &'a ClusterState,
     pub(crate) project: &'a ProjectSpec,

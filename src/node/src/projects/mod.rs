@@ -394,7 +394,6 @@ impl Projects {
 }
 
 /// The services that must restart when these restart, directly or transitively.
-#[doc(hidden)]
 #[must_use]
 pub fn transitive_dependents<'a>(
     services: impl Iterator<Item = (&'a ServiceName, &'a Arc<ServiceSpec>)>,

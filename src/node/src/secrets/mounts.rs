@@ -197,7 +197,6 @@ pub fn secret_of_container<'a>(
 
 /// The external secret that a project refers to by `name`. If several are available in the project, the one with the
 /// narrowest scope (service, project, cluster) wins.
-#[doc(hidden)]
 #[must_use]
 pub fn external_secret<'a>(
     state: &'a ClusterState,

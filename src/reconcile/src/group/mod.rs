@@ -16,7 +16,6 @@ use fizz_model::NodeId;
 
 /// Why a member counts as missing, from the least to the most serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Absence {
     /// It has not been healthy for the monitor period (`update_config.monitor`) yet.
     Settling,
@@ -40,7 +39,6 @@ pub enum Absence {
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Member {
     /// Its service and its number.
     pub id: MemberId,
@@ -83,7 +81,6 @@ impl Member {
 
 /// A node's intent to take a member away.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Taking {
     /// The member.
     pub member: MemberId,
@@ -99,7 +96,6 @@ pub struct Taking {
 
 /// What keeps a member from being taken away.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Obstacle {
     /// Another member is missing.
     Missing(MemberId, Absence),
@@ -115,7 +111,6 @@ pub enum Obstacle {
 
 /// A group as one node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Group {
     /// The members, sorted by id.
     pub members: Vec<Member>,

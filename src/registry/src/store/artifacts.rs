@@ -6,7 +6,6 @@ use super::{CHUNK_BYTES, Pin, Store};
 use crate::{Digest, error::RegistryError, hasher::Hasher, manifest::Manifest};
 
 /// Keeps an artifact from garbage collection until it is dropped.
-#[doc(hidden)]
 pub struct HeldArtifact {
     _manifest: Pin,
 }

@@ -21,7 +21,6 @@ pub const SANDBOX: &str = "fizz.sandbox";
 /// On a pause container: the id in Fizz of the container whose network namespace it holds.
 pub const SANDBOX_OF: &str = "fizz.sandbox-of";
 /// How the container's link to the mesh is set up, as JSON, unless it has the defaults.
-#[doc(hidden)]
 pub const MESH_LINK: &str = "fizz.mesh-link";
 /// The CDI (Container Device Interface) names of the devices that the container has, with commas between them.
 pub const DEVICES: &str = "fizz.devices";
@@ -32,7 +31,6 @@ pub const VOLUME_ID: &str = "fizz.volume-id";
 /// The project for which Docker Compose has created it.
 pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 /// The service for which Docker Compose has created a container.
-#[doc(hidden)]
 pub const COMPOSE_SERVICE: &str = "com.docker.compose.service";
 /// The key in its Compose file of a volume that Docker Compose has created.
 pub const COMPOSE_VOLUME: &str = "com.docker.compose.volume";

@@ -61,7 +61,6 @@ const LINK_SYSCTL_PREFIXES: [&str; 4] =
 
 /// The program of the hook. It gets the container's OCI state on its standard input.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Hook {
     /// The path of the program.
     pub program: PathBuf,

@@ -26,7 +26,6 @@ const PREDEFINED_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
 /// A running container, whoever has created it.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Neighbour {
     /// Its name.
     pub name: String,

@@ -24,7 +24,6 @@ pub(super) fn has_hook_device(host: &HostConfig) -> bool {
 
 /// The state of a container, and how it gets into the mesh.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct InspectedContainer {
     /// Its state.
     pub observed: ObservedContainer,

@@ -34,7 +34,6 @@ const SUBJECTS_MAX: usize = 1_000;
 
 /// What a repository has lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Loss {
     /// The index lists these packs, which are missing or have the wrong size.
     Packs(Vec<String>),
@@ -44,7 +43,6 @@ pub enum Loss {
 
 /// The state of the backups of all volumes in a repository.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Survey {
     /// Those that lack nothing, the oldest first.
     pub intact: Vec<Snapshot>,

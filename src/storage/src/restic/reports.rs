@@ -13,7 +13,6 @@ const ABOUT_TAG: &str = "fizz.about";
 
 /// What a report says of its snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Verdict {
     /// They lack data, or have failed their verification.
     Damaged,

@@ -43,7 +43,6 @@ pub struct Snapshot {
 
 /// Why a snapshot was made, and what it has. Releases before 0.4 recorded none of this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Description {
     /// What started it.
     pub trigger: Option<Trigger>,

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use fizz::gossip::Token;
+use fizz_cluster::gossip::Token;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use serde_json::Value;
 
@@ -118,9 +118,9 @@ fn inject_faults(nodes: &Nodes) {
 fn old_token(nodes: &Nodes) -> String {
     let token = nodes.run("a", &["token", "create"]);
     let fields = *token.trim().parse::<Token>().unwrap().fields();
-    let (epoch, key) = (fizz::gossip::Epoch(0), fizz::gossip::Key::new([7; 32]));
-    let keys = fizz::gossip::Keyring::new(epoch, key);
-    let fields = fizz::gossip::TokenFields { epoch, ..fields };
+    let (epoch, key) = (fizz_cluster::gossip::Epoch(0), fizz_cluster::gossip::Key::new([7; 32]));
+    let keys = fizz_cluster::gossip::Keyring::new(epoch, key);
+    let fields = fizz_cluster::gossip::TokenFields { epoch, ..fields };
     Token::mint(&keys, fields).unwrap().text().to_string()
 }
 

@@ -95,7 +95,7 @@ type Request = (String, String, Value);
 
 /// Every operation of the OpenAPI document. Changes are about objects that do not exist, and have no body.
 pub(crate) fn documented_requests(containers: &[String]) -> Vec<Request> {
-    let document = serde_json::to_value(fizz::api::document()).unwrap();
+    let document = serde_json::to_value(fizz_api::document()).unwrap();
     let mut requests = vec![];
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {

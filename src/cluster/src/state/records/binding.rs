@@ -9,7 +9,6 @@ use crate::state::codec_error::CodecError;
 
 /// A replica, and the volume or path of one node that it writes to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct BindingKey {
     /// The data. The binding counts only while this has a record and is not released.
     pub data: DataKey,
@@ -21,7 +20,6 @@ pub struct BindingKey {
 
 /// States that a replica has used a directory, or that a person has assigned it one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BindingRecord {
     /// A replica that has run on both sides of a partition has several bindings. It returns to the highest rank.
     pub rank: u64,

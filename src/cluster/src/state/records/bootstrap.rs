@@ -9,7 +9,6 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// Identifies a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct GroupKey {
     /// Its project.
     pub project: ProjectName,
@@ -19,7 +18,6 @@ pub struct GroupKey {
 
 /// The data that a group is creating. It exists from the first start of a member until a member with that data is healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BootstrapRecord {
     /// The paths at which the members mount that data.
     pub targets: BTreeSet<String>,

@@ -16,7 +16,6 @@ use crate::state::{
 };
 
 /// `x-fizz.primary`, and its result in the records of containers.
-#[doc(hidden)]
 pub const PRIMARY_CHECKS: Feature =
     Feature { name: "primary checks", encoding_version: EncodingVersion(12), first_release: "0.5" };
 

@@ -16,13 +16,11 @@ use crate::state::{
 };
 
 /// The records of DNS zones, and the credentials of their providers.
-#[doc(hidden)]
 pub const DNS_PROVIDERS: Feature =
     Feature { name: "DNS providers", encoding_version: EncodingVersion(13), first_release: "0.5" };
 
 /// The service that hosts a zone, and what Fizz publishes there. Its credentials are a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DnsProviderRecord {
     /// How the zone is changed.
     pub kind: DnsProviderKind,
@@ -44,7 +42,6 @@ pub struct DnsProviderRecord {
 
 /// The addresses that the records of a zone get.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum DnsTargets {
     /// The public addresses of the living nodes.
     Public,
@@ -58,7 +55,6 @@ pub enum DnsTargets {
 
 /// What was last written to a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DnsStatusRecord {
     /// The node that has tried last.
     pub writer: NodeId,
@@ -78,7 +74,6 @@ pub struct DnsStatusRecord {
 
 /// What keeps Fizz from writing a host's records. The order of the variants is their encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum DnsConflict {
     /// It has addresses without a mark.
     Unmarked,
@@ -94,7 +89,6 @@ pub enum DnsConflict {
 
 /// A series of failed attempts to update a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct DnsFailure {
     /// The revision of the provider's record that was tried.
     pub revision: u64,

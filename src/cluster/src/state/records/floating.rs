@@ -10,7 +10,6 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// An address that one node at a time answers for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct FloatingRecord {
     /// When it was added.
     pub created: WallTime,
@@ -26,7 +25,6 @@ pub struct FloatingRecord {
 
 /// The key of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct ClaimKey {
     /// The floating address.
     pub address: IpAddr,
@@ -36,7 +34,6 @@ pub struct ClaimKey {
 
 /// What a node does about a floating address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ClaimRecord {
     /// Whether it holds the address.
     pub stage: ClaimStage,
@@ -52,7 +49,6 @@ pub struct ClaimRecord {
 
 /// The steps of holding an address. The order of the variants is their encoding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum ClaimStage {
     /// The node could take the address.
     #[default]
@@ -81,7 +77,6 @@ impl ClaimStage {
 
 /// A problem of a node with a floating address. The order of the variants is their encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum ClaimProblem {
     /// A machine outside the cluster answers for the address.
     InUse(HardwareAddress),
@@ -93,7 +88,6 @@ pub enum ClaimProblem {
 
 /// The address of an Ethernet interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct HardwareAddress(pub [u8; 6]);
 
 impl fmt::Display for HardwareAddress {
@@ -104,7 +98,6 @@ impl fmt::Display for HardwareAddress {
 
 /// What a frame of ARP or Neighbor Discovery says about a floating address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum AddressFrame {
     /// It asks whether any machine has the address.
     Probe,

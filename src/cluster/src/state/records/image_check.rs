@@ -11,13 +11,11 @@ use crate::state::{
 };
 
 /// `x-fizz.auto_update`, and its records.
-#[doc(hidden)]
 pub const IMAGE_UPDATES: Feature =
     Feature { name: "image updates", encoding_version: EncodingVersion(14), first_release: "0.5" };
 
 /// What is known of a series of images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ImageCheckRecord {
     /// When the last successful check began.
     pub checked: WallTime,
@@ -31,7 +29,6 @@ pub struct ImageCheckRecord {
 
 /// An image in a registry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct KnownImage {
     /// Its tag.
     pub tag: String,

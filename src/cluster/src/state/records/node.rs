@@ -120,7 +120,6 @@ pub struct NodeSettings {
 }
 
 /// The value of [`MeshRecord::ingress_degraded`] for a node on which the user has chosen the firewall.
-#[doc(hidden)]
 pub const FIREWALL_BY_SETTING: &str = "`network.ingress` is `firewall`";
 
 /// A node's settings for the WireGuard mesh, which carries the overlay network of the containers.

@@ -7,7 +7,6 @@ use crate::state::{codec_error::CodecError, encoding_version::EncodingVersion, l
 
 /// A notice. Its key is the id of its alert.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct NoticeRecord {
     /// The project that it concerns.
     pub project: ProjectName,
@@ -25,7 +24,6 @@ pub struct NoticeRecord {
 
 /// What a notice reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum NoticeKind {
     /// Services continue with a standby copy, without the writes from the time of the copy to that of the notice.
     WritesLost {
@@ -61,7 +59,6 @@ pub enum NoticeKind {
 
 /// What has gone wrong with the backups of some data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum BackupNotice {
     /// A restore on the node has failed. One that succeeds ends the notice.
     RestoreFailed {

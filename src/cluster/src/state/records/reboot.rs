@@ -13,7 +13,6 @@ use crate::state::{
 };
 
 /// The records of rolling reboots.
-#[doc(hidden)]
 pub const REBOOTS: Feature = Feature {
     name: "`fizz node reboot`",
     encoding_version: EncodingVersion(13),
@@ -22,7 +21,6 @@ pub const REBOOTS: Feature = Feature {
 
 /// The last requested reboot. It is the only record of its collection, and remains after the reboot has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RebootRecord {
     /// When it was requested. It identifies the reboot.
     pub started: WallTime,
@@ -38,7 +36,6 @@ pub struct RebootRecord {
 
 /// A node's progress in the last reboot that has reached it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct NodeRebootRecord {
     /// The start of that reboot.
     pub reboot: WallTime,
@@ -56,7 +53,6 @@ pub struct NodeRebootRecord {
 
 /// The steps of a node's reboot. The order of the variants is their encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum RebootStage {
     /// It waits until the cluster is healthy.
     Checking,

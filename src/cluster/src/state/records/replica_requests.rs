@@ -13,12 +13,10 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// One run of a container: its id and its number of restarts. A request for a run ends with that run, so no node has to
 /// record that it is done.
-#[doc(hidden)]
 pub type ContainerRun = (ContainerId, u32);
 
 /// What users have asked of single replicas of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ReplicaRequests {
     /// The runs to restart, each with whether it waits for the other replicas (`fizz restart --rolling`).
     pub restarts: BTreeMap<ContainerRun, bool>,
@@ -32,7 +30,6 @@ pub struct ReplicaRequests {
 
 /// A user's permission to take members of a group away although others are missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Forced {
     /// The version of the deployment. The next one ends the permission.
     pub version: u64,

@@ -17,7 +17,6 @@ use crate::state::{
 };
 
 /// A [`SourceSecret::File`] with more than the Compose file.
-#[doc(hidden)]
 pub const PASTED_FILES: Feature = Feature {
     name: "files beside a pasted Compose file",
     encoding_version: EncodingVersion(15),
@@ -25,7 +24,6 @@ pub const PASTED_FILES: Feature = Feature {
 };
 
 /// The records and the secrets of sources.
-#[doc(hidden)]
 pub const SOURCES: Feature = Feature {
     name: "Git sources and variables",
     encoding_version: EncodingVersion(14),
@@ -33,7 +31,6 @@ pub const SOURCES: Feature = Feature {
 };
 
 /// [`GitRef::Releases`].
-#[doc(hidden)]
 pub const RELEASE_TAGS: Feature = Feature {
     name: "Git sources that skip prereleases",
     encoding_version: EncodingVersion(15),
@@ -41,7 +38,6 @@ pub const RELEASE_TAGS: Feature = Feature {
 };
 
 /// The file sets of sources, and the files of `fizz env`.
-#[doc(hidden)]
 pub const FILE_SETS: Feature = Feature {
     name: "large, writable and untracked files of sources",
     encoding_version: EncodingVersion(15),
@@ -50,7 +46,6 @@ pub const FILE_SETS: Feature = Feature {
 
 /// Where the files of a project come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SourceRecord {
     /// Its repository, and what it follows there. `None`: it is one Compose file, which a user has pasted.
     pub git: Option<(GitUrl, GitRef)>,
@@ -91,7 +86,6 @@ impl SourceRecord {
 
 /// The public facts about a repository that projects follow. Its credentials are a secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RepositoryRecord {
     /// The public half of its SSH key.
     pub deploy_key: Option<String>,
@@ -103,7 +97,6 @@ pub struct RepositoryRecord {
 
 /// A secret that belongs to sources.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum SourceSecret {
     /// The token and the private keys of a repository, and the secret of its webhook.
     Repository(GitUrl),
@@ -115,7 +108,6 @@ pub enum SourceSecret {
 
 /// What the last poll of a repository has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct PollRecord {
     /// The commit of each followed reference. `None` if the reference is gone.
     pub heads: BTreeMap<GitRef, Option<String>>,
@@ -125,7 +117,6 @@ pub struct PollRecord {
 
 /// A series of failed attempts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Failures {
     /// When the first one failed.
     pub since: WallTime,
@@ -139,7 +130,6 @@ pub struct Failures {
 
 /// The last attempt to deploy a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SourceStatusRecord {
     /// The node that has made it, and has its output.
     pub node: NodeId,
@@ -157,7 +147,6 @@ pub struct SourceStatusRecord {
 
 /// How far an attempt to deploy a source has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum SourceStage {
     /// The node fetches, loads, pulls or builds. The attempts before it may have failed.
     Preparing(Option<Failures>),
@@ -173,7 +162,6 @@ pub enum SourceStage {
 
 /// A rollout that the nodes began by themselves, and that has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct FailedRolloutRecord {
     /// When it failed.
     pub time: WallTime,

@@ -9,7 +9,6 @@ use crate::state::{
 };
 
 /// Grants, logins and sources with [`ProjectRights`].
-#[doc(hidden)]
 pub const PROJECT_RIGHTS: Feature = Feature {
     name: "the rights `build` and `data`",
     encoding_version: EncodingVersion(15),

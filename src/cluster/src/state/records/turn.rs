@@ -10,7 +10,6 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// A member of a group: a replica of one of its services.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct MemberId {
     /// The replica's service.
     pub service: ServiceName,
@@ -26,7 +25,6 @@ impl fmt::Display for MemberId {
 
 /// Why a member is taken away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Disruption {
     /// It gets another template.
     Update,
@@ -42,7 +40,6 @@ pub enum Disruption {
 
 /// A group, and one of the nodes that run its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct TurnKey {
     /// The group's project.
     pub project: ProjectName,
@@ -54,7 +51,6 @@ pub struct TurnKey {
 
 /// What a node wants to do to the members of a group, and what it has seen of the other nodes' tickets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct TurnRecord {
     /// The highest ticket number that the node has seen. Its later tickets have higher ones.
     pub seen: u64,
@@ -66,7 +62,6 @@ pub struct TurnRecord {
 
 /// A node's place in the queue of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Ticket {
     /// The lowest number has the turn. Of equal numbers, that of the lowest node id has it.
     pub number: u64,

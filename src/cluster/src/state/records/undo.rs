@@ -8,7 +8,6 @@ use crate::state::{codec_error::CodecError, lists::List};
 
 /// Identifies a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct SnapshotKey {
     /// The data, on the node that had it when the update was requested.
     pub data: DataKey,
@@ -18,7 +17,6 @@ pub struct SnapshotKey {
 
 /// A copy of a volume or path from the moment before an update (`x-fizz.update.snapshot`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct SnapshotRecord {
     /// The version that the update replaces, and that the data belongs to.
     pub revision: RevisionKey,
@@ -30,7 +28,6 @@ pub struct SnapshotRecord {
 
 /// The progress of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum SnapshotStage {
     /// The copy is yet to be made.
     Pending {
@@ -50,7 +47,6 @@ pub enum SnapshotStage {
 
 /// The last request to replace a volume or path with an earlier copy. Its key is the name or path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RevertRecord {
     /// The node that has the copy.
     pub node: NodeId,
@@ -71,7 +67,6 @@ pub struct RevertRecord {
 
 /// The progress of a revert.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum RevertStage {
     /// The services stop, and then the copy is put in place.
     Pending,

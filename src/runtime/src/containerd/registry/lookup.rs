@@ -27,7 +27,6 @@ const RATE_LIMIT_PAUSE: Duration = Duration::from_secs(3_600);
 
 /// Why the newest image is not known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct LookupError {
     /// The reason.
     pub reason: String,
@@ -62,7 +61,6 @@ struct TagList {
 }
 
 /// The tag and the digest of the newest image.
-#[doc(hidden)]
 pub async fn newest_image(
     series: &ImageSeries,
     credentials: Option<Credentials>,

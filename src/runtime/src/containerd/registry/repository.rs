@@ -36,11 +36,9 @@ enum Target {
 
 /// What digests name, by their references. That never changes, and Docker Hub limits the requests for it.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct DigestCache(Mutex<BTreeMap<String, Arc<Target>>>);
 
 /// A repository in a registry.
-#[doc(hidden)]
 pub struct Repository<'a> {
     client: RegistryClient,
     cache: &'a DigestCache,

@@ -35,7 +35,6 @@ const INLINE_CACHE: &str = "BUILDKIT_INLINE_CACHE";
 type ResolveImage = dyn Fn(&str) -> Result<String, String> + Send + Sync;
 
 /// The limits of a build.
-#[doc(hidden)]
 pub struct BuildConfinement {
     /// The project whose cache mounts it uses.
     pub project: ProjectName,

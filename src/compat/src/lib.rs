@@ -1,0 +1,9 @@
+//! The released forms of items that have changed in the inner crates.
+//!
+//! Each module has the name of the public module whose items it keeps working. They convert their arguments, and call the
+//! inner item. Only the root crate depends on this one, and the binary uses nothing of it.
+
+#![allow(
+    missing_docs,
+    reason = "the inner item of the same name documents the fields, variants and methods"
+)]
