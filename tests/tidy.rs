@@ -25,6 +25,7 @@ const PURE_CRATES: &[&str] = &[
     "model",
     "testing",
     "compose",
+    "recipes",
     "cluster",
     "federation",
     "wire",

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
-use fizz_client::{Project, images::build_inputs::build_inputs, recipes::RECIPES};
+use fizz_client::{Project, images::build_inputs::build_inputs};
 use fizz_compose::{
     LoadRequest,
     files::{Files, MemoryFiles},
@@ -10,6 +10,7 @@ use fizz_compose::{
     print::{self, Style},
     recipe::Recipe,
 };
+use fizz_recipes::RECIPES;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -23,11 +23,11 @@ shell_scripts() {
 # Lints all Python files, and checks the types of those that are not tests. The observer checks its table at each start.
 python_scripts() {
     tests/observer/observe.py --list >/dev/null || return
-    flake8 --config .config/flake8.ini examples packaging src/compose/recipes tests || return
+    flake8 --config .config/flake8.ini examples packaging src/recipes/files tests || return
     mypy --strict --cache-dir /dev/null packaging || return
     # Patroni is installed only in the recipe's image.
     local package
-    for package in src/compose/recipes/*/*/recipe; do
+    for package in src/recipes/files/*/*/recipe; do
         env -C "${package%/*}" mypy --strict --cache-dir /dev/null --no-site-packages --ignore-missing-imports \
             --package recipe || return
     done

@@ -17,7 +17,6 @@ pub mod error;
 pub mod images;
 mod notice;
 pub mod project;
-pub mod recipes;
 pub mod time;
 pub mod token_file;
 

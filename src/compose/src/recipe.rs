@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde_json::Value;
+
 /// The prefix of a recipe in `include` and in `build.context`.
 pub const SCHEME: &str = "fizz://";
 
@@ -63,6 +65,12 @@ impl fmt::Display for Recipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{SCHEME}{}:{}", self.name, self.version)
     }
+}
+
+/// Whether a recipe is the context of a service's `build`.
+#[must_use]
+pub fn is_context_of(build: &Value) -> bool {
+    build["context"].as_str().is_some_and(|context| context.starts_with(SCHEME))
 }
 
 fn alternatives(recipes: &[Recipe]) -> String {

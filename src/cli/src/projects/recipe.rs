@@ -7,8 +7,8 @@ use std::{
 };
 
 use clap::Subcommand;
-use fizz_client::recipes::{self, RECIPES};
 use fizz_compose::recipe::{COMPOSE_FILE, Recipe};
+use fizz_recipes::RECIPES;
 use serde_json::{Value, json};
 
 use crate::{
@@ -41,7 +41,7 @@ pub(crate) fn run(output: &Output, command: RecipeCommand) -> Result<(), CliErro
             output.listing(listing.format, &documents, || columns(["RECIPE", "DESCRIPTION"], rows))
         }
         RecipeCommand::Export { recipe, directory } => {
-            export(output, recipes::find(&recipe)?, &directory)
+            export(output, fizz_recipes::find(&recipe).map_err(CliError::Failed)?, &directory)
         }
     }
 }

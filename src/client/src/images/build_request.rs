@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use fizz_compose::recipe::Recipe;
+use fizz_compose::recipe::{self, Recipe};
 use fizz_model::spec::ServiceSpec;
 use fizz_wire::Build;
 use serde_json::Value;
 
 use super::build_context::{BuildContext, Dockerfile};
-use crate::{error::Error, recipes};
+use crate::error::Error;
 
 /// The options for builds.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +74,11 @@ pub(crate) fn plan_build(
     let build_error =
         |reason: String| Error::Failed(format!("services.{}.build.{reason}", service.name));
     let context = string(build, "context").unwrap_or_else(|| ".".into());
-    let recipe = if recipes::is_context_of(build) { Some(recipes::find(&context)?) } else { None };
+    let recipe = if recipe::is_context_of(build) {
+        Some(fizz_recipes::find(&context).map_err(Error::Failed)?)
+    } else {
+        None
+    };
     if recipe.is_none() && is_remote(&context) {
         return Err(build_error(format!(
             "context: `{context}` is remote; clone it and specify the local directory"

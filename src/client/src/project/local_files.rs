@@ -32,7 +32,7 @@ impl Files for LocalFiles {
     }
 
     fn recipes(&self) -> &[Recipe] {
-        crate::recipes::RECIPES
+        fizz_recipes::RECIPES
     }
 
     fn exists(&self, path: &Path) -> bool {

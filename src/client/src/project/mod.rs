@@ -22,7 +22,7 @@ use fizz_compose::{
     files::Files,
     init, json, lexical, load_to_check,
     problem::Problems,
-    suggest, support,
+    recipe, suggest, support,
     tree::{self, Map, Node, Position},
 };
 use fizz_model::{
@@ -33,7 +33,7 @@ use fizz_model::{
 use fizz_wire::PlanError;
 use serde_json::Value;
 
-use crate::{error::Error, recipes};
+use crate::error::Error;
 pub use commit_mounts::MountedFiles;
 pub use exported::Export;
 pub use file_set::{FileEntry, FileList, FileSet};
@@ -272,7 +272,7 @@ impl Project {
     pub fn has_image_key(&self, service: &str) -> bool {
         let service = &self.model["services"][service];
         let Some(image) = service["image"].as_str() else { return false };
-        !(recipes::is_context_of(&service["build"]) && image.starts_with(PROJECT_IMAGE_PREFIX))
+        !(recipe::is_context_of(&service["build"]) && image.starts_with(PROJECT_IMAGE_PREFIX))
     }
 
     /// The key `build` of a service, in the long syntax.

@@ -1,13 +1,11 @@
-//! Writes the table of the recipes in `src/compose/recipes/NAME/VERSION/` for `recipes.rs`.
-//!
-//! They are embedded here and not in `fizz-compose`, so that a changed recipe rebuilds few crates.
+//! Writes the table of the recipes in `files/NAME/VERSION/`, which `lib.rs` includes.
 
 use std::{
     env, fs, io,
     path::{self, Path, PathBuf},
 };
 
-const RECIPES: &str = "../compose/recipes";
+const RECIPES: &str = "files";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={RECIPES}");
