@@ -27,8 +27,8 @@ use super::{
     sources::change_source,
     store::Store,
     upgrade::requests::upgrade,
-    volumes::{removed_copies::record_of_removed_copy, snapshots::forget_snapshot},
 };
+use crate::data::volumes::{removed_copies::record_of_removed_copy, snapshots::forget_snapshot};
 
 impl Node {
     /// Carries out a request.

@@ -7,7 +7,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::{ContainerId, ServiceKey};
 
-use crate::{Now, notices, store::Store, volumes::revert::reverts_in_progress};
+use crate::{Now, data::volumes::revert::reverts_in_progress, notices, store::Store};
 
 const HOOK_NOTICES: Feature = Feature {
     name: "notices about hooks",

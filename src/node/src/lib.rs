@@ -40,7 +40,6 @@ mod store;
 mod trial_launch;
 mod upgrade;
 mod view;
-mod volumes;
 #[cfg(test)]
 mod tests;
 
@@ -58,12 +57,17 @@ pub use cluster_images::{
 pub use data::{
     findings::{AnonymousMounts, DataReport, DataSurvey},
     loss::{describe_data, describe_loss, describe_outdated_copy, explain_loss, ways_out_of_loss},
+    members::group_volume::GroupVolume,
+    plan::rollback::{KeptSnapshot, last_version_with_data, snapshots_of_version},
+    volumes::{
+        backups::{BackupSource, ConfiguredBackup},
+        standby_specs::standby_copy_warning,
+    },
 };
 pub use deployments::{
     http_routes::{HTTP_ROUTES, ROUTE_FILTERS, route_conflicts},
     identity::{ENGINE_NETWORKS, PLACEHOLDERS, SECRET_VARIABLES},
     live_settings::has_other_settings,
-    rollback_data::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     rollout::{ROLLOUT_ABORTED, rollback_target},
 };
 pub use effect::{Activity, ApiEvent, Effect, EventSubject, Fetch, Launch, SetSecretsKey};
@@ -74,10 +78,7 @@ pub use federation::{events::FederationSnapshot, requests::check_new_neighbour, 
 pub use fizz_cluster::state::OrderError;
 pub use fizz_model::Now;
 pub use fizz_model::{copied_data_name, copies_name};
-pub use groups::{
-    status::{GroupStatus, GroupWait, SharedFate},
-    volume::GroupVolume,
-};
+pub use groups::status::{GroupStatus, GroupWait, SharedFate};
 pub use host::{
     advertised_inventory::NodeInventory,
     container_runtime::{NO_RUNTIME, RuntimeStatus},
@@ -114,8 +115,6 @@ pub use upgrade::{
     requests::planned_upgrade,
 };
 pub use view::{CheckResult, ClusterView, LastContact, MemberStatus, NodeView, Spreading, Traffic};
-pub use volumes::backups::{BackupSource, ConfiguredBackup};
-pub use volumes::standby_specs::standby_copy_warning;
 
 use fizz_cluster::{
     gossip::Input,
@@ -128,11 +127,11 @@ use agent::{
     addresses::{ingress_health_changed, underlay_changed},
     enqueue_affected_projects,
 };
+use data::volumes::VolumeController;
 use gc::GarbageCollector;
 use host::overlay::AddressAllocator;
 use placement::{prefetch::ImagePrefetcher, spreading::ReplicaSpreader};
 use store::Store;
-use volumes::VolumeController;
 
 /// A node. It only dispatches events to its controllers, which own their fields and get the store as an argument.
 #[derive(Debug)]
@@ -306,13 +305,13 @@ impl Node {
         agent.handle_timers(store, now);
         store.update_members(now);
         agent.update_addresses(store, now);
-        volumes::unneeded_owners::remove_unneeded_owners(store, agent, now);
+        data::volumes::unneeded_owners::remove_unneeded_owners(store, agent, now);
         // Standby copies are copies of local volumes on other nodes, for failover.
         volumes.reconcile_standby_copies(store, agent, now);
         volumes.reconcile_volumes(store, now);
         groups::remove_obsolete_records(store, now);
         failed_hooks::remove_obsolete_notices(store, now);
-        groups::lost_members::replace_lost_members(store, now);
+        data::members::lost_members::replace_lost_members(store, now);
         if may_reconcile_projects {
             agent.reconcile_projects(store, now);
             prefetcher.prefetch_images(store, now);

@@ -12,10 +12,12 @@ use super::{
 };
 use crate::{
     Activity, Effect, Now,
-    data::{anonymous::leave_anonymous_volumes_behind, records::record_mounted_data},
+    data::{
+        anonymous::leave_anonymous_volumes_behind, records::record_mounted_data,
+        volumes::standby_status::record_start,
+    },
     projects::definition,
     store::Store,
-    volumes::standby_status::record_start,
 };
 
 impl ContainerAgent {

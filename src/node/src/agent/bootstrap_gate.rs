@@ -1,5 +1,5 @@
 //! Keeps the empty members of a group from starting until a member with the data is healthy.
-//! [`crate::groups::empty_members`] has the rule.
+//! [`crate::data::members::empty_members`] has the rule.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,10 +10,10 @@ use fizz_reconcile::{Plan, Step};
 use super::hold::{Forbidden, Hold};
 use crate::{
     Now,
-    groups::{
-        bootstrap::write_bootstrap, empty_members::MemberData, members::is_wanted,
-        volume::GROUP_VOLUMES,
+    data::members::{
+        bootstrap::write_bootstrap, empty_members::MemberData, group_volume::GROUP_VOLUMES,
     },
+    groups::members::is_wanted,
     store::Store,
 };
 

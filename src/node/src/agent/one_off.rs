@@ -8,11 +8,10 @@ use fizz_model::{ContainerId, ContainerName, ContainerState, ServiceKey};
 use super::{ContainerAgent, apply_steps::new_container_record};
 use crate::{
     Now, Refusal, Response, RunRequest,
-    data::view::DataView,
+    data::{view::DataView, writer_refusals::refuse_one_off_writer},
     deployments::{
         lookup::{in_dependency_order, refuse_during_removal, service_keys},
         ports::refuse_to_start,
-        writer_refusals::refuse_one_off_writer,
     },
     placement::services::place_one_off,
     projects::definition,

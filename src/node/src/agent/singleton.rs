@@ -20,8 +20,8 @@ use crate::{
         self, FAILOVER_DELAY, GOSSIP_PROPAGATION_TIME, LEASE, PROBE_INTERVAL, QuorumChange,
         STOP_GRACE,
     },
+    data::volumes::standby_specs::takes_part_in_volume_failover,
     store::Store,
-    volumes::standby_specs::takes_part_in_volume_failover,
 };
 
 /// The condition that a container waits for on a node that is not part of a quorum.

@@ -6,15 +6,17 @@ use fizz_reconcile::Plan;
 
 use super::hold::{Forbidden, Hold, Impact, Scope};
 use crate::{
-    data::replica_volumes::volumes_of_replica,
-    store::Store,
-    volumes::{
-        revert::{
-            can_abandon, is_of_other_version, is_rolled_back_with_data, is_stuck, revert_obstacle,
-            reverts_in_progress,
+    data::{
+        replica_volumes::volumes_of_replica,
+        volumes::{
+            revert::{
+                can_abandon, is_of_other_version, is_rolled_back_with_data, is_stuck,
+                revert_obstacle, reverts_in_progress,
+            },
+            snapshots::snapshot_node,
         },
-        snapshots::snapshot_node,
     },
+    store::Store,
 };
 
 /// The holds on the updates that wait for a snapshot.

@@ -16,10 +16,12 @@ use super::{
 };
 use crate::{
     Now,
-    data::view::{Absence, Barrier, DataView},
+    data::{
+        view::{Absence, Barrier, DataView},
+        volumes::colocated::{own_containers_of, volume_group},
+    },
     placement::services::{colocation_group_of, colocation_groups},
     store::Store,
-    volumes::group::{own_containers_of, volume_group},
 };
 
 /// The holds on the services and the replicas that may not use their data on this node.

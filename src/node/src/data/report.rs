@@ -13,8 +13,9 @@ use super::{
     findings::DataReport,
     records::{can_record_data, data_key, record_mounted_data, write_own_data},
     users::{DataUsers, containers_using, data_of_container},
+    volumes::colocated::update_volumes,
 };
-use crate::{Now, store::Store, volumes::group::update_volumes};
+use crate::{Now, store::Store};
 
 /// How much later than a container's exit its last change of a directory may seem to be.
 const EXIT_TIME_ERROR_MAX: Millis = Millis(100);

@@ -11,10 +11,11 @@ use fizz_model::{NodeId, ProjectName, ServiceKey, copies_name, spec::VolumeShari
 use super::{
     bindings::unbind,
     loss::describe_data,
+    members::bootstrap::end_bootstrap,
     records::{can_record_data, data_key, release, take_over_data, write_own_data},
     users::{DataUsers, containers_using, has_data_on_each_node, sharing_of},
 };
-use crate::{Now, Refusal, Response, groups::bootstrap::end_bootstrap, store::Store};
+use crate::{Now, Refusal, Response, store::Store};
 
 /// Gives up the lost data of a name, on one node or on all, so that its services start empty. It deletes nothing.
 pub(crate) fn reset_data(

@@ -2,17 +2,14 @@
 
 use fizz_model::{ProjectName, ServiceKey, ServiceName};
 
-use crate::{
-    Refusal,
-    data::writers::{
-        accesses_of_service, or_all_of, second_writer_reason, should_run, written_by_both,
-    },
-    store::Store,
+use super::writers::{
+    accesses_of_service, or_all_of, second_writer_reason, should_run, written_by_both,
 };
+use crate::{Refusal, store::Store};
 
 /// Refuses to start an old service again once the new one has its data. The old one would have precedence, and take the
 /// data back at the new one's next restart.
-pub(super) fn refuse_old_writers(
+pub(crate) fn refuse_old_writers(
     store: &Store,
     project: &ProjectName,
     started: &[ServiceKey],

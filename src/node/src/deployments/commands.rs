@@ -13,22 +13,25 @@ use super::{
     cron::resume_cron_schedule,
     init::{init_container_of, keys_with_init_containers, start_init_containers},
     lookup::{in_dependency_order, refuse_during_removal, service_keys},
-    new_replicas::{ReplicaPlan, plan_new_replicas},
     ports::{refuse_conflicts, refuse_to_start},
     replica_requests::{
         check_support, is_member, restart_each, restart_replica, start_stopped_replicas,
         stop_replica,
     },
-    writer_refusals::refuse_old_writers,
 };
 use crate::{
     DeploymentPlan, DownRequest, Effect, Now, Refusal, RemovedImages, Response, ServiceVerb,
-    data::{anonymous::release_anonymous_volumes, requests::release_volumes_of},
+    data::{
+        anonymous::release_anonymous_volumes,
+        plan::new_replicas::{ReplicaPlan, plan_new_replicas},
+        requests::release_volumes_of,
+        volumes::revert::abandon_stuck_reverts,
+        writer_refusals::refuse_old_writers,
+    },
     groups::{force::force, scaling_down::lost_majority_warnings},
     projects::definition,
     sources::pause_for_removal,
     store::Store,
-    volumes::revert::abandon_stuck_reverts,
 };
 
 /// The signals that terminate a process, by name and by number (signal(7)).

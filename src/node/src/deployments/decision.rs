@@ -21,13 +21,13 @@ use super::{
 };
 use crate::{
     Now, PlannedAction, PlannedService,
-    projects::{definition, parsed_project::ParsedProject},
-    secrets::mounts::drop_unused_secrets,
-    store::Store,
-    volumes::{
+    data::volumes::{
         revert::abandon_stuck_reverts,
         snapshots::{release_from_snapshots, request_snapshots},
     },
+    projects::{definition, parsed_project::ParsedProject},
+    secrets::mounts::drop_unused_secrets,
+    store::Store,
 };
 
 /// The planned change of one service, and its new record.
@@ -217,7 +217,7 @@ fn prepare_undo(
 }
 
 /// The services that are new, or get another template.
-pub(super) fn changed_services(
+pub(crate) fn changed_services(
     store: &Store,
     name: &ProjectName,
     decisions: &[ServiceDecision],

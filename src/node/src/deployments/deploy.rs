@@ -20,10 +20,6 @@ use super::{
     completed_init::skip_completed_init_containers,
     compose_adoption::place_adopted_replicas,
     cron::cron_start_time,
-    data_location::{
-        advertise_local_resources, choose_nodes_for_external_volumes, choose_nodes_for_new_volumes,
-        node_bound_services, set_target_nodes,
-    },
     decision::{NewDeployment, ServiceDecision, apply, changed_services, next_rollout, orphans},
     federation::{federation_errors, import_changes},
     http_routes::route_errors,
@@ -31,7 +27,6 @@ use super::{
     init::{self, obsolete_init_containers},
     live_settings::health_check_nonce,
     lookup::{dependents_by_job, refuse_during_removal},
-    new_replicas::plan_new_replicas,
     overlay::can_use_overlay,
     placement_checks::check_placement,
     planned_members::{choose_nodes_for_members, group_warnings, scaling_warnings},
@@ -39,18 +34,30 @@ use super::{
     ports::conflicts,
     replace_reasons::explain_replacements,
     replica_requests::start_stopped_replicas,
-    second_writers::NextVersion,
 };
 use crate::{
     DataChange, DeployRequest, DeploymentPlan, FieldError, Now, ParsedCompose, PlannedService,
     Refusal, Response,
     cluster_images::cluster_image_errors,
     data::{
-        empty_starts::{EmptyStart, empty_starts, report_empty_starts},
-        existing::{data_errors, record_existing_volumes},
-        plan::data_changes,
-        planner::PlannedServices,
-        sharing::sharing_errors,
+        plan::{
+            changes::data_changes,
+            empty_starts::{EmptyStart, empty_starts, report_empty_starts},
+            existing::{data_errors, record_existing_volumes},
+            location::{
+                advertise_local_resources, choose_nodes_for_external_volumes,
+                choose_nodes_for_new_volumes, node_bound_services, set_target_nodes,
+            },
+            new_replicas::plan_new_replicas,
+            planner::PlannedServices,
+            second_writers::NextVersion,
+            sharing::sharing_errors,
+        },
+        volumes::{
+            backups::backup_errors,
+            snapshots::{planned_snapshots, snapshot_errors},
+            standby_specs::standby_copy_errors,
+        },
     },
     groups::group_errors,
     preflight,
@@ -59,11 +66,6 @@ use crate::{
     },
     secrets::mounts::{has_external_secret, secret_changes, secret_errors},
     store::Store,
-    volumes::{
-        backups::backup_errors,
-        snapshots::{planned_snapshots, snapshot_errors},
-        standby_specs::standby_copy_errors,
-    },
 };
 
 /// The most Compose files of other folders that a deployment keeps.

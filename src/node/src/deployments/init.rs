@@ -44,7 +44,7 @@ fn init_containers_of(
 }
 
 /// Whether a service is an init container of one of these services.
-pub(super) fn is_init_container_of(
+pub(crate) fn is_init_container_of(
     store: &Store,
     key: &ServiceKey,
     services: &[ServiceName],

@@ -8,7 +8,7 @@ use crate::{projects::parsed_project::ParsedProject, store::Store};
 
 /// The groups of services in a planned deployment that must share a node. Services with the same data path are in
 /// one group, unless the path is on a network file system or the services already run on different nodes.
-pub(super) fn planned_colocation_groups<'a>(
+pub(crate) fn planned_colocation_groups<'a>(
     store: &Store,
     parsed: &'a ParsedProject,
 ) -> Cow<'a, [Vec<ServiceName>]> {
@@ -26,7 +26,7 @@ pub(super) fn planned_colocation_groups<'a>(
 
 /// Whether the data of a path belongs to one node: a node advertises it, or the path is not on a network file
 /// system.
-pub(super) fn is_node_local(store: &Store, path: &str) -> bool {
+pub(crate) fn is_node_local(store: &Store, path: &str) -> bool {
     !store.host.advertised_inventory.is_shared(path)
         || store.node_cache.nodes_with_data_or_image(path).next().is_some()
 }

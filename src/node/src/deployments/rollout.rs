@@ -32,20 +32,26 @@ use super::{
     planned_services::{planned_service, planned_services},
     ports::conflicts,
     replace_reasons::explain_replacements,
-    rollback_data::{
-        KeptSnapshot, abandon_later_versions, last_version_with_data, plan_reverts,
-        services_to_stop, snapshots_of_version,
-    },
-    second_writers::NextVersion,
 };
 use crate::{
     DataChange, DeploymentPlan, Now, Refusal, Response, RollbackRequest, RolloutVerb,
-    data::{plan::data_changes, planner::PlannedServices, sharing::sharing_errors},
+    data::{
+        plan::{
+            changes::data_changes,
+            planner::PlannedServices,
+            rollback::{
+                KeptSnapshot, abandon_later_versions, last_version_with_data, plan_reverts,
+                services_to_stop, snapshots_of_version,
+            },
+            second_writers::NextVersion,
+            sharing::sharing_errors,
+        },
+        volumes::revert::write_revert,
+    },
     preflight,
     projects::{definition, renames::set_renames},
     secrets::mounts::lost_secret_errors,
     store::Store,
-    volumes::revert::write_revert,
 };
 
 /// The reason for the rollback of an aborted rollout.

@@ -14,11 +14,11 @@ use fizz_scheduler::RuntimeAvailability;
 
 use crate::{
     Now,
+    data::volumes::revert::reverts_in_progress,
     deployments::replica_requests::{is_restart_requested, is_stopped_replica},
     host::container_runtime::availability_of,
     placement::container_sync::has_synced,
     store::Store,
-    volumes::revert::reverts_in_progress,
 };
 
 /// A group of a project, as this node knows it now.

@@ -1,17 +1,14 @@
 //! Groups (`x-fizz.group`): replicas of which at most one is taken away at a time.
 //!
-//! [`fizz_reconcile::Group`] has the rule, [`members`] its input, and `agent::group_gate` applies it.
+//! [`fizz_reconcile::Group`] has the rule, [`members`] its input, and `agent::group_gate` applies it. What concerns
+//! the data of the members is in [`crate::data::members`].
 
-pub(crate) mod bootstrap;
-pub(crate) mod empty_members;
 pub(crate) mod force;
-pub(crate) mod lost_members;
 pub(crate) mod members;
 pub(crate) mod obstacles;
 pub(crate) mod scaling_down;
 pub(crate) mod separation;
 pub(crate) mod status;
-pub(crate) mod volume;
 
 use std::collections::BTreeSet;
 

@@ -7,11 +7,11 @@ use fizz_model::ContainerState;
 
 use crate::{
     NodeView, Now,
+    data::volumes::colocated::{own_containers_of, volume_group},
     dns::{RECORD_TTL, addresses_of},
     floating::FloatingState,
     placement::services::place,
     store::Store,
-    volumes::group::{own_containers_of, volume_group},
 };
 
 /// A member that does not answer. Rebooting another one could cost the majority.

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     BackupSource, DeployRequest, DeploymentPlan, EXTERNAL_SECRETS, Now, Refusal, Response,
-    RotateSecretRequest, deployments::deploy::deploy, preflight, services_using_secret,
-    store::Store, volumes::backups::backup_using_secret,
+    RotateSecretRequest, data::volumes::backups::backup_using_secret, deployments::deploy::deploy,
+    preflight, services_using_secret, store::Store,
 };
 
 /// The most external secrets that a project can have before it gets no more generated ones.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::harness::Harness;
 use crate::{
     DeployRequest, RecordRequest, Request, Response, VolumeAction, VolumeRequest, VolumeTask,
-    volumes::snapshots::SNAPSHOTS,
+    data::volumes::snapshots::SNAPSHOTS,
 };
 
 fn db() -> Value {

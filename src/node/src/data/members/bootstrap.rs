@@ -13,7 +13,7 @@ use fizz_model::{
     spec::{Mount, MountKind, ProjectSpec, VolumeSharing, replica_of_volume, replica_volume_name},
 };
 
-use super::volume::GROUP_VOLUMES;
+use super::group_volume::GROUP_VOLUMES;
 use crate::{
     Now, Refusal,
     data::users::{DataUsers, data_of},

@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::{ContainerRecord, DataCondition, DataKey, GroupKey};
 use fizz_reconcile::Absence;
 
-use super::{
-    bootstrap::{DataMount, data_mounts},
-    members::{group_of, member_of, responds},
+use super::bootstrap::{DataMount, data_mounts};
+use crate::{
+    Now,
+    data::records::data_key,
+    groups::members::{group_of, member_of, responds},
+    store::Store,
 };
-use crate::{Now, data::records::data_key, store::Store};
 
 /// The data of a group's members.
 pub(crate) struct MemberData<'a> {

@@ -2,10 +2,10 @@
 
 use fizz_cluster::state::{DataKey, DataLoss, DataRecord};
 
-use super::members::group_of;
 use crate::{
     Now,
     data::{requests::reset_data, users::DataUsers},
+    groups::members::group_of,
     store::Store,
 };
 

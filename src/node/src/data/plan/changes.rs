@@ -10,14 +10,19 @@ use fizz_model::{
 };
 
 use super::{
-    anonymous::anonymous_volumes,
-    loss::{describe_data, explain_loss},
     planner::{PlannedServices, Planner},
     protection::protection_changes,
     remounts::describe_place,
     sharing::sharing_changes,
 };
-use crate::{DataChange, DataEffect, store::Store};
+use crate::{
+    DataChange, DataEffect,
+    data::{
+        anonymous::anonymous_volumes,
+        loss::{describe_data, explain_loss},
+    },
+    store::Store,
+};
 
 /// What a deployment does to data.
 pub(crate) fn data_changes(store: &Store, planned: &PlannedServices<'_>) -> Vec<DataChange> {

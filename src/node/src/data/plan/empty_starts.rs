@@ -9,11 +9,10 @@ use fizz_model::{
 };
 
 use super::{
-    anonymous::anonymous_volumes,
     planner::{PlannedServices, Planner},
     remounts::{Remount, data_name, is_same, mounts_of, subpath},
 };
-use crate::{Now, notices, projects::definition, store::Store};
+use crate::{Now, data::anonymous::anonymous_volumes, notices, projects::definition, store::Store};
 
 /// A service that is going to start without data that it has used, and that still exists.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

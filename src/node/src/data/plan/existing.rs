@@ -13,12 +13,15 @@ use fizz_model::{
 };
 use fizz_scheduler::MountedData;
 
-use super::{
-    bindings::bindings_to,
-    records::{can_record_data, data_key},
-    users::{DataUsers, data_of},
+use crate::{
+    DeployRequest, FieldError, Now,
+    data::{
+        bindings::bindings_to,
+        records::{can_record_data, data_key},
+        users::{DataUsers, data_of},
+    },
+    store::Store,
 };
-use crate::{DeployRequest, FieldError, Now, store::Store};
 
 /// Data that must be on one node, with the nodes that have something of its name.
 struct Candidates {

@@ -15,13 +15,13 @@ use fizz_scheduler::{
     self as scheduler, Count, PlacementGroup, PlacementRequest, PlacementRules, local_image_key,
 };
 
-use super::{
-    decision::ServiceDecision,
-    planned_groups::{is_node_local, planned_colocation_groups},
-};
 use crate::{
     DataLocation, DeployRequest, NodeBoundService, Now,
     data::view::{DataView, Home},
+    deployments::{
+        decision::ServiceDecision,
+        planned_groups::{is_node_local, planned_colocation_groups},
+    },
     placement::{inputs::NewReplicas, services::simulate_placement_with},
     projects::parsed_project::ParsedProject,
     store::Store,
@@ -137,7 +137,7 @@ fn other_node_with_external_volume(
 
 /// Has new services start on the node that has their external volume. That node advertises the volume only once it knows
 /// of the deployment, and by then the others have placed the services.
-pub(super) fn choose_nodes_for_external_volumes(
+pub(crate) fn choose_nodes_for_external_volumes(
     store: &Store,
     parsed: &ParsedProject,
     decisions: &mut [ServiceDecision],
@@ -254,7 +254,7 @@ fn first_node(store: &Store, parsed: &ParsedProject, group: &[ServiceName]) -> O
 
 /// Chooses the nodes of services with new volumes, and records them in `target_nodes`. Otherwise nodes that disagree
 /// about which nodes are alive could place such a service differently, and create its volume twice.
-pub(super) fn choose_nodes_for_new_volumes(
+pub(crate) fn choose_nodes_for_new_volumes(
     store: &Store,
     parsed: &ParsedProject,
     decisions: &mut [ServiceDecision],
@@ -317,7 +317,7 @@ pub(super) fn choose_nodes_for_new_volumes(
 }
 
 /// Records the node on which each of these services starts as the target node of its replicas.
-pub(super) fn set_target_nodes(
+pub(crate) fn set_target_nodes(
     node_bound_services: &[NodeBoundService],
     decisions: &mut [ServiceDecision],
 ) {
@@ -338,7 +338,7 @@ fn set_target_node(decisions: &mut [ServiceDecision], service: &ServiceName, nod
 }
 
 /// Advertises the new data and the built images of this node.
-pub(super) fn advertise_local_resources(
+pub(crate) fn advertise_local_resources(
     store: &mut Store,
     node_bound_services: &[NodeBoundService],
     request: &DeployRequest,

@@ -7,7 +7,6 @@ use fizz_cluster::state::{BindingKey, Change, DataKind, ServiceRecord};
 use fizz_model::{NodeId, ServiceKey, Slot, spec::replica_volume_name};
 use fizz_scheduler::{MountedData, NodeInfo, Schedulability};
 
-use super::planned_groups::planned_colocation_groups;
 use crate::{
     DataChange, DataEffect, Now,
     data::{
@@ -17,6 +16,7 @@ use crate::{
         records::{can_record_data, data_key},
         view::{DataView, Directories, Layout},
     },
+    deployments::planned_groups::planned_colocation_groups,
     placement::{inputs::NewReplicas, services::simulate_placement_with},
     projects::parsed_project::ParsedProject,
     store::Store,
@@ -28,16 +28,16 @@ const CHOICES: &str = "choose with `x-fizz.sharing`: `per_replica` (a volume for
 
 /// What a request does to the data of one service's replicas.
 #[derive(Default)]
-pub(super) struct ReplicaPlan {
+pub(crate) struct ReplicaPlan {
     /// The lines of the plan.
-    pub(super) changes: Vec<DataChange>,
+    pub(crate) changes: Vec<DataChange>,
     /// The bindings to write if the request is carried out.
-    pub(super) bindings: Vec<Change>,
+    pub(crate) bindings: Vec<Change>,
 }
 
 /// Plans the replicas of a service that have no data yet, and sets their target nodes in `record`, its next record.
 /// `is_scaled`: whether a person has asked for this number of replicas, so that those which wait may share, too.
-pub(super) fn plan_new_replicas(
+pub(crate) fn plan_new_replicas(
     store: &Store,
     parsed: &ParsedProject,
     key: &ServiceKey,

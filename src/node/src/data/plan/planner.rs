@@ -9,12 +9,14 @@ use fizz_model::{
 };
 use fizz_scheduler::MountedData;
 
-use super::{
-    content::exists_anywhere,
-    replica_volumes::{for_replicas, recorded_replicas},
-    users::{DataUsers, data_of},
+use crate::{
+    data::{
+        content::exists_anywhere,
+        replica_volumes::{for_replicas, recorded_replicas},
+        users::{DataUsers, data_of},
+    },
+    store::Store,
 };
-use crate::store::Store;
 
 /// The services that a deployment changes.
 pub(crate) struct PlannedServices<'a> {

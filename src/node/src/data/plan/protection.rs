@@ -7,10 +7,10 @@ use fizz_cluster::state::DataKind;
 use fizz_compose::lexical;
 use fizz_model::spec::{BackupSpec, MountKind, ProjectSpec, ServiceSpec, StandbyCopySpec};
 
-use super::loss::describe_data;
 use crate::{
     DataChange,
     DataEffect::{self, ProtectionChanged, ProtectionReduced},
+    data::loss::describe_data,
 };
 
 /// How a volume or path is protected.

@@ -8,12 +8,15 @@ use fizz_cluster::state::{
 };
 use fizz_model::{NodeId, ProjectName, ServiceKey, WallTime};
 
-use super::decision::{ServiceDecision, changed_services};
 use crate::{
-    DataChange, DataEffect, Now, Refusal, describe_data, leftover_data_name,
+    DataChange, DataEffect, Now, Refusal,
+    data::volumes::{
+        group_reverts::include_whole_groups,
+        revert::{EarlierCopy, is_of_other_version, plan_revert},
+    },
+    deployments::decision::{ServiceDecision, changed_services},
+    describe_data, leftover_data_name,
     store::Store,
-    volumes::group_reverts::include_whole_groups,
-    volumes::revert::{EarlierCopy, is_of_other_version, plan_revert},
 };
 
 /// A snapshot that exists.
@@ -145,7 +148,7 @@ fn revision_of<'a>(
 
 /// Takes from the services the version to which they could fall back. While the restored migration runs, a rollout would
 /// otherwise replace their missing replicas with containers of that version.
-pub(super) fn abandon_later_versions(decisions: &mut [ServiceDecision]) {
+pub(crate) fn abandon_later_versions(decisions: &mut [ServiceDecision]) {
     for ServiceDecision { record, .. } in decisions {
         if record.previous.take().is_some() {
             record.rollout.stage = Stage::Progressing;
@@ -155,7 +158,7 @@ pub(super) fn abandon_later_versions(decisions: &mut [ServiceDecision]) {
 
 /// The services that stop until the data is back, even if they don't mount it: those that change, those that still have
 /// containers of another version, and migrations, which would find their database stopped.
-pub(super) fn services_to_stop(
+pub(crate) fn services_to_stop(
     store: &Store,
     project: &ProjectName,
     decisions: &[ServiceDecision],
@@ -179,7 +182,7 @@ fn is_migration(store: &Store, key: &ServiceKey) -> bool {
 
 /// The reverts to some snapshots, and their lines in the plan. They also stop the services in `stopped`, and are part
 /// of the rollback to `target` that becomes `version`.
-pub(super) fn plan_reverts(
+pub(crate) fn plan_reverts(
     store: &Store,
     snapshots: &[KeptSnapshot],
     stopped: &BTreeSet<ServiceKey>,

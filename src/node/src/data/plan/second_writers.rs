@@ -7,30 +7,30 @@ use fizz_cluster::state::{DesiredState, ServiceRecord};
 use fizz_model::{ServiceKey, ServiceName, spec::ProjectSpec};
 use serde_json::Value;
 
-use super::{decision::ServiceDecision, init::is_init_container_of};
 use crate::{
     DataChange, DataEffect,
     data::writers::{
         Access, accesses, accesses_of_service, or_all_of, should_run, written_by_both,
     },
+    deployments::{decision::ServiceDecision, init::is_init_container_of},
     projects::renames::{Rename, renames_in, stored_renames},
     store::Store,
 };
 
 /// A deployment or rollback that is about to be applied.
-pub(super) struct NextVersion<'a> {
-    pub(super) store: &'a Store,
-    pub(super) project: &'a ProjectSpec,
+pub(crate) struct NextVersion<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) project: &'a ProjectSpec,
     /// The services of the same file that `project` lacks, because their profiles are inactive.
-    pub(super) inactive: &'a [ServiceName],
-    pub(super) decisions: &'a [ServiceDecision],
-    pub(super) removed: &'a [ServiceKey],
+    pub(crate) inactive: &'a [ServiceName],
+    pub(crate) decisions: &'a [ServiceDecision],
+    pub(crate) removed: &'a [ServiceKey],
 }
 
 impl NextVersion<'_> {
     /// The pairs of services that must not run at once. `models` are those that the version is made from: a stored model
     /// comes with its orphans, so only its own pairs tell that they were not in the file.
-    pub(super) fn renames(&self, models: &[&Value]) -> BTreeSet<Rename> {
+    pub(crate) fn renames(&self, models: &[&Value]) -> BTreeSet<Rename> {
         let deployment = self.store.state.deployments().get(&self.project.name);
         let current = deployment.map(|deployment| stored_renames(&deployment.model));
         let current = current.unwrap_or_default();
@@ -54,7 +54,7 @@ impl NextVersion<'_> {
     }
 
     /// The lines of the plan for the services that will wait.
-    pub(super) fn data_changes(&self, renames: &BTreeSet<Rename>) -> Vec<DataChange> {
+    pub(crate) fn data_changes(&self, renames: &BTreeSet<Rename>) -> Vec<DataChange> {
         let changes = renames.iter().filter_map(|Rename { new, old }| {
             let is_init_container = self.project.services.get(new)?.init_container_of().is_some();
             let is_held = should_run(self.store, &self.key(old)) || self.is_started(old);

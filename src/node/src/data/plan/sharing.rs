@@ -5,10 +5,15 @@ use std::collections::BTreeSet;
 use fizz_cluster::state::DataKind;
 use fizz_model::spec::{DeployMode, ProjectSpec, ServiceSpec, VolumeSharing, VolumeSpec};
 
-use super::{bindings::BINDINGS, content::needed_directories, loss::describe_data, users::data_of};
 use crate::{
     DataChange, DataEffect, FieldError,
-    groups::volume::{ambiguous_name_errors, derived_volume_errors},
+    data::{
+        bindings::BINDINGS,
+        content::needed_directories,
+        loss::describe_data,
+        members::group_volume::{ambiguous_name_errors, derived_volume_errors},
+        users::data_of,
+    },
     store::Store,
 };
 

@@ -2,7 +2,7 @@
 
 use fizz_cluster::state::{Availability, CopyProgress, MovePhase, VolumeMove};
 
-use super::{VolumeController, group::update_volumes};
+use super::{VolumeController, colocated::update_volumes};
 use crate::{Now, store::Store};
 
 impl VolumeController {

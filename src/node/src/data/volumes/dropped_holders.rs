@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use fizz_cluster::state::VolumeRecord;
 
-use super::group::{next_term, write_volumes};
+use super::colocated::{next_term, write_volumes};
 use crate::{Now, agent::ContainerAgent, store::Store};
 
 /// Whether this node may drop holders now. A node that has just started takes dead nodes for alive, and a new term of a

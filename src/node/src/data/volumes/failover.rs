@@ -9,7 +9,7 @@ use fizz_model::{Millis, WallTime};
 
 use super::{
     VolumeController,
-    group::{
+    colocated::{
         VolumeGroup, advertises, check_destination, in_next_term, is_any_lost, records_of,
         update_volumes, volume_group, write_volumes,
     },

@@ -12,13 +12,15 @@ use fizz_model::{
 };
 
 use super::{
-    group::volume_group,
+    colocated::volume_group,
     revert::{check_at_rest, copy_in_use, is_of_group, write_revert},
 };
 use crate::{
     GroupVolume, Now, Refusal, Response,
-    data::{replica_volumes::volumes_of_replica, requests::reset_data},
-    groups::volume::GROUP_VOLUMES,
+    data::{
+        members::group_volume::GROUP_VOLUMES, replica_volumes::volumes_of_replica,
+        requests::reset_data,
+    },
     store::Store,
 };
 

@@ -4,7 +4,7 @@ use fizz_cluster::state::{DataCondition, NoticeKind, NoticeRecord, VolumeRecord}
 use fizz_model::{NodeId, WallTime};
 
 use super::{
-    group::{advertises, own_containers_of, records_of, volume_group},
+    colocated::{advertises, own_containers_of, records_of, volume_group},
     standby_specs::{standby_spec_of, standby_specs},
 };
 use crate::{

@@ -13,7 +13,7 @@ use fizz_model::{NodeId, WallTime};
 
 use super::{
     VolumeController,
-    group::{
+    colocated::{
         check_destination, check_other_users, is_any_lost, is_any_reverting, records_for,
         update_volumes, volume_group, write_volumes,
     },

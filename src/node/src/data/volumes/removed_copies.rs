@@ -6,7 +6,7 @@
 use fizz_cluster::state::{DataCondition, DataKind, DataRecord};
 use fizz_model::copied_data_name;
 
-use super::group::update_volumes;
+use super::colocated::update_volumes;
 use crate::{Now, store::Store};
 
 /// The record that replaces this node's record of a removed volume. Only a standby copy has one.

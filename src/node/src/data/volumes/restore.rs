@@ -5,7 +5,7 @@ use fizz_cluster::state::{Term, VolumeRecord};
 use fizz_compose::lexical;
 use fizz_model::ProjectName;
 
-use super::group::write_volumes;
+use super::colocated::write_volumes;
 use crate::{
     Now, Refusal, Response,
     data::{

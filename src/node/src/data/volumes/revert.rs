@@ -12,7 +12,7 @@ use fizz_cluster::state::{Change, ContainerRecord, DesiredState, RevertRecord, R
 use fizz_model::{Millis, NodeId, ProjectName, ServiceKey, WallTime, earlier_copy_of};
 
 use super::{
-    group::{
+    colocated::{
         VolumeGroup, check_destination, has_files, in_next_term, own_containers_of, volume_group,
         write_volumes,
     },

@@ -17,7 +17,7 @@ use fizz_model::{
 };
 use serde_json::Value;
 
-use super::group::{has_files, is_any_reverting, volume_group};
+use super::colocated::{has_files, is_any_reverting, volume_group};
 use crate::{
     DataChange, DataEffect, EventSubject, FieldError, Now, VolumeAction, VolumeTask,
     data::{

@@ -8,12 +8,12 @@ use fizz_model::{NodeId, NodeState, WallTime, spec::StandbyCopySpec};
 
 use super::{
     VolumeController,
-    dropped_holders::{may_drop_holders, write_holders},
-    failover::fail_over_lost_data,
-    group::{
+    colocated::{
         VolumeGroup, advertises, check_destination, global_user_of, is_any_lost, is_any_reverting,
         records_for, update_volumes, volume_group, volumes_with_files, write_volumes,
     },
+    dropped_holders::{may_drop_holders, write_holders},
+    failover::fail_over_lost_data,
     lost_writes::{report_lost_writes, report_overruled_move},
     standby_specs::{STANDBY, standby_spec_of, standby_specs, takes_part_in_volume_failover},
     standby_status::{Rejections, record_stops, record_unready_holders},

@@ -8,7 +8,7 @@ use fizz_cluster::state::{
 };
 use fizz_model::NodeId;
 
-use super::group::{advertises, is_stopped, own_containers_of, volume_group};
+use super::colocated::{advertises, is_stopped, own_containers_of, volume_group};
 use crate::{
     Now,
     agent::ContainerAgent,

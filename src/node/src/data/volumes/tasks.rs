@@ -6,11 +6,11 @@ use fizz_model::{NodeId, WallTime, copied_data_name, is_path};
 
 use super::{
     VolumeController,
-    failover::adopt_standby_copy,
-    group::{
+    colocated::{
         advertises, global_user_of, is_any_reverting, own_containers_of, volume_group,
         volumes_with_files,
     },
+    failover::adopt_standby_copy,
     group_reverts::{reset, revert_group},
     lost_writes::set_aside_time,
     moves::{
@@ -32,8 +32,10 @@ use super::{
 use crate::{
     Now, Refusal, Response, VolumeAction, VolumeRequest, VolumeTask,
     agent::ContainerAgent,
-    data::requests::{check_adoption, set_backup_status},
-    groups::bootstrap::force_bootstrap,
+    data::{
+        members::bootstrap::force_bootstrap,
+        requests::{check_adoption, set_backup_status},
+    },
     leftover_data_name,
     store::Store,
 };

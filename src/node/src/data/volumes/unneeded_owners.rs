@@ -2,7 +2,7 @@
 
 use fizz_cluster::state::Change;
 
-use super::{dropped_holders::may_drop_holders, group::update_volumes};
+use super::{colocated::update_volumes, dropped_holders::may_drop_holders};
 use crate::{
     Now,
     agent::ContainerAgent,
