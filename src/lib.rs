@@ -59,7 +59,7 @@ pub use released::*;
 /// The client of a Fizz daemon: typed requests to its API, and deployments as plain functions.
 pub mod client {
     pub use fizz_client::{
-        Client, DeployOptions, Error, Events, Frame, HttpResponse, Lines, Notice, Notifier,
+        Change, Client, DeployOptions, Error, Events, Frame, HttpResponse, Lines, Notice, Notifier,
         PlannedDeployment, Project, ProjectOptions, RequestBody, Route, Session, SessionWriter,
         deploy::deploy, full_body, plan,
     };

@@ -1,7 +1,7 @@
 //! What each command gets from the command line.
 
 use fizz_client::{
-    Client, Project, Route,
+    Change, Client, Project, Route,
     error::problem_lines,
     project::{self, Checkout},
 };
@@ -41,7 +41,16 @@ impl Invocation {
         self.rehearsal.is_some()
     }
 
-    /// Sends a POST request that changes something. A dry run adds it to the plan, and gets `None`.
+    /// Sends a request that changes something. A dry run adds it to the plan, and gets `None`.
+    pub(super) async fn perform<T>(&self, change: Change<'_, T>) -> Result<Option<T>, CliError> {
+        let Some(rehearsal) = &self.rehearsal else {
+            return change.await.map(Some);
+        };
+        rehearsal.record(change.plan().await)?;
+        Ok(None)
+    }
+
+    /// The same for a POST request.
     pub(super) async fn post_change<T: DeserializeOwned>(
         &self,
         route: &Route,
@@ -128,10 +137,10 @@ impl Invocation {
     }
 
     /// Removes one thing after another, and prints its name. If the daemon refuses one, the others are still removed.
-    pub(super) async fn remove_each(
+    pub(super) async fn remove_each<T>(
         &self,
         names: &[String],
-        remove: impl AsyncFn(&str) -> Result<Option<serde_json::Value>, CliError>,
+        remove: impl AsyncFn(&str) -> Result<Option<T>, CliError>,
     ) -> Result<(), CliError> {
         let mut failure = None;
         for name in names {

@@ -163,7 +163,7 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
                 .with_flag("force", args.force)
                 .with_param("rotate", !args.no_rotate);
             data_plan::confirm_departure(invocation, name, args.yes).await?;
-            invocation.delete_change(&route).await
+            invocation.delete_change::<serde_json::Value>(&route).await
         })
         .await
 }

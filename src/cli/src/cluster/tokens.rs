@@ -113,7 +113,7 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
     invocation
         .remove_each(&args.ids, async |id: &str| {
-            invocation.delete_change(&Route::new(&["tokens", id])).await
+            invocation.delete_change::<serde_json::Value>(&Route::new(&["tokens", id])).await
         })
         .await
 }

@@ -1,8 +1,7 @@
 //! `--force` and `fizz rollout force`: let the changes of a group continue although members are missing.
 
 use clap::Args;
-use fizz_client::Route;
-use fizz_wire::{Accepted, Service, ServiceAction, ServiceVerb};
+use fizz_wire::{Service, ServiceAction, ServiceVerb};
 
 use crate::{error::CliError, invocation::Invocation};
 
@@ -38,8 +37,7 @@ pub(super) async fn force(
 ) -> Result<(), CliError> {
     let services = services.to_vec();
     let action = ServiceAction { action: ServiceVerb::Force, services, ..ServiceAction::default() };
-    let route = Route::new(&["deployments", project, "actions"]);
-    invocation.post_change::<Accepted>(&route, &action).await.map(drop)
+    invocation.perform(invocation.client.act_on_services(project, &action)).await.map(drop)
 }
 
 /// Whether the replicas of a service are members of a group.

@@ -149,7 +149,7 @@ fn grants_table(grants: &[WithRights<Grant>], now: WallTime) -> String {
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
     invocation
         .remove_each(&args.names, async |name: &str| {
-            invocation.delete_change(&Route::new(&["grants", name])).await
+            invocation.delete_change::<serde_json::Value>(&Route::new(&["grants", name])).await
         })
         .await
 }

@@ -246,7 +246,7 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     invocation
         .remove_each(&args.names, async |name: &str| {
             let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-            invocation.delete_change(&route).await
+            invocation.delete_change::<serde_json::Value>(&route).await
         })
         .await
 }

@@ -14,7 +14,7 @@ use crate::error::Error;
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// A response that was read completely, and is still to be decoded.
-pub(super) struct JsonResponse {
+pub(crate) struct JsonResponse {
     body: Vec<u8>,
     /// A warning for each node that is missing from the response.
     pub(super) warnings: Vec<String>,
@@ -23,7 +23,7 @@ pub(super) struct JsonResponse {
 impl JsonResponse {
     /// Reads the body of a response. An empty one counts as null.
     #[inline(never)]
-    pub(super) fn read(mut response: HttpResponse) -> BoxFuture<'static, Result<Self, Error>> {
+    pub(crate) fn read(mut response: HttpResponse) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(async move {
             let warnings = response.headers(wire::header::WARNING);
             let body = response.read_body(RESPONSE_BYTES_MAX).await?;
@@ -32,7 +32,7 @@ impl JsonResponse {
         })
     }
 
-    pub(super) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
+    pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         parse_document(&self.body)
     }
 }

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 pub use connection::{HttpResponse, RequestBody, full_body};
-pub(crate) use json::json_bytes;
+pub(crate) use json::{JsonResponse, json_bytes};
 pub use route::Route;
 pub use session::{Frame, Session, SessionWriter};
 pub use stream::Lines;
@@ -36,7 +36,7 @@ use crate::{
     notice::{Notice, Notifier},
 };
 use daemon::Daemon;
-use json::{JsonResponse, RESPONSE_BYTES_MAX, json_body};
+use json::{RESPONSE_BYTES_MAX, json_body};
 use stream::{SseParser, malformed_response, next_event};
 
 /// How often the client reconnects a broken event stream before it fails.
@@ -352,7 +352,7 @@ impl Client {
 
     /// Sends a request without a body, and reads the whole response.
     #[inline(never)]
-    fn fetch<'a>(
+    pub(crate) fn fetch<'a>(
         &'a self,
         method: Method,
         route: &'a Route,
