@@ -129,4 +129,14 @@ mod tests {
         assert!(logs.read(&shop, 2, 0).await.unwrap().is_none());
         assert!(logs.read(&blog, 1, 0).await.unwrap().is_none());
     }
+
+    #[tokio::test]
+    async fn the_file_of_the_released_0_6_is_read() {
+        let data_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/0.6");
+        let logs = StoredLogs::new(&data_dir);
+        let log = logs.read(&"blog".parse().unwrap(), 1_799_097_078_250, 0).await.unwrap().unwrap();
+        assert_eq!((log.started_ms, log.next, log.lines.len()), (1_799_097_077_240, 12, 12));
+        assert_eq!(log.lines[1], "Commit 081dbb9: Add the site");
+        assert_eq!(log.lines[11], "Service site: create");
+    }
 }

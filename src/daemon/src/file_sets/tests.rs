@@ -8,7 +8,7 @@ use std::{
 
 use fizz_client::{
     Project,
-    project::{Export, LocalFiles, MountRules, MountedFiles},
+    project::{Export, FileSet, LocalFiles, MountRules, MountedFiles},
 };
 use fizz_compose::LoadRequest;
 use fizz_model::spec::FileSetUse;
@@ -16,7 +16,7 @@ use fizz_registry::{Digest, Store};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{copy::copy, store_set, stored_set::StoredSet, unpack::unpack};
+use super::{copy::copy, ledger::Ledger, store_set, stored_set::StoredSet, unpack::unpack};
 
 /// A node with the project `shop`.
 struct Node {
@@ -237,4 +237,42 @@ fn a_mount_of_an_earlier_release_stays_as_it_is_until_it_is_marked_as_data() {
     let marked = "{type: bind, source: ./data, target: /data, x-fizz: {disposable: false}}";
     let (project, mounted) = node.load(marked, "a=1").unwrap();
     assert!(sets_of(&project)[0].destination.is_some() && mounted.frozen.is_empty());
+}
+
+fn released_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/0.6").join(name)
+}
+
+#[test]
+fn a_file_set_of_the_released_0_6_is_read() {
+    let node = Node::new();
+    let [manifest, list, contents] = ["manifest.json", "list.json", "contents"]
+        .map(|name| fs::read(released_path("file-set").join(name)).unwrap());
+    let mut config = FileSet::CONFIG;
+    node.store
+        .add_artifact(&manifest, &mut [&mut config, &mut list.as_slice(), &mut contents.as_slice()])
+        .unwrap();
+    let used = FileSetUse {
+        digest: (&Digest::of(&manifest)).into(),
+        destination: Some("/srv/fizz/blog/content".to_owned()),
+    };
+    let set = StoredSet::open(&node.store, &"blog".parse().unwrap(), &used).unwrap();
+
+    copy(&set, &node.path("shop"), &node.path("shop/data"), &node.path("ledger")).unwrap();
+    assert_eq!(node.read("index.html"), "Hello again\n");
+    assert_eq!(node.read("site.ini"), "title = The blog\n");
+    assert_eq!(fs::read_link(node.data("home.html")).unwrap(), Path::new("index.html"));
+    assert_ne!(fs::metadata(node.data("run.sh")).unwrap().mode() & 0o100, 0);
+}
+
+#[test]
+fn the_copied_files_of_the_released_0_6_are_read_without_loss() {
+    let path = released_path("copied-files/blog.json");
+    let ledger = Ledger::read(&path).unwrap();
+    assert_eq!(json!(ledger), serde_json::from_slice::<Value>(&fs::read(&path).unwrap()).unwrap());
+
+    let kept = &ledger.files[Path::new("/srv/fizz/blog/content/site.ini")];
+    assert_eq!(kept.versions.len(), 2);
+    assert_eq!(kept.copied.as_ref(), kept.versions.first());
+    assert_eq!(kept.skipped.as_ref(), kept.versions.last());
 }

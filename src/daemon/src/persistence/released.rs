@@ -10,13 +10,17 @@ use fizz_cluster::{
     },
     secrets::{LockKeys, StoredVault, WrappingKeys, unwrap_secret},
     state::{
-        ApplyOutcome, ClusterState, EncodingVersion, NoticeKind, SecretPath, WriterId, decode_write,
+        ApplyOutcome, ClusterState, EncodingVersion, GroupKey, NoticeKind, SecretPath, WriterId,
+        decode_write,
     },
 };
+use fizz_compose::Monitor;
 use fizz_history::{History, SIZE_MIN, Selection};
-use fizz_model::{ProjectName, SecretScope, WallTime};
+use fizz_model::{
+    ContainerState, Millis, ProjectName, ProjectRights, SecretScope, WallTime, git::GitRef,
+};
 use fizz_registry as registry;
-use fizz_wire::Backup;
+use fizz_wire::{Backup, ProjectRight};
 use miniz_oxide::inflate::decompress_to_vec;
 use serde::de::DeserializeOwned;
 
@@ -171,7 +175,7 @@ fn a_data_directory_of_0_2_opens_with_the_records_of_encoding_versions_3_to_6() 
 
 #[test]
 fn the_backups_of_earlier_releases_are_read_without_loss() {
-    for file in ["0.2/backup.json", "0.3/backup.json", "0.5/backup.json"] {
+    for file in ["0.2/backup.json", "0.3/backup.json", "0.5/backup.json", "0.6/backup.json"] {
         let saved = released_file(file);
         let read = serde_json::to_value(Backup::read(&saved).unwrap()).unwrap();
         assert_eq!(read, serde_json::from_slice::<serde_json::Value>(&saved).unwrap(), "{file}");
@@ -270,4 +274,62 @@ fn the_records_of_0_5_keep_their_meaning() {
     let source = state.sources().get(&"blog".parse().unwrap()).unwrap();
     let (url, _) = source.git.as_ref().unwrap();
     assert!(state.repositories().get(url).is_some());
+}
+
+#[test]
+fn a_data_directory_of_0_6_opens_with_the_records_of_encoding_version_15() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.6");
+    assert_eq!(state.encoding_version(), EncodingVersion(15));
+
+    let group = GroupKey { project: "shop".parse().unwrap(), group: "db".parse().unwrap() };
+    assert!(state.bootstraps().get(&group).unwrap().targets.contains("/data"));
+
+    let (_, grant) = state.grants().iter().next().unwrap();
+    assert!(!grant.trusted);
+    assert_eq!(grant.projects.rights(), ProjectRights { build: true, data: false });
+
+    let source = state.sources().get(&"blog".parse().unwrap()).unwrap();
+    assert!(!source.is_trusted);
+    assert_eq!(source.rights, ProjectRights { build: true, data: true });
+    let (url, reference) = source.git.as_ref().unwrap();
+    assert_eq!(*reference, GitRef::Releases("v*".to_owned()));
+    let head = &state.polls().get(url).unwrap().heads[reference];
+    assert_eq!(head.as_deref(), Some("4a6aca4d37c6b7613d65dec992af5cfbd247ffb6"));
+
+    let notices: Vec<_> = state.notices().iter().map(|(_, notice)| &notice.kind).collect();
+    let cause = "shop-worker-1: pre_stop hook `sh -c echo no successor; exit 3` exited with status 3: no successor";
+    let service = "worker".parse().unwrap();
+    assert!(notices.contains(&&NoticeKind::HookFailed { service, cause: cause.to_owned() }));
+    let paths = vec!["/srv/fizz/blog/content/site.ini".to_owned()];
+    assert!(notices.contains(&&NoticeKind::FilesKept { paths, count: 1 }));
+}
+
+#[test]
+fn the_texts_in_the_records_of_0_6_keep_their_meaning() {
+    let scratch = Scratch::new();
+    let (_store, state) = open(&scratch, "0.6");
+    let web = state.containers().find(|it| it.name.to_string() == "shop-web-1").unwrap();
+    assert_eq!(web.state, ContainerState::Stopped);
+    assert!(web.was_stopped_outside());
+
+    let node = state.nodes().get(&web.node).unwrap();
+    assert!(node.local_resources.contains("device/fizz.internal/network=proxy"));
+
+    let definition = &state.services().get(&web.service).unwrap().template.definition;
+    assert!(definition.contains(r#""engine_networks":["proxy"]"#), "{definition}");
+    let monitor = Monitor::of_definition(definition).unwrap();
+    assert_eq!((monitor.interval, monitor.retries), (Millis::from_secs(60), 2));
+}
+
+#[test]
+fn the_backup_of_0_6_has_the_additions_of_version_9() {
+    let backup = Backup::read(&released_file("0.6/backup.json")).unwrap();
+    assert_eq!(backup.fizz_backup, 9);
+    let sources = &backup.sources;
+    assert_eq!(sources.projects["blog"].allow, [ProjectRight::Build, ProjectRight::Data]);
+    assert_eq!(sources.without_prereleases, ["blog"]);
+    assert_eq!(sources.token_rights["ada"], [ProjectRight::Build]);
+    assert_eq!(sources.variables["blog"]["./local.conf"].0.as_slice(), b"debug = off\n");
+    assert!(sources.files["wiki"].0.ends_with(b"\0wiki.env\0LANGUAGE=en\n"));
 }
