@@ -105,7 +105,7 @@ const IO_NAMES: &[&str] = &[
 
 /// The code that sends HTTP requests on connections of its own: to daemons, containers and the container runtime.
 const DIRECT_HTTP_CLIENTS: &[&str] = &[
-    "src/api/src/member.rs",
+    "src/api/src/members/client.rs",
     "src/client/src/api",
     "src/client/src/context",
     "src/console",

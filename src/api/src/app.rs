@@ -32,14 +32,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
-    backend::{DaemonHandle, PendingRequest},
-    delivery::Delivery,
-    disk_use::DiskUse,
+    access::rights::Rights,
+    backend::{DaemonHandle, PendingRequest, delivery::Delivery},
+    machine::disk_use::DiskUse,
+    members::responder::Responders,
     metrics::OpenStream,
+    plans::rehearsal::{Rehearsal, plan_path},
     problem::{ApiError, ApiResult},
-    rehearsal::{Rehearsal, plan_path},
-    responder::Responders,
-    rights::Rights,
 };
 
 /// The server's limits.

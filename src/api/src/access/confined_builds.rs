@@ -7,13 +7,14 @@ use fizz_model::registry::{ImageName, project_of_image};
 use fizz_runtime::BuildConfinement;
 use fizz_wire as wire;
 
+use super::{confinement::Trust, image_rights::require_own_name};
 use crate::{
     app::App,
-    confinement::Trust,
-    fan_out::Scope,
-    image_rights::require_own_name,
+    members::{
+        fan_out::Scope,
+        stored_images::{self, has_name},
+    },
     problem::{ApiError, ApiResult},
-    stored_images::{self, has_name},
 };
 
 /// Checks the names of a build. Returns its limits, unless the client is trusted.

@@ -25,15 +25,12 @@ use fizz_model::{ProjectName, ProjectRights, ServiceName, spec::ProjectSpec};
 use fizz_node::{DeployRequest, FieldError, NodeView, ParsedCompose, RollbackRequest, RunRequest};
 use serde_json::{Map, Value, json};
 
-use super::{
-    data_directory,
-    own_ports::OwnPorts,
-    problem::{ApiError, ApiResult},
-};
+use super::{data_directory, own_ports::OwnPorts};
+use crate::problem::{ApiError, ApiResult};
 
 /// Whether a client may reach beyond a project, for example by starting privileged containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trust {
+pub(crate) enum Trust {
     /// The client may reach beyond a project.
     Trusted,
     /// The client is confined to its projects, where it has these rights.
@@ -42,11 +39,11 @@ pub(super) enum Trust {
 
 impl Trust {
     /// The trust level of an access token.
-    pub(super) fn from_grant(grant: &GrantRecord) -> Self {
+    pub(crate) fn from_grant(grant: &GrantRecord) -> Self {
         if grant.trusted { Self::Trusted } else { Self::Confined(grant.projects.rights()) }
     }
 
-    pub(super) fn rights(self) -> ProjectRights {
+    pub(crate) fn rights(self) -> ProjectRights {
         match self {
             Self::Trusted => ProjectRights::ALL,
             Self::Confined(rights) => rights,
@@ -54,14 +51,14 @@ impl Trust {
     }
 
     /// What the client's rights allow in a project.
-    pub(super) fn allowance(self, state: &ClusterState, project: &ProjectName) -> Allowance {
+    pub(crate) fn allowance(self, state: &ClusterState, project: &ProjectName) -> Allowance {
         let rights = self.rights();
         let data_directory = rights.data.then(|| data_directory::of(state, project));
         Allowance { builds: rights.build, data_directory }
     }
 
     /// Fails unless the client has these rights. `subject` describes what it asked for.
-    pub(super) fn require_rights(
+    pub(crate) fn require_rights(
         self,
         rights: ProjectRights,
         subject: &'static str,
@@ -74,7 +71,7 @@ impl Trust {
     }
 
     /// Fails unless the client may do all that a source may, as whoever controls a source has its rights.
-    pub(super) fn require_control_of(self, source: &SourceRecord) -> ApiResult<()> {
+    pub(crate) fn require_control_of(self, source: &SourceRecord) -> ApiResult<()> {
         if source.is_trusted {
             self.require_trusted("a trusted source")?;
         }
@@ -82,7 +79,7 @@ impl Trust {
     }
 
     /// Fails for a confined client. `subject` describes what the client asked for.
-    pub(super) fn require_trusted(self, subject: &str) -> ApiResult<()> {
+    pub(crate) fn require_trusted(self, subject: &str) -> ApiResult<()> {
         match self {
             Self::Trusted => Ok(()),
             Self::Confined(_) => {
@@ -102,7 +99,7 @@ impl<S: Sync> FromRequestParts<S> for Trust {
 }
 
 /// Fails if a node is too old to store and enforce these rights.
-pub(super) fn require_support(state: &ClusterState, rights: ProjectRights) -> ApiResult<()> {
+pub(crate) fn require_support(state: &ClusterState, rights: ProjectRights) -> ApiResult<()> {
     if rights.is_empty() {
         return Ok(());
     }
@@ -111,7 +108,7 @@ pub(super) fn require_support(state: &ClusterState, rights: ProjectRights) -> Ap
 }
 
 /// Refuses a request if there are problems. `subject` is the part of the request that they are about.
-pub(super) fn refuse_violations(subject: &str, problems: &Problems) -> ApiResult<()> {
+pub(crate) fn refuse_violations(subject: &str, problems: &Problems) -> ApiResult<()> {
     if !problems.has_errors() {
         return Ok(());
     }
@@ -122,7 +119,7 @@ pub(super) fn refuse_violations(subject: &str, problems: &Problems) -> ApiResult
 
 /// Converts a problem to an error of a deployment plan. A plan's paths have no indices, so a problem with a list item
 /// is reported for the whole list.
-pub(super) fn field_error(problem: &Problem) -> FieldError {
+pub(crate) fn field_error(problem: &Problem) -> FieldError {
     let keys = problem.path.segments().iter().map_while(|segment| match segment {
         PathSegment::Key(key) => Some(key.as_str()),
         PathSegment::Index(_) => None,
@@ -132,15 +129,15 @@ pub(super) fn field_error(problem: &Problem) -> FieldError {
 
 /// Existing resources that a project's model can refer to by name.
 #[derive(Debug, Default)]
-pub(super) struct ExistingNames {
+pub(crate) struct ExistingNames {
     /// The other projects that own resources, by the resources' names.
-    pub(super) owners: ResourceOwners,
+    pub(crate) owners: ResourceOwners,
     /// The ports of Fizz itself.
-    pub(super) own_ports: OwnPorts,
+    pub(crate) own_ports: OwnPorts,
     /// Volumes with a driver or options of their own, by name, in the form that a model has.
-    pub(super) custom_volumes: BTreeMap<String, Value>,
+    pub(crate) custom_volumes: BTreeMap<String, Value>,
     /// The services whose requested image is the one that has the name in their definition.
-    pub(super) verified_images: BTreeSet<ServiceName>,
+    pub(crate) verified_images: BTreeSet<ServiceName>,
 }
 
 impl ExistingNames {
@@ -178,7 +175,7 @@ fn check_model(
 }
 
 /// Finds the places where a deployment reaches beyond its project. `spec` is the model, if that can be parsed.
-pub(super) fn check_deploy(
+pub(crate) fn check_deploy(
     view: &NodeView,
     project: &ProjectName,
     trust: Trust,
@@ -207,7 +204,7 @@ pub(super) fn check_deploy(
 }
 
 /// Fails if any container of the deployed project has more access to the node or to other projects than the client.
-pub(super) fn require_confined_project(
+pub(crate) fn require_confined_project(
     view: &NodeView,
     project: &ProjectName,
     trust: Trust,
@@ -269,7 +266,7 @@ fn parse_definition(definition: &str) -> ApiResult<Value> {
 
 /// Refuses a one-off container that reaches beyond its project. `overrides` is the part of its definition that differs
 /// from the service's. It is labelled if it has bind mounts.
-pub(super) fn confine_run(
+pub(crate) fn confine_run(
     view: &NodeView,
     trust: Trust,
     run: &mut RunRequest,
@@ -298,7 +295,7 @@ pub(super) fn confine_run(
 }
 
 /// Refuses a rollback to a version that reaches beyond the project.
-pub(super) fn check_rollback(
+pub(crate) fn check_rollback(
     view: &NodeView,
     trust: Trust,
     request: &RollbackRequest,

@@ -23,27 +23,29 @@ use fizz_wire as wire;
 use serde::Deserialize;
 
 use super::{
-    app::App,
     confinement::{self, Trust},
-    connection::{Peer, TokenInUse, VerifiedToken},
+    rights::{DEFAULT_PS_OPTIONS, Right, RouteScope},
+};
+use crate::{
+    app::App,
     extract, lookup,
     problem::{ApiError, ApiResult},
-    rights::{DEFAULT_PS_OPTIONS, Right, RouteScope},
+    server::connection::{Peer, TokenInUse, VerifiedToken},
 };
 
 const NO_TOKEN: &str = "the request has no access token";
 
 /// The verified credential of a remote client's request.
 #[derive(Clone)]
-pub(super) struct Authenticated {
-    pub(super) name: GrantName,
-    pub(super) grant: GrantRecord,
+pub(crate) struct Authenticated {
+    pub(crate) name: GrantName,
+    pub(crate) grant: GrantRecord,
     /// Whether it is a browser's login to the console, and not an access token.
-    pub(super) is_login: bool,
+    pub(crate) is_login: bool,
 }
 
 /// The middleware that passes on only authorized requests. Requests over the Unix socket have all rights.
-pub(super) async fn guard(State(app): State<App>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn guard(State(app): State<App>, mut request: Request, next: Next) -> Response {
     match request.extensions().get::<Peer>() {
         Some(Peer::Client(_)) => match authorize_request(&app, request).await {
             Ok((request, token)) => {

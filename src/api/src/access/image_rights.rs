@@ -12,9 +12,9 @@ use fizz_model::{
 use fizz_registry::CLUSTER_IMAGE_PREFIX;
 use fizz_wire as wire;
 
+use super::confinement::{self, Trust};
 use crate::{
     app::App,
-    confinement::{self, Trust},
     problem::{ApiError, ApiResult},
 };
 

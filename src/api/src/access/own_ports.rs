@@ -17,19 +17,19 @@ const DEFAULT_PORTS: [u16; 4] = [7780, 7781, 7782, 7783];
 
 /// The ports that a confined client must not publish.
 #[derive(Debug, Default)]
-pub(super) struct OwnPorts {
+pub(crate) struct OwnPorts {
     daemon: Vec<u16>,
     proxy: Vec<SocketAddr>,
 }
 
 impl OwnPorts {
-    pub(super) fn of(backend: &DaemonHandle) -> Self {
+    pub(crate) fn of(backend: &DaemonHandle) -> Self {
         let daemon = DEFAULT_PORTS.into_iter().chain(backend.host.configured_ports()).collect();
         Self { daemon, proxy: backend.http.addresses() }
     }
 
     /// Reports each service that publishes one of them.
-    pub(super) fn check(&self, project: &ProjectSpec) -> Problems {
+    pub(crate) fn check(&self, project: &ProjectSpec) -> Problems {
         let mut problems = Problems::default();
         for (name, service) in &project.services {
             for conflict in service.container.ports.iter().filter_map(|port| self.conflict(port)) {

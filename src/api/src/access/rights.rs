@@ -4,23 +4,23 @@
 use fizz_model::AccessRole;
 use serde_json::json;
 
-use super::route_map::RouteMap;
+use crate::table::route_map::RouteMap;
 
 /// The options of `ps` that any token may use. They show neither variables nor the processes outside the container.
-pub(super) const DEFAULT_PS_OPTIONS: &str = "-ef";
+pub(crate) const DEFAULT_PS_OPTIONS: &str = "-ef";
 
 /// What a route requires of a client's access token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Right {
+pub(crate) struct Right {
     /// The least powerful role that suffices.
-    pub(super) role: AccessRole,
+    pub(crate) role: AccessRole,
     /// The projects that the token must cover.
-    pub(super) scope: RouteScope,
+    pub(crate) scope: RouteScope,
 }
 
 /// What a route accesses, and where the request names the project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RouteScope {
+pub(crate) enum RouteScope {
     /// The project that the path names as `{project}`.
     Project,
     /// The project of the container that the path names as `{id}`.
@@ -46,21 +46,21 @@ pub(super) enum RouteScope {
 }
 
 /// The right for routes that any token for the project may use.
-pub(super) const fn read(scope: RouteScope) -> Right {
+pub(crate) const fn read(scope: RouteScope) -> Right {
     Right { role: AccessRole::Read, scope }
 }
 
 /// The right for routes that change projects, run commands in their containers, or show their secrets.
-pub(super) const fn deploy(scope: RouteScope) -> Right {
+pub(crate) const fn deploy(scope: RouteScope) -> Right {
     Right { role: AccessRole::Deploy, scope }
 }
 
 /// The right for routes that change the cluster.
-pub(super) const ADMIN: Right = Right { role: AccessRole::Admin, scope: RouteScope::Cluster };
+pub(crate) const ADMIN: Right = Right { role: AccessRole::Admin, scope: RouteScope::Cluster };
 
 impl Right {
     /// The right in the form of the OpenAPI document.
-    pub(super) fn document(self) -> serde_json::Value {
+    pub(crate) fn document(self) -> serde_json::Value {
         json!({"role": self.role.as_str(), "scope": self.scope.as_str()})
     }
 }
@@ -80,4 +80,4 @@ impl RouteScope {
 }
 
 /// The rights of all routes.
-pub(super) type Rights = RouteMap<Right>;
+pub(crate) type Rights = RouteMap<Right>;

@@ -22,11 +22,11 @@ use http_body_util::BodyExt;
 use rand_core::{OsRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::{
+use crate::{
     app::App,
-    connection::{Peer, VerifiedToken},
     lookup,
-    route_map::RouteMap,
+    server::connection::{Peer, VerifiedToken},
+    table::route_map::RouteMap,
 };
 use refusals::RefusalLimiter;
 

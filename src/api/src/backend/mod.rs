@@ -1,6 +1,11 @@
 //! The API's backend: everything that handlers use of the daemon. They read from a [`NodeView`], send changes to
 //! the event queue of the node's state machine, and get logs and sessions from the container runtime.
 
+pub(crate) mod delivery;
+pub(crate) mod host_status;
+pub(crate) mod token_status;
+pub(crate) mod volume_backups;
+
 use std::{
     collections::BTreeSet,
     io,
@@ -17,11 +22,7 @@ use zeroize::Zeroizing;
 
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
-use super::{events::EventLog, metrics::Metrics, volume_backups::BackupJob};
-pub use super::{
-    host_status::{DiskSpace, HostStatus, MeshPeer},
-    token_status::TokenStatus,
-};
+use crate::{events::EventLog, metrics::Metrics};
 use fizz_certificates::acme::Registration;
 use fizz_cluster::{
     access::Authority,
@@ -40,6 +41,9 @@ use fizz_node::{NodeView, Now, Refusal, Request, Response};
 use fizz_registry::NodeImages;
 use fizz_runtime::{Runtime, RuntimeError};
 use fizz_scheduler::TakenPortOrName;
+pub use host_status::{DiskSpace, HostStatus, MeshPeer};
+pub use token_status::TokenStatus;
+use volume_backups::BackupJob;
 
 /// A request to the node, and the channel for its response.
 pub struct PendingRequest {

@@ -26,14 +26,18 @@ use super::{
     traefik_names,
 };
 use crate::{
+    access::{
+        confinement::{self, Trust},
+        data_directory,
+    },
     app::App,
-    confinement::{self, Trust},
-    data_directory,
-    fan_out::Scope,
+    members::{
+        fan_out::Scope,
+        stored_images::{self, has_name},
+    },
     problem::{ApiError, ApiResult},
     render,
     routes::{federation, firewall, volumes},
-    stored_images::{self, has_name},
 };
 
 /// How long the runtime may take to list its resources. After that a deployment continues without them, as its

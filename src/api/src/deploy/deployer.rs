@@ -10,7 +10,9 @@ use tokio::{net::UnixStream, sync::mpsc};
 
 use super::admission;
 use crate::{
-    app::App, backend::DaemonHandle, confinement::Trust, delivery::Delivery, guard::Authenticated,
+    access::{confinement::Trust, guard::Authenticated},
+    app::App,
+    backend::{DaemonHandle, delivery::Delivery},
     server,
 };
 

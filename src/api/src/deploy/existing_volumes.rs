@@ -13,7 +13,7 @@ use fizz_runtime::mount_options;
 use fizz_wire as wire;
 use tokio::time::timeout;
 
-use crate::{app::App, fan_out::Scope, routes::volumes::list_all};
+use crate::{app::App, members::fan_out::Scope, routes::volumes::list_all};
 
 /// How long the nodes may take to list their volumes. After that a deployment relies on what they have advertised.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);

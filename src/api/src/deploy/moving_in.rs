@@ -15,8 +15,8 @@ use fizz_runtime::{Neighbour, labels};
 
 use super::{existing_networks::unknown_network, neighbours::Neighbourhood, shadowed_names};
 use crate::{
+    access::confinement::Trust,
     app::App,
-    confinement::Trust,
     problem::{ApiError, ApiResult},
 };
 

@@ -10,8 +10,8 @@ use tokio::sync::OnceCell;
 
 use super::existing_networks::ExistingNetworks;
 use crate::{
+    access::confinement::Trust,
     app::App,
-    confinement::Trust,
     problem::{ApiError, ApiResult},
     routes::engine,
 };

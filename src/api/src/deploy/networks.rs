@@ -10,7 +10,7 @@ use tracing::warn;
 
 use crate::{
     app::App,
-    fan_out,
+    members::fan_out,
     problem::{ApiError, ApiResult},
 };
 

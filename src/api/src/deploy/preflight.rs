@@ -18,7 +18,7 @@ use ipnet::IpNet;
 use super::networks::networks_of;
 use crate::{
     app::App,
-    fan_out::{self, Scope},
+    members::fan_out::{self, Scope},
     routes::volumes,
 };
 

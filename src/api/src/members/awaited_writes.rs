@@ -16,7 +16,7 @@ use tokio::{sync::watch, time::timeout};
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The headers of a request that waits for these writes, and for all earlier ones of their writers.
-pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
+pub(crate) fn headers(writes: &VersionVector) -> HeaderMap {
     let entries = writes.iter().map(|dot| format!("{}:{}", dot.writer.0, dot.sequence));
     let mut headers = HeaderMap::new();
     if let Ok(value) = HeaderValue::try_from(entries.collect::<Vec<_>>().join(",")) {
@@ -26,13 +26,13 @@ pub(super) fn headers(writes: &VersionVector) -> HeaderMap {
 }
 
 /// Headers that make the forwarding node hold a response back until it has received this node's writes so far.
-pub(super) fn headers_for_own_writes(view: &NodeView) -> HeaderMap {
+pub(crate) fn headers_for_own_writes(view: &NodeView) -> HeaderMap {
     let writer = view.state.writer_id();
     headers(&view.state.version_vector().iter().filter(|dot| dot.writer == writer).collect())
 }
 
 /// Waits until this node has the writes that a request or a response names.
-pub(super) async fn wait(mut views: watch::Receiver<Arc<NodeView>>, headers: &HeaderMap) {
+pub(crate) async fn wait(mut views: watch::Receiver<Arc<NodeView>>, headers: &HeaderMap) {
     let writes = parse(headers);
     let arrived =
         async { views.wait_for(|view| view.state.version_vector().covers(&writes)).await.is_ok() };

@@ -35,14 +35,14 @@ use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use super::{
+use crate::{
     app::{App, StreamPermit},
     backend::MemberStream,
     extract::JSON,
 };
 
 /// The `Host` header of requests between members.
-pub(super) const HOST: &str = "member";
+pub(crate) const HOST: &str = "member";
 
 /// The longest response that is buffered.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -51,17 +51,17 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A future that resolves with the reason once a member can no longer be expected to respond.
-pub(super) type MemberLost = BoxFuture<'static, String>;
+pub(crate) type MemberLost = BoxFuture<'static, String>;
 
 /// The body of a member's response, which is read as it arrives. It owns the connection.
-pub(super) struct StreamingBody {
+pub(crate) struct StreamingBody {
     body: ResponseBody,
     member_lost: MemberLost,
     _permit: Option<StreamPermit>,
 }
 
 /// Opens a stream to another member.
-pub(super) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String> {
+pub(crate) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String> {
     let mut member_lost = member_lost(app, node);
     let stream = tokio::select! {
         biased;
@@ -72,7 +72,7 @@ pub(super) async fn dial(app: &App, node: NodeId) -> Result<MemberStream, String
 }
 
 /// Resolves with the reason when a member is lost, or when this daemon stops.
-pub(super) fn member_lost(app: &App, node: NodeId) -> MemberLost {
+pub(crate) fn member_lost(app: &App, node: NodeId) -> MemberLost {
     let mut views = app.backend.view.clone();
     let shutdown = app.shutdown.clone();
     let stopping = || "this daemon is stopping".to_owned();
@@ -107,7 +107,7 @@ fn loss_reason(view: &NodeView, node: NodeId) -> Option<String> {
 }
 
 /// Sends a request, and waits for the response's status and headers.
-pub(super) async fn exchange(
+pub(crate) async fn exchange(
     stream: MemberStream,
     request: Request<Body>,
     mut member_lost: MemberLost,
@@ -133,7 +133,7 @@ async fn unless_lost<T>(
 
 impl StreamingBody {
     /// Waits for a future that depends on the connection. Fails if the member is lost.
-    pub(super) async fn wait_for<T>(
+    pub(crate) async fn wait_for<T>(
         &mut self,
         future: impl Future<Output = T>,
     ) -> Result<T, String> {
@@ -167,14 +167,14 @@ impl HttpBody for StreamingBody {
 }
 
 /// Builds a request without a body.
-pub(super) fn empty_request(method: &str, path: &str) -> Result<Request<Body>, String> {
+pub(crate) fn empty_request(method: &str, path: &str) -> Result<Request<Body>, String> {
     let request = Request::builder().method(method).uri(path).header(header::HOST, HOST);
     let request = request.header(header::CONNECTION, "close").body(Body::empty());
     request.map_err(|error| error.to_string())
 }
 
 /// Builds a request that posts a JSON document.
-pub(super) fn json_request(path: &str, document: &impl Serialize) -> Result<Request<Body>, String> {
+pub(crate) fn json_request(path: &str, document: &impl Serialize) -> Result<Request<Body>, String> {
     let body = serde_json::to_vec(document).map_err(|error| error.to_string())?;
     let mut request = empty_request("POST", path)?.map(|_| Body::from(body));
     request.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
@@ -182,7 +182,7 @@ pub(super) fn json_request(path: &str, document: &impl Serialize) -> Result<Requ
 }
 
 /// The body of a successful response. The error is the reason in a response that reports a problem.
-pub(super) async fn successful_body(
+pub(crate) async fn successful_body(
     response: Response<StreamingBody>,
 ) -> Result<StreamingBody, String> {
     let status = response.status();
@@ -240,13 +240,13 @@ async fn fetch(stream: MemberStream, request: Request<Body>) -> Result<Bytes, St
 }
 
 /// Reads a whole body. Fails if it is longer than `bytes_max`.
-pub(super) async fn read_body(body: StreamingBody, bytes_max: usize) -> Result<Bytes, String> {
+pub(crate) async fn read_body(body: StreamingBody, bytes_max: usize) -> Result<Bytes, String> {
     let body = http_body_util::Limited::new(body, bytes_max).collect().await;
     Ok(body.map_err(|error| error.to_string())?.to_bytes())
 }
 
 /// Parses a JSON document that a member has sent.
-pub(super) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+pub(crate) fn parse_json<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     serde_json::from_slice(json).map_err(|why| format!("invalid response: {why}"))
 }
 

@@ -38,13 +38,13 @@ use tokio_util::{
     io::StreamReader,
 };
 
-use super::{
+use super::client::{self, StreamingBody};
+use crate::{
     app::App,
-    connection::Peer,
     extract,
     lookup::Filter,
-    member::{self, StreamingBody},
     problem::{ApiError, ApiResult},
+    server::connection::Peer,
 };
 
 /// How long a member may take to send a list.
@@ -62,7 +62,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether a response covers the whole cluster or only this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     /// The whole cluster, for requests of clients.
     Cluster,
     /// This node only, for requests of other members, which send requests to every node themselves.
@@ -71,7 +71,7 @@ pub(super) enum Scope {
 
 impl Scope {
     /// The other members that a request for data of all nodes is sent to.
-    pub(super) fn members_to_ask(self, view: &NodeView) -> Vec<NodeId> {
+    pub(crate) fn members_to_ask(self, view: &NodeView) -> Vec<NodeId> {
         match self {
             Self::Cluster => live_members(view),
             Self::Node => Vec::new(),
@@ -91,17 +91,17 @@ impl<S: Sync> FromRequestParts<S> for Scope {
 }
 
 /// The number of members other than `me`, including those that do not answer.
-pub(super) fn other_member_count(state: &ClusterState, me: NodeId) -> usize {
+pub(crate) fn other_member_count(state: &ClusterState, me: NodeId) -> usize {
     state.nodes().iter().filter(|(id, _)| **id != me && !state.has_left(**id)).count()
 }
 
 /// Whether this node is the only member.
-pub(super) fn is_single_node(view: &NodeView) -> bool {
+pub(crate) fn is_single_node(view: &NodeView) -> bool {
     other_member_count(&view.state, view.me) == 0
 }
 
 /// The other members that are alive, or only suspected of having failed.
-pub(super) fn live_members(view: &NodeView) -> Vec<NodeId> {
+pub(crate) fn live_members(view: &NodeView) -> Vec<NodeId> {
     let members = view.cluster.iter().flat_map(|cluster| cluster.members.iter());
     let living = members.filter(|(_, member)| match member.state {
         NodeState::Alive | NodeState::Unreachable => true,
@@ -111,7 +111,7 @@ pub(super) fn live_members(view: &NodeView) -> Vec<NodeId> {
 }
 
 /// The other members that have containers for which the filter and the predicate hold.
-pub(super) fn nodes_with_containers(
+pub(crate) fn nodes_with_containers(
     view: &NodeView,
     filter: &Filter,
     predicate: impl Fn(&ContainerRecord) -> bool,
@@ -124,12 +124,12 @@ pub(super) fn nodes_with_containers(
 }
 
 /// The warning for a member that did not answer, and whose data is missing from the response.
-pub(super) fn no_answer_warning(view: &NodeView, node: NodeId, why: &str) -> String {
+pub(crate) fn no_answer_warning(view: &NodeView, node: NodeId, why: &str) -> String {
     format!("node {} did not respond: {why}", view.name_of(node))
 }
 
 /// The headers of a response with these warnings.
-pub(super) fn warning_headers(warnings: &[String]) -> HeaderMap {
+pub(crate) fn warning_headers(warnings: &[String]) -> HeaderMap {
     let name = HeaderName::from_static(wire::header::WARNING);
     let mut headers = HeaderMap::new();
     for warning in warnings {
@@ -142,7 +142,7 @@ pub(super) fn warning_headers(warnings: &[String]) -> HeaderMap {
 }
 
 /// Fetches a list from each of these members. Returns the lists with their nodes, and a warning for each missing list.
-pub(super) async fn fetch_lists<T: DeserializeOwned>(
+pub(crate) async fn fetch_lists<T: DeserializeOwned>(
     app: &App,
     nodes: impl IntoIterator<Item = NodeId>,
     path: &str,
@@ -151,7 +151,7 @@ pub(super) async fn fetch_lists<T: DeserializeOwned>(
 }
 
 /// Like [`fetch_lists`], for any JSON document, and with additional headers in each request.
-pub(super) async fn fetch_documents<T: DeserializeOwned>(
+pub(crate) async fn fetch_documents<T: DeserializeOwned>(
     app: &App,
     nodes: impl IntoIterator<Item = NodeId>,
     path: &str,
@@ -161,7 +161,7 @@ pub(super) async fn fetch_documents<T: DeserializeOwned>(
     let mut documents = Vec::new();
     let mut warnings = Vec::new();
     for (node, body) in fetch_bodies(app, nodes.into_iter().collect(), path, headers).await {
-        match body.and_then(|body| member::parse_json(&body)) {
+        match body.and_then(|body| client::parse_json(&body)) {
             Ok(document) => documents.push((node, document)),
             Err(why) => warnings.push(no_answer_warning(&view, node, &why)),
         }
@@ -191,7 +191,7 @@ async fn fetch_body(
 ) -> Result<Bytes, String> {
     let mut request = build_request(app, "GET", path)?;
     request.headers_mut().extend(headers.clone());
-    member::read_body(request_body(app, node, request).await?, LIST_BYTES_MAX).await
+    client::read_body(request_body(app, node, request).await?, LIST_BYTES_MAX).await
 }
 
 fn no_response_within(limit: Duration) -> String {
@@ -200,7 +200,7 @@ fn no_response_within(limit: Duration) -> String {
 
 /// Builds a request to another member on behalf of a client. A header names the projects that the client may see.
 fn build_request(app: &App, method: &str, path: &str) -> Result<Request<Body>, String> {
-    let mut request = member::empty_request(method, path)?;
+    let mut request = client::empty_request(method, path)?;
     if !app.projects.is_all() {
         let projects = HeaderValue::from_str(&app.projects.to_string());
         let projects = projects.map_err(|error| error.to_string())?;
@@ -215,13 +215,13 @@ async fn request_body(
     node: NodeId,
     request: Request<Body>,
 ) -> Result<StreamingBody, String> {
-    let stream = member::dial(app, node).await?;
-    let response = member::exchange(stream, request, member::member_lost(app, node), None).await?;
-    member::successful_body(response).await
+    let stream = client::dial(app, node).await?;
+    let response = client::exchange(stream, request, client::member_lost(app, node), None).await?;
+    client::successful_body(response).await
 }
 
 /// Sends a `POST` request to a member, and reads its response.
-pub(super) async fn post_to_member<A: DeserializeOwned>(
+pub(crate) async fn post_to_member<A: DeserializeOwned>(
     app: &App,
     node: NodeId,
     path: &str,
@@ -230,7 +230,7 @@ pub(super) async fn post_to_member<A: DeserializeOwned>(
     let name = app.backend.view().name_of(node);
     let body = serde_json::to_vec(body).map_err(|why| ApiError::Internal(why.to_string()))?;
     let answer = post_json(app, node, &name, path, body).await?;
-    member::parse_json(&answer).map_err(|why| ApiError::Unreachable { node: name, why })
+    client::parse_json(&answer).map_err(|why| ApiError::Unreachable { node: name, why })
 }
 
 /// Posts a JSON document to the member with this id and name, and returns the body of a successful response.
@@ -247,11 +247,11 @@ async fn post_json(
     request.headers_mut().insert(header::CONTENT_TYPE, content_type);
     *request.body_mut() = Body::from(body);
     let response = async {
-        let stream = member::dial(app, node).await?;
-        let member_lost = member::member_lost(app, node);
-        let response = member::exchange(stream, request, member_lost, None).await?;
+        let stream = client::dial(app, node).await?;
+        let member_lost = client::member_lost(app, node);
+        let response = client::exchange(stream, request, member_lost, None).await?;
         let (head, body) = response.into_parts();
-        Ok((head.status, member::read_body(body, LIST_BYTES_MAX).await?))
+        Ok((head.status, client::read_body(body, LIST_BYTES_MAX).await?))
     };
     let response = timeout(POST_TIMEOUT, response).await;
     let response = response.unwrap_or_else(|_| Err(no_response_within(POST_TIMEOUT)));
@@ -259,17 +259,17 @@ async fn post_json(
     if status.is_success() {
         return Ok(body);
     }
-    let problem = member::parse_json(&body).map_err(unreachable)?;
+    let problem = client::parse_json(&body).map_err(unreachable)?;
     Err(ApiError::Remote(Box::new(problem)))
 }
 
 /// Requests a stream of JSON documents, one a line, from a member. An error is the last item.
-pub(super) fn request_lines<T: DeserializeOwned + Send + 'static>(
+pub(crate) fn request_lines<T: DeserializeOwned + Send + 'static>(
     app: &App,
     node: NodeId,
     path: String,
 ) -> BoxStream<'static, Result<T, String>> {
-    request_text_lines(app, node, path).map(|line| member::parse_json(line?.as_bytes())).boxed()
+    request_text_lines(app, node, path).map(|line| client::parse_json(line?.as_bytes())).boxed()
 }
 
 fn request_text_lines(
@@ -293,7 +293,7 @@ fn request_text_lines(
 }
 
 /// Streams of the same kind that several members have, such as logs, and how to request them.
-pub(super) trait MemberStreamSource: Send + 'static {
+pub(crate) trait MemberStreamSource: Send + 'static {
     /// A document in the streams.
     type Output: DeserializeOwned + Send + 'static;
 
@@ -318,7 +318,7 @@ type MemberItem<T> = (NodeId, Option<Result<T, String>>);
 
 /// Merges the streams of other members. Streams are opened for members that get containers, and reopened after a
 /// failure.
-pub(super) struct MergedMemberStreams<F: MemberStreamSource> {
+pub(crate) struct MergedMemberStreams<F: MemberStreamSource> {
     app: App,
     source: F,
     filter: Filter,
@@ -337,7 +337,7 @@ enum StreamState {
 }
 
 impl<F: MemberStreamSource> MergedMemberStreams<F> {
-    pub(super) fn new(app: &App, filter: Filter, source: F) -> Self {
+    pub(crate) fn new(app: &App, filter: Filter, source: F) -> Self {
         let mut reconnect_interval = interval(RECONNECT_INTERVAL);
         reconnect_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut merged = Self {
@@ -354,7 +354,7 @@ impl<F: MemberStreamSource> MergedMemberStreams<F> {
     }
 
     /// The next document; `None` when no more can come.
-    pub(super) async fn next(&mut self) -> Option<F::Output> {
+    pub(crate) async fn next(&mut self) -> Option<F::Output> {
         while !self.is_finished() {
             tokio::select! {
                 Some((node, item)) = self.streams.next(), if !self.streams.is_empty() => {

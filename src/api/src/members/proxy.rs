@@ -22,13 +22,15 @@ use tokio::{io::copy_bidirectional, time::timeout};
 use tracing::debug;
 
 use super::{
-    app::App,
     awaited_writes,
-    connection::{AfterResponse, Peer},
-    lookup,
-    member::{self, StreamingBody},
-    problem::{ApiError, ApiResult},
+    client::{self, StreamingBody},
     responder::Responder,
+};
+use crate::{
+    app::App,
+    lookup,
+    problem::{ApiError, ApiResult},
+    server::connection::{AfterResponse, Peer},
 };
 
 /// Headers that are not forwarded: those that concern a single connection (RFC 9110, section 7.6.1), and those that
@@ -59,7 +61,7 @@ struct ProxyTarget {
 }
 
 /// The middleware that forwards requests that another node must answer. All others are answered by this node.
-pub(super) async fn proxy(State(app): State<App>, request: Request, next: Next) -> Response {
+pub(crate) async fn proxy(State(app): State<App>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let view = app.backend.view();
     let Some(target) = find_target(&app, &view, &mut parts).await else {
@@ -136,10 +138,10 @@ async fn forward(
     let after_response = parts.extensions.remove::<AfterResponse>();
     let request = build_request(parts, &path, body, protocol);
     let request = request.map_err(|why| ApiError::Internal(why.to_string()))?;
-    let stream = member::dial(app, node).await.map_err(unreachable)?;
-    let node_lost = member::member_lost(app, node);
+    let stream = client::dial(app, node).await.map_err(unreachable)?;
+    let node_lost = client::member_lost(app, node);
     let mut response =
-        member::exchange(stream, request, node_lost, Some(permit)).await.map_err(unreachable)?;
+        client::exchange(stream, request, node_lost, Some(permit)).await.map_err(unreachable)?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let node_upgrade = hyper::upgrade::on(&mut response);
         let (Some(client_upgrade), Some(after_response)) = (client_upgrade, after_response) else {
@@ -175,7 +177,7 @@ fn build_request(
     let mut request = hyper::Request::builder().method(parts.method).uri(uri).body(body)?;
     let headers = request.headers_mut();
     *headers = forwarded_headers(&parts.headers);
-    headers.insert(header::HOST, HeaderValue::from_static(member::HOST));
+    headers.insert(header::HOST, HeaderValue::from_static(client::HOST));
     if let Some(projects) =
         parts.extensions.get::<ProjectSelector>().filter(|projects| !projects.is_all())
     {
@@ -258,6 +260,6 @@ mod tests {
         assert_eq!(forwarded.uri(), "/v1/containers/a%2Fb/exec?x=1&y=%20");
         assert_eq!(forwarded.headers()[header::CONNECTION], "Upgrade");
         assert_eq!(forwarded.headers()[header::UPGRADE], protocol);
-        assert_eq!(forwarded.headers()[header::HOST], member::HOST);
+        assert_eq!(forwarded.headers()[header::HOST], client::HOST);
     }
 }

@@ -1,10 +1,10 @@
 //! Which node answers a route.
 
-use super::route_map::RouteMap;
+use crate::table::route_map::RouteMap;
 
 /// The node that answers a route. Other nodes forward its requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Responder {
+pub(crate) enum Responder {
     /// Any node, as all have the replicated state.
     Any,
     /// The node that `{id}` names: only it can write its settings, use its runtime and diagnose its machine.
@@ -14,4 +14,4 @@ pub(super) enum Responder {
 }
 
 /// The responders of all routes.
-pub(super) type Responders = RouteMap<Responder>;
+pub(crate) type Responders = RouteMap<Responder>;

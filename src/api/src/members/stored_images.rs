@@ -4,9 +4,9 @@ use fizz_node::{CLUSTER_IMAGES, Refusal};
 use fizz_registry::{ImageName, RegistryError};
 use fizz_wire as wire;
 
+use super::fan_out::{self, Scope};
 use crate::{
     app::App,
-    fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
 };

@@ -9,7 +9,7 @@ use prometheus_client::{
 };
 
 use super::cluster::MemberLabel;
-use crate::host_status::HostStatus;
+use crate::backend::host_status::HostStatus;
 
 type Bytes = Gauge<u64, AtomicU64>;
 

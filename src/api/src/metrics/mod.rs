@@ -35,7 +35,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use crate::{host_status::HostStatus, render};
+use crate::{backend::host_status::HostStatus, render};
 use addresses::AddressMetrics;
 use backups::BackupMetrics;
 pub use backups::BackupSample;

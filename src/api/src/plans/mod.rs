@@ -9,6 +9,7 @@ mod nodes;
 mod records;
 mod removed_data;
 mod services;
+pub(crate) mod rehearsal;
 
 use std::collections::BTreeMap;
 
@@ -19,10 +20,8 @@ use axum::{
 use fizz_cluster::state::Change;
 use fizz_wire::ActionPlan;
 
-use crate::{
-    app::App,
-    rehearsal::{Rehearsal, Rehearsed},
-};
+use crate::app::App;
+use rehearsal::{Rehearsal, Rehearsed};
 pub use removed_data::is_deleted_with_project;
 pub use services::plan_interruption;
 pub(crate) use services::planned_container;

@@ -7,7 +7,7 @@ use fizz_io::lock;
 use fizz_node::Response as NodeResponse;
 use fizz_wire::ActionPlan;
 
-use super::problem::ApiResult;
+use crate::problem::ApiResult;
 
 /// The start of the paths of plans.
 pub(crate) const PLANS_PREFIX: &str = "/v1/plans/";

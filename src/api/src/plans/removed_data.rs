@@ -8,7 +8,7 @@ use fizz_node::{NodeView, describe_data};
 use fizz_runtime::labels;
 use fizz_wire::{ActionPlan, DataChange, DataEffect};
 
-use crate::{app::App, fan_out::Scope, routes::volumes::list_all};
+use crate::{app::App, members::fan_out::Scope, routes::volumes::list_all};
 
 /// Whether `fizz down --volumes` deletes a volume with these labels: Fizz has created it for the project, or the project
 /// has taken it over from Docker Compose or Swarm, and no other project uses it.

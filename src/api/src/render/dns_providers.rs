@@ -9,7 +9,7 @@ use fizz_node::{
 };
 use fizz_wire::{DnsHost, DnsProvider, DnsZoneState, PlannedDnsRecord};
 
-use crate::dns_settings::settings_of;
+use super::dns_settings::settings_of;
 
 pub(crate) fn dns_provider(view: &NodeView, zone: &DnsZone<'_>, now: WallTime) -> DnsProvider {
     let desired = zone.desired(now);

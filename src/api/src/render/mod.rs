@@ -16,6 +16,10 @@ mod resources;
 mod services;
 mod upgrade;
 mod volumes;
+pub mod dns_settings;
+pub mod source_settings;
+pub(crate) mod names;
+pub(crate) mod rollouts;
 
 pub(super) use addresses::{floating_address, floating_addresses};
 pub use certificates::certificates;

@@ -32,7 +32,7 @@ const RECORD_TYPES: [(RecordType, RecordKind); 5] = [
 
 /// The question of a lookup: a name and a record type, or the reverse name of an address.
 #[derive(Clone, Debug)]
-pub(super) struct NameQuestion {
+pub(crate) struct NameQuestion {
     name: DnsName,
     kind: (RecordType, RecordKind),
 }
@@ -40,7 +40,7 @@ pub(super) struct NameQuestion {
 impl NameQuestion {
     /// Parses a name or an address, and a record type. The default is `A` for a name; it is always `PTR` for an
     /// address.
-    pub(super) fn parse(text: &str, kind: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, kind: Option<&str>) -> Result<Self, String> {
         if let Ok(address) = text.parse::<IpAddr>() {
             let kind = (RecordType::Ptr, RecordKind::Ptr);
             return Ok(Self { name: DnsName::from_address(address), kind });
@@ -57,7 +57,7 @@ impl NameQuestion {
 
 /// Answers a DNS question of a container or, without one, of the node itself. `plan` has the address ranges of the
 /// mesh.
-pub(super) fn answer(
+pub(crate) fn answer(
     view: &NodeView,
     plan: AddressLayout,
     client: Option<&ContainerRecord>,
@@ -124,7 +124,7 @@ fn record(name: &str, data: &Data) -> NameRecord {
 }
 
 /// The state of the mesh, from which each node's data in it is derived.
-pub(super) struct MeshSnapshot<'a> {
+pub(crate) struct MeshSnapshot<'a> {
     view: &'a NodeView,
     plan: AddressLayout,
     nodes: Vec<MeshNode>,
@@ -136,7 +136,7 @@ pub(super) struct MeshSnapshot<'a> {
 }
 
 impl<'a> MeshSnapshot<'a> {
-    pub(super) fn new(view: &'a NodeView) -> Option<Self> {
+    pub(crate) fn new(view: &'a NodeView) -> Option<Self> {
         let plan = view.address_plan?;
         let nodes = mesh_nodes(&view.state);
         let blocks = assign_blocks(&plan, &nodes);
@@ -147,7 +147,7 @@ impl<'a> MeshSnapshot<'a> {
 }
 
 /// A node's data in the mesh, if it is part of it.
-pub(super) fn node_mesh(
+pub(crate) fn node_mesh(
     snapshot: &MeshSnapshot<'_>,
     id: NodeId,
     record: &NodeRecord,

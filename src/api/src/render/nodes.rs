@@ -11,7 +11,8 @@ use fizz_node::{NodeView, RuntimeStatus};
 use fizz_scheduler::NodeDevices;
 use fizz_wire as wire;
 
-use super::super::{backend::TokenStatus, names};
+use super::names;
+use crate::backend::TokenStatus;
 
 /// How long a node may take to join.
 const JOIN_TIMEOUT: Millis = Millis::from_secs(60);

@@ -1,5 +1,5 @@
 //! Converts the versions of deployments, explanations of placements, and moves of replicas to the API's types. Pure
-//! functions, like [`super::render`].
+//! functions, like [`crate::render`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,10 +13,10 @@ use fizz_node::{NodeView, PlacementExplanation, has_other_settings};
 use fizz_scheduler::Move;
 use fizz_wire as wire;
 
-use super::render;
+use crate::render;
 
 /// The stored versions of a deployment, newest first.
-pub(super) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revision> {
+pub(crate) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revision> {
     let revisions: Vec<(&RevisionKey, &RevisionRecord)> =
         view.state.revisions_of(project).map(|(key, revision)| (key, revision.as_ref())).collect();
     let mut current: BTreeMap<&ServiceName, &Template> = view
@@ -44,7 +44,7 @@ pub(super) fn history(view: &NodeView, project: &ProjectName) -> Vec<wire::Revis
 }
 
 /// Completes the [`history`] of the same view.
-pub(super) fn with_sources_and_results(
+pub(crate) fn with_sources_and_results(
     view: &NodeView,
     project: &ProjectName,
     history: Vec<wire::Revision>,
@@ -81,7 +81,7 @@ pub(super) fn with_sources_and_results(
 }
 
 /// The name of a version: `3`, or `3.1a2b` if several have that number.
-pub(super) fn version_name(view: &NodeView, key: &RevisionKey) -> String {
+pub(crate) fn version_name(view: &NodeView, key: &RevisionKey) -> String {
     if has_conflict(view, key) {
         format!("{}.{}", key.version, key.short())
     } else {
@@ -137,7 +137,7 @@ fn changes(old: &RevisionRecord, new: &RevisionRecord) -> Vec<wire::RevisionChan
 }
 
 /// Explains the placement of a service's replicas.
-pub(super) fn explanation(
+pub(crate) fn explanation(
     view: &NodeView,
     key: &ServiceKey,
     explanation: PlacementExplanation,
@@ -211,7 +211,7 @@ fn failure(view: &NodeView, key: &ServiceKey, slot: Slot, node: NodeId) -> Optio
 }
 
 /// The move of a replica from one node to another.
-pub(super) fn replica_move(view: &NodeView, replica: Move) -> wire::Move {
+pub(crate) fn replica_move(view: &NodeView, replica: Move) -> wire::Move {
     wire::Move {
         project: replica.service.project.to_string(),
         service: replica.service.service.to_string(),

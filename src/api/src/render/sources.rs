@@ -11,7 +11,7 @@ use fizz_node::{
 use fizz_wire as wire;
 use sha2::{Digest, Sha256};
 
-use crate::source_settings::settings_of;
+use super::source_settings::settings_of;
 
 pub(crate) fn source(view: &NodeView, source: &Source<'_>) -> wire::Source {
     let current = source.state();

@@ -13,12 +13,12 @@ use fizz_wire as wire;
 
 use crate::{
     AddressUse,
+    access::rights::{ADMIN, RouteScope::Cluster, read},
     app::App,
     extract::{self, PathParams},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{ADMIN, RouteScope::Cluster, read},
     table::Route,
 };
 

@@ -15,12 +15,12 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
+    access::rights::{RouteScope::Filtered, deploy, read},
     app::App,
     extract::{self, QueryParams},
-    fan_out::{self, Scope},
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
-    rights::{RouteScope::Filtered, deploy, read},
     table::Route,
 };
 

@@ -9,10 +9,10 @@ use fizz_wire as wire;
 use zeroize::Zeroizing;
 
 use crate::{
+    access::rights::ADMIN,
     app::{App, fill_random},
     extract::{self, PathParams},
     problem::{ApiError, ApiResult},
-    rights::ADMIN,
     table::Route,
 };
 

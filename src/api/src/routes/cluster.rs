@@ -17,12 +17,12 @@ use zeroize::Zeroizing;
 
 use super::meta;
 use crate::{
+    access::rights::{ADMIN, RouteScope::Common, read},
     app::App,
-    connection::AfterResponse,
     extract::{self, PathParams, QueryParams},
     problem::{ApiError, ApiResult},
     render,
-    rights::{ADMIN, RouteScope::Common, read},
+    server::connection::AfterResponse,
     table::Route,
 };
 

@@ -18,19 +18,23 @@ use super::{
     nodes::require_this_node,
 };
 use crate::{
+    access::{
+        confinement::Trust,
+        image_rights::{require_own_name, retain_visible},
+        rights::{
+            RouteScope::{Cluster, Common, Engine},
+            deploy, read,
+        },
+    },
     app::App,
-    confinement::Trust,
     extract::{self, NDJSON, PathParams, QueryParams, Tar},
-    fan_out::{self, Scope},
-    image_rights::{require_own_name, retain_visible},
     lookup,
+    members::{
+        fan_out::{self, Scope},
+        stored_images::{collect, require_support, store_error},
+    },
     problem::{ApiError, ApiResult},
     render,
-    rights::{
-        RouteScope::{Cluster, Common, Engine},
-        deploy, read,
-    },
-    stored_images::{collect, require_support, store_error},
     table::Route,
 };
 

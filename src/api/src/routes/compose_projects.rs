@@ -15,12 +15,12 @@ use fizz_runtime::{ComposeChange, ComposeContainer};
 use fizz_wire as wire;
 
 use crate::{
+    access::rights::ADMIN,
     app::App,
     extract::{self, PathParams},
-    fan_out::{self, Scope},
     lookup,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
-    rights::ADMIN,
     table::Route,
 };
 

@@ -14,12 +14,14 @@ use fizz_wire::{self as wire, WithRights};
 
 use super::grants;
 use crate::{
+    access::{
+        confinement::Trust,
+        guard::Authenticated,
+        rights::{ADMIN, RouteScope::Common, read},
+    },
     app::App,
-    confinement::Trust,
     extract,
-    guard::Authenticated,
     problem::{ApiError, ApiResult},
-    rights::{ADMIN, RouteScope::Common, read},
     table::Route,
 };
 

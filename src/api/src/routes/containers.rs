@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use crate::{
+    access::rights::DEFAULT_PS_OPTIONS,
     app::App,
     events::{EventSubscription, LogEntry},
     extract::{PathParams, QueryParams},
@@ -25,7 +26,6 @@ use crate::{
     plans::planned_container,
     problem::{ApiError, ApiResult},
     render,
-    rights::DEFAULT_PS_OPTIONS,
 };
 
 /// How long to wait for the event with a container's exit code after its record was removed.
@@ -99,7 +99,7 @@ pub(super) async fn inspect(
     let container = lookup::container(&view, &id)?;
     let (_, id) = lookup::created_container(&app, &id)?;
     let mut description = app.backend.runtime.inspect(&id).await?;
-    crate::secret_variables::hide(&view.state, &container, &mut description);
+    crate::access::secret_variables::hide(&view.state, &container, &mut description);
     Ok(Json(description))
 }
 

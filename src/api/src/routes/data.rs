@@ -16,15 +16,15 @@ use utoipa::IntoParams;
 
 use super::volume_moves::normalize;
 use crate::{
+    access::rights::{
+        RouteScope::{Cluster, Filtered},
+        deploy, read,
+    },
     app::App,
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{
-        RouteScope::{Cluster, Filtered},
-        deploy, read,
-    },
     table::Route,
 };
 

@@ -8,9 +8,9 @@ use fizz_wire as wire;
 use tokio::{task::spawn_blocking, time::timeout};
 
 use crate::{
+    access::rights::{RouteScope::Filtered, read},
     app::App,
-    fan_out::{self, Scope},
-    rights::{RouteScope::Filtered, read},
+    members::fan_out::{self, Scope},
     table::Route,
 };
 

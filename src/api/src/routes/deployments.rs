@@ -11,8 +11,8 @@ use fizz_node::{DownRequest, RemovedImages, Request};
 use fizz_wire as wire;
 
 use crate::{
+    access::confinement::Trust,
     app::App,
-    confinement::Trust,
     deploy::{admission, request::parse_services},
     extract::{self, PathParams, QueryParams},
     lookup,

@@ -14,12 +14,14 @@ use fizz_wire as wire;
 use tokio::time::timeout;
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Cluster, read},
     app::{App, random_bytes},
-    dns_settings::{parse_hosts, parse_provider, parse_zone},
     extract::{self, PathParams},
     problem::{ApiError, ApiResult},
-    render,
-    rights::{ADMIN, RouteScope::Cluster, read},
+    render::{
+        self,
+        dns_settings::{parse_hosts, parse_provider, parse_zone},
+    },
     table::Route,
 };
 

@@ -10,9 +10,9 @@ use tokio::{task::spawn_blocking, time::timeout};
 use super::data::DISK_TIMEOUT;
 use crate::{
     app::App,
-    fan_out::{self, Scope},
+    backend::volume_backups::RESTORE_STAGING_SUFFIX,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
-    volume_backups::RESTORE_STAGING_SUFFIX,
 };
 
 pub(super) const COPIES_PATH: &str = "/v1/earlier-copies";

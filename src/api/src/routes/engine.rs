@@ -6,7 +6,7 @@ use fizz_model::NodeId;
 use fizz_runtime::{Neighbour, labels};
 use fizz_wire::{EngineContainer, EngineContents};
 
-use crate::{app::App, fan_out, problem::ApiResult, rights::ADMIN, table::Route};
+use crate::{access::rights::ADMIN, app::App, members::fan_out, problem::ApiResult, table::Route};
 
 const PATH: &str = "/v1/nodes/{id}/engine";
 

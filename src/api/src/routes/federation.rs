@@ -19,12 +19,12 @@ use fizz_node::{FederationRequest, FieldError, NodeView, Refusal, Request, check
 use fizz_wire as wire;
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Cluster, read},
     app::{App, random_bytes},
     extract::{self, PathParams},
-    fan_out::{self, Scope},
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
-    rights::{ADMIN, RouteScope::Cluster, read},
     table::Route,
 };
 

@@ -9,9 +9,9 @@ use fizz_node::FieldError;
 use fizz_wire::BypassedRule;
 
 use crate::{
+    access::rights::{RouteScope::Cluster, read},
     app::App,
-    fan_out::{self, Scope},
-    rights::{RouteScope::Cluster, read},
+    members::fan_out::{self, Scope},
     table::Route,
 };
 

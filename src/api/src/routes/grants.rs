@@ -20,10 +20,12 @@ use fizz_wire::{self as wire, ProjectRight, WithRights};
 use zeroize::Zeroizing;
 
 use crate::{
+    access::{
+        confinement::{Trust, require_support},
+        guard::Authenticated,
+    },
     app::{App, fill_random, random_bytes},
-    confinement::{Trust, require_support},
     extract::{self, PathParams},
-    guard::Authenticated,
     problem::{ApiError, ApiResult},
 };
 

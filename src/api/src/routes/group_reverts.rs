@@ -10,7 +10,7 @@ use fizz_wire as wire;
 use super::earlier_copies::list_copies;
 use crate::{
     app::App,
-    fan_out::Scope,
+    members::fan_out::Scope,
     problem::{ApiError, ApiResult},
 };
 

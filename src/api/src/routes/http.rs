@@ -17,7 +17,7 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::QueryParams,
-    fan_out::{self, Scope},
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
 };

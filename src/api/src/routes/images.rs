@@ -24,14 +24,16 @@ use utoipa::IntoParams;
 
 use super::nodes::require_this_node;
 use crate::{
+    access::{
+        confined_builds,
+        confinement::Trust,
+        guard::Authenticated,
+        image_rights::{may_inspect, require_own_name, retain_own_names},
+    },
     app::App,
-    confined_builds,
-    confinement::Trust,
     extract::{self, PathParams, QueryParams, Tar},
-    fan_out::{self, Scope},
-    guard::Authenticated,
-    image_rights::{may_inspect, require_own_name, retain_own_names},
     lookup::{self, Filter},
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
 };

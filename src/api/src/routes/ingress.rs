@@ -6,8 +6,10 @@ use fizz_wire as wire;
 
 use crate::{
     app::App,
-    awaited_writes,
-    fan_out::{self, Scope},
+    members::{
+        awaited_writes,
+        fan_out::{self, Scope},
+    },
     problem::ApiResult,
 };
 

@@ -25,12 +25,14 @@ use super::history::logs::{self as saved_logs, SavedLogsQuery};
 use crate::{
     app::App,
     extract::QueryParams,
-    fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
-    log_position::LogPosition,
     lookup::{self, Filter},
+    members::fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
     problem::{ApiError, ApiResult},
     render::{self, warning_line},
-    stream_merge::{ContainerStreamSource, ItemStream, MergedStreams},
+    streams::{
+        log_position::LogPosition,
+        merge::{ContainerStreamSource, ItemStream, MergedStreams},
+    },
 };
 
 const NS_PER_MS: u64 = 1_000_000;

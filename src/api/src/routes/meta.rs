@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use crate::{
     app::App,
-    exposition,
     extract::JSON,
     problem::{ApiError, ApiResult},
+    server::exposition,
 };
 
 /// How long the node's event loop may take to answer the readiness check.

@@ -60,9 +60,8 @@ pub(crate) mod volumes;
 
 use fizz_wire as wire;
 
-use super::{
-    extract::{JSON, NDJSON, TAR},
-    rights::{
+use crate::{
+    access::rights::{
         ADMIN,
         RouteScope::{
             Cluster, Command, Common, Container, Engine, Filtered, Model, ProcessList, Processes,
@@ -70,6 +69,7 @@ use super::{
         },
         deploy, read,
     },
+    extract::{JSON, NDJSON, TAR},
     table::Route,
 };
 

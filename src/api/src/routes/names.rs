@@ -9,8 +9,8 @@ use crate::{
     app::App,
     extract::{PathParams, QueryParams},
     lookup,
-    names::{self, NameQuestion},
     problem::{ApiError, ApiResult},
+    render::names::{self, NameQuestion},
 };
 
 /// The record type and the client of a DNS lookup.

@@ -15,8 +15,8 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::{self, PathParams, QueryParams},
-    fan_out::{self, Scope},
     lookup,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
     render,
 };

@@ -17,12 +17,14 @@ use tokio::time::timeout;
 
 use super::services::parse_key;
 use crate::{
+    access::{
+        confinement::{self, Trust},
+        own_ports::OwnPorts,
+    },
     app::App,
-    confinement::{self, Trust},
     extract::{self, PathParams},
-    fan_out::{self, Scope},
     lookup,
-    own_ports::OwnPorts,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
 };
 

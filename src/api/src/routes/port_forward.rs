@@ -16,11 +16,11 @@ use utoipa::IntoParams;
 
 use super::sessions::{Upgrade, switching_protocols};
 use crate::{
+    access::rights::{RouteScope::Processes, deploy},
     app::App,
     extract::{PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
-    rights::{RouteScope::Processes, deploy},
     table::Route,
 };
 

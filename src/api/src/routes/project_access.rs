@@ -7,10 +7,12 @@ use fizz_wire::{ProjectAccess, ProjectAction};
 
 use super::source_access::controlled_project;
 use crate::{
+    access::{
+        confinement::{Trust, require_confined_project},
+        guard::Authenticated,
+    },
     app::App,
-    confinement::{Trust, require_confined_project},
     extract::PathParams,
-    guard::Authenticated,
     lookup::parse_project,
     problem::{ApiError, ApiResult},
 };

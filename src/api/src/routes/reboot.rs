@@ -12,11 +12,11 @@ use fizz_node::{
 use fizz_wire::{self as wire, AlertKind, AlertSeverity};
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Cluster, read},
     app::App,
     extract, lookup,
+    plans::rehearsal::Rehearsal,
     problem::{ApiError, ApiResult},
-    rehearsal::Rehearsal,
-    rights::{ADMIN, RouteScope::Cluster, read},
     table::Route,
 };
 

@@ -9,12 +9,12 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Filtered, deploy},
     app::App,
     deploy::request::seal_credentials,
     extract::{self, PathParams, QueryParams},
     lookup::deployed_project,
     problem::{ApiError, ApiResult},
-    rights::{ADMIN, RouteScope::Filtered, deploy},
     table::Route,
 };
 

@@ -16,15 +16,14 @@ use utoipa::IntoParams;
 
 use super::{history::audit::add_callers, services::parse_key, volume_reverts, volumes};
 use crate::{
+    access::confinement::{self, Trust},
     app::App,
-    confinement::{self, Trust},
-    deploy::moving_in,
-    deploy::request::parse_services,
+    deploy::{moving_in, request::parse_services},
     extract::{self, PathParams, QueryParams},
-    fan_out::{Scope, warning_headers},
     lookup,
+    members::fan_out::{Scope, warning_headers},
     problem::{ApiError, ApiResult},
-    render, rollouts,
+    render::{self, rollouts},
 };
 
 /// What to list of each version.

@@ -11,8 +11,10 @@ use fizz_model::{AccessRole, SecretName, SecretScope};
 use fizz_node::{ConfiguredBackup, NodeView, Refusal, external_secrets};
 
 use crate::{
-    confinement::{Trust, require_confined_project},
-    guard::Authenticated,
+    access::{
+        confinement::{Trust, require_confined_project},
+        guard::Authenticated,
+    },
     problem::{ApiError, ApiResult},
 };
 

@@ -17,12 +17,12 @@ use utoipa::IntoParams;
 
 use super::secret_access::SecretAccess;
 use crate::{
+    access::rights::{ADMIN, RouteScope::Filtered, deploy},
     app::App,
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{ADMIN, RouteScope::Filtered, deploy},
     table::Route,
 };
 

@@ -35,12 +35,12 @@ use utoipa::IntoParams;
 use super::containers::wait_for_exit;
 use crate::{
     app::{App, StreamPermit},
-    connection::AfterResponse,
     extract::{self, PathParams, QueryParams},
-    frames::{ClientFrame, ClientFrames, encode},
     lookup,
     problem::{ApiError, ApiResult},
     render,
+    server::connection::AfterResponse,
+    streams::frames::{ClientFrame, ClientFrames, encode},
 };
 
 /// How long a command waits for the end of a pause. A standby copy pauses containers for at most this long.
@@ -303,7 +303,7 @@ async fn forward_input(
                 input = None;
                 continue;
             }
-            Err(crate::frames::FrameError::Io(why)) => {
+            Err(crate::streams::frames::FrameError::Io(why)) => {
                 debug!(%why, "a session's connection failed");
                 return None;
             }

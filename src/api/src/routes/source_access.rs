@@ -6,9 +6,11 @@ use fizz_model::{ProjectName, git::default_folder};
 use fizz_node::{Refusal, Request, sources::SourceRequest};
 
 use crate::{
+    access::{
+        confinement::{Trust, require_confined_project, require_support},
+        data_directory,
+    },
     app::App,
-    confinement::{Trust, require_confined_project, require_support},
-    data_directory,
     lookup::parse_project,
     problem::{ApiError, ApiResult},
 };

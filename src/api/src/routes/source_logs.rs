@@ -10,11 +10,10 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::{PathParams, QueryParams},
-    fan_out::{self, Scope},
     lookup::parse_project,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
-    render,
-    rollouts::version_name,
+    render::{self, rollouts::version_name},
 };
 
 /// The part of the output that the client wants.

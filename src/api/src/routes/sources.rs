@@ -20,18 +20,19 @@ use super::{
     variables::check_variables,
 };
 use crate::{
+    access::{
+        confinement::Trust,
+        rights::{
+            RouteScope::{Filtered, Project},
+            deploy, read,
+        },
+    },
     app::App,
-    confinement::Trust,
     extract::{self, PathParams},
     lookup::parse_project,
     pasted_files::PastedFiles,
     problem::{ApiError, ApiResult},
-    render,
-    rights::{
-        RouteScope::{Filtered, Project},
-        deploy, read,
-    },
-    source_settings::parse_source,
+    render::{self, source_settings::parse_source},
     table::Route,
 };
 

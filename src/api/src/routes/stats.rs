@@ -17,11 +17,11 @@ use utoipa::IntoParams;
 use crate::{
     app::App,
     extract::{PathParams, QueryParams},
-    fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
     lookup::{self, Filter},
+    members::fan_out::{self, MemberStreamSource, MergedMemberStreams, Scope},
     problem::{ApiError, ApiResult},
     render,
-    stream_merge::{ContainerStreamSource, ItemStream, MergedStreams},
+    streams::merge::{ContainerStreamSource, ItemStream, MergedStreams},
 };
 
 /// How many containers are measured concurrently.

@@ -8,12 +8,12 @@ use fizz_wire as wire;
 use tokio_util::io::ReaderStream;
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Common, read},
     app::App,
     extract::{self, Octets},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{ADMIN, RouteScope::Common, read},
     table::Route,
 };
 

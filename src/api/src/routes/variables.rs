@@ -10,12 +10,14 @@ use fizz_wire as wire;
 
 use super::source_access::{controlled_project, open, seal, send};
 use crate::{
+    access::{
+        confinement::Trust,
+        rights::{RouteScope::Project, deploy, read},
+    },
     app::App,
-    confinement::Trust,
     extract::{self, PathParams},
     lookup::parse_project,
     problem::{ApiError, ApiResult},
-    rights::{RouteScope::Project, deploy, read},
     table::Route,
 };
 

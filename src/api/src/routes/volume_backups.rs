@@ -22,18 +22,21 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use crate::{
+    access::{
+        guard::Authenticated,
+        rights::{ADMIN, RouteScope::Cluster, deploy},
+    },
     app::App,
-    extract::Json,
-    guard::Authenticated,
-    lookup, member,
-    problem::{ApiError, ApiResult},
-    render::protection::protections,
-    rights::{ADMIN, RouteScope::Cluster, deploy},
-    table::Route,
-    volume_backups::{
+    backend::volume_backups::{
         BackupAction, BackupJob, BackupOptions, BackupReply, RESTORE_PATH as RESTORE,
         SHORT_ID_DIGITS, find_backup,
     },
+    extract::Json,
+    lookup,
+    members::client,
+    problem::{ApiError, ApiResult},
+    render::protection::protections,
+    table::Route,
 };
 
 const CREATE: &str = "/v1/volume-backups";
@@ -371,10 +374,10 @@ async fn forward(
 ) -> ApiResult<Response> {
     let unreachable = |why| ApiError::Unreachable { node: app.backend.view().name_of(node), why };
     let request = VolumeBackupRequest { node: Some(node.to_string()), ..request };
-    let request = member::json_request(path, &request).map_err(ApiError::Internal)?;
+    let request = client::json_request(path, &request).map_err(ApiError::Internal)?;
     let permit = app.stream_permit()?;
-    let stream = member::dial(app, node).await.map_err(unreachable)?;
-    let exchange = member::exchange(stream, request, member::member_lost(app, node), Some(permit));
+    let stream = client::dial(app, node).await.map_err(unreachable)?;
+    let exchange = client::exchange(stream, request, client::member_lost(app, node), Some(permit));
     let (mut head, body) = exchange.await.map_err(unreachable)?.into_parts();
     head.headers.remove(header::CONNECTION);
     head.extensions.clear();

@@ -10,12 +10,12 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
+    access::rights::{RouteScope::Cluster, deploy, read},
     app::App,
     extract::{self, PathParams, QueryParams},
     lookup,
     problem::{ApiError, ApiResult},
     render,
-    rights::{RouteScope::Cluster, deploy, read},
     table::Route,
 };
 

@@ -15,12 +15,12 @@ use super::{
     volume_moves::normalize,
 };
 use crate::{
+    access::rights::{RouteScope::Cluster, deploy, read},
     app::App,
     extract::{self, PathParams, QueryParams},
-    fan_out::{self, Scope},
     lookup,
+    members::fan_out::{self, Scope},
     problem::{ApiError, ApiResult},
-    rights::{RouteScope::Cluster, deploy, read},
     table::Route,
 };
 

@@ -18,13 +18,15 @@ use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use crate::{
+    access::{confinement::ExistingNames, own_ports::OwnPorts},
     app::App,
-    confinement::ExistingNames,
     extract::{PathParams, QueryParams},
-    fan_out::{self, Scope},
-    lookup, member,
-    mounts::container_mounting,
-    own_ports::OwnPorts,
+    lookup,
+    machine::mounts::container_mounting,
+    members::{
+        client,
+        fan_out::{self, Scope},
+    },
     problem::{ApiError, ApiResult},
     render,
 };
@@ -161,10 +163,10 @@ pub(super) async fn remove(
     match volume.node.parse::<NodeId>() {
         Ok(node) if node != view.me => {
             let unreachable = |why| ApiError::Unreachable { node: volume.node_name.clone(), why };
-            let stream = member::dial(&app, node).await.map_err(unreachable)?;
+            let stream = client::dial(&app, node).await.map_err(unreachable)?;
             // The name needs no escapes, as it is from the node's own list.
             let path = app.path_at_member(&format!("/v1/volumes/{}", volume.name));
-            let removed = member::request_member(stream, "DELETE", &path).await;
+            let removed = client::request_member(stream, "DELETE", &path).await;
             removed.map_err(ApiError::Conflict)?;
         }
         Ok(_) | Err(_) if app.is_plan() => refuse_mounted(&app, &volume).await?,

@@ -11,7 +11,7 @@ use super::connection::ACCEPT_PAUSE;
 const CONNECTIONS_MAX: usize = 32;
 
 /// Serves each connection in a task of its own, until it is dropped. `purpose` names the server in the log.
-pub(super) async fn accept_loop<Stream, Address, Accepted, Served>(
+pub(crate) async fn accept_loop<Stream, Address, Accepted, Served>(
     purpose: &str,
     accept: impl Fn() -> Accepted,
     serve: impl Fn(Stream) -> Served,

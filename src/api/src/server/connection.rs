@@ -16,10 +16,10 @@ use tokio::{
     time::sleep,
 };
 
-use super::backend::{DaemonHandle, Stream};
+use crate::backend::{DaemonHandle, Stream};
 
 /// How long to wait after a connection could not be accepted, such as for lack of file descriptors.
-pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The longest wait before a token's expiry is checked again, as the wall clock may be set.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,21 +27,21 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The task that a connection runs after its last response: the exec or attach session after an HTTP upgrade, or a
 /// restart of the daemon.
 #[derive(Clone, Default)]
-pub(super) struct AfterResponse(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
+pub(crate) struct AfterResponse(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 impl AfterResponse {
-    pub(super) fn set(&self, task: BoxFuture<'static, ()>) {
+    pub(crate) fn set(&self, task: BoxFuture<'static, ()>) {
         *lock(&self.0) = Some(task);
     }
 
-    pub(super) fn take(&self) -> Option<BoxFuture<'static, ()>> {
+    pub(crate) fn take(&self) -> Option<BoxFuture<'static, ()>> {
         lock(&self.0).take()
     }
 }
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Peer {
+pub(crate) enum Peer {
     /// A process of this machine, with the credentials that the kernel reports.
     Local(Option<UCred>),
     /// Another node of the cluster.
@@ -63,18 +63,18 @@ pub struct RemoteClient {
 
 /// The name of a request's access token, once it has been verified.
 #[derive(Clone, Default)]
-pub(super) struct VerifiedToken(pub(super) Arc<OnceLock<GrantName>>);
+pub(crate) struct VerifiedToken(pub(crate) Arc<OnceLock<GrantName>>);
 
 /// The access token of a connection's last request. The connection is closed when the token becomes invalid.
 #[derive(Clone)]
-pub(super) struct TokenInUse(Arc<watch::Sender<Option<(GrantName, TokenId)>>>);
+pub(crate) struct TokenInUse(Arc<watch::Sender<Option<(GrantName, TokenId)>>>);
 
 impl TokenInUse {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    pub(super) fn set(&self, name: &GrantName, grant: &GrantRecord) {
+    pub(crate) fn set(&self, name: &GrantName, grant: &GrantRecord) {
         let token = Some((name.clone(), grant.token));
         self.0.send_if_modified(|current| {
             let is_new = *current != token;
@@ -84,7 +84,7 @@ impl TokenInUse {
     }
 
     /// Waits until the token expires or is revoked.
-    pub(super) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
+    pub(crate) async fn wait_until_invalid(&self, backend: &DaemonHandle) {
         let mut token_updates = self.0.subscribe();
         let mut views = backend.view.clone();
         loop {

@@ -21,8 +21,8 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{
-    accept_loop::accept_loop,
+use super::accept_loop::accept_loop;
+use crate::{
     app::App,
     backend::DaemonHandle,
     metrics::{Format, filter_by_project},
@@ -40,7 +40,7 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Responds with the current metrics, in the format that the client accepts. Samples of projects that the client may
 /// not see are left out.
-pub(super) async fn metrics_response(app: &App, headers: &HeaderMap) -> ApiResult<Response> {
+pub(crate) async fn metrics_response(app: &App, headers: &HeaderMap) -> ApiResult<Response> {
     let text = collect(&app.backend).await?;
     let text = if app.projects.is_all() {
         text

@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::app::Limits;
 
 /// A server's connection that replaces these responses as they are written.
-pub(super) struct ExplainingStream<S> {
+pub(crate) struct ExplainingStream<S> {
     stream: S,
     limits: Arc<Limits>,
     /// Set once the connection carries a session, whose bytes may look like anything.
@@ -29,7 +29,7 @@ pub(super) struct ExplainingStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> ExplainingStream<S> {
-    pub(super) fn new(stream: S, limits: Arc<Limits>, is_upgraded: Arc<AtomicBool>) -> Self {
+    pub(crate) fn new(stream: S, limits: Arc<Limits>, is_upgraded: Arc<AtomicBool>) -> Self {
         Self { stream, limits, is_upgraded, unsent: None }
     }
 

@@ -6,6 +6,12 @@
 //! session ends: the handler stores the session in [`AfterResponse`], and the task runs it. Work that must wait until a
 //! response has been sent is stored there, too.
 
+mod accept_loop;
+pub(crate) mod connection;
+pub(crate) mod exposition;
+pub(crate) mod head_refusal;
+pub(crate) mod refusing_server;
+
 use std::{
     convert::Infallible,
     net::Ipv4Addr,
@@ -39,19 +45,20 @@ use tokio::{
 use tower::ServiceExt;
 use tracing::{debug, info, warn};
 
-use super::{
+use crate::{
+    access::{
+        disclosure,
+        guard::{Authenticated, guard},
+    },
     app::{App, Limits},
     audit::{Auditor, audit},
-    backend::{DaemonHandle, MemberStream, Stream},
-    connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse},
-    delivery::Delivery,
-    disclosure,
-    guard::{Authenticated, guard},
-    head_refusal::ExplainingStream,
+    backend::{DaemonHandle, MemberStream, Stream, delivery::Delivery},
+    members::proxy::proxy,
     problem::ApiError,
-    proxy::proxy,
     routes, table,
 };
+use connection::{ACCEPT_PAUSE, AfterResponse, Peer, RemoteClient, TokenInUse};
+use head_refusal::ExplainingStream;
 
 /// The response to a connection beyond the limit, which gets no task and no buffer.
 const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\

@@ -16,7 +16,8 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{accept_loop::accept_loop, backend::Doctor};
+use super::accept_loop::accept_loop;
+use crate::backend::Doctor;
 
 /// How long a connection may last. A diagnosis takes some seconds.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ const HEADER_BYTES: usize = 5;
 
 /// A frame from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ClientFrame {
+pub(crate) enum ClientFrame {
     /// Bytes for standard input.
     Stdin(Bytes),
     /// The terminal's new size: columns and rows.
@@ -22,7 +22,7 @@ pub(super) enum ClientFrame {
 
 /// Why a frame is invalid, or could not be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FrameError {
+pub(crate) enum FrameError {
     /// Clients do not send frames of this kind.
     #[error("clients may not send frames of kind {0}")]
     Kind(u8),
@@ -39,7 +39,7 @@ pub(super) enum FrameError {
 
 /// Decodes a client's frames.
 #[derive(Debug, Default)]
-pub(super) struct ClientFrames;
+pub(crate) struct ClientFrames;
 
 impl Decoder for ClientFrames {
     type Item = ClientFrame;
@@ -73,7 +73,7 @@ impl Decoder for ClientFrames {
 }
 
 /// Encodes a frame of the daemon. `payload` must not be longer than [`frame::BYTES_MAX`].
-pub(super) fn encode(kind: u8, payload: &[u8]) -> Bytes {
+pub(crate) fn encode(kind: u8, payload: &[u8]) -> Bytes {
     debug_assert!(payload.len() <= frame::BYTES_MAX, "a frame must be split before it is encoded");
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
     bytes.put_u8(kind);

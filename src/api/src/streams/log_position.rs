@@ -7,9 +7,9 @@ use fizz_runtime::LogLine;
 
 /// The last line that was sent. Its time alone does not identify it: Podman's times are in whole seconds.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LogPosition {
+pub(crate) struct LogPosition {
     /// The line's time, in nanoseconds since the Unix epoch.
-    pub(super) at_ns: u64,
+    pub(crate) at_ns: u64,
     /// How many lines with this time were sent. The log has more of them if `tail` or `since` left some out.
     count: usize,
     text: Bytes,
@@ -17,13 +17,13 @@ pub(super) struct LogPosition {
 
 impl LogPosition {
     /// Records that a line was sent.
-    pub(super) fn advance(&mut self, line: &LogLine) {
+    pub(crate) fn advance(&mut self, line: &LogLine) {
         let count = if line.at_ns == self.at_ns { self.count + 1 } else { 1 };
         *self = Self { at_ns: line.at_ns, count, text: line.line.clone() };
     }
 
     /// A filter for the lines of a reopened stream, in their order. It accepts those after this position.
-    pub(super) fn into_filter(mut self) -> impl FnMut(&LogLine) -> bool {
+    pub(crate) fn into_filter(mut self) -> impl FnMut(&LogLine) -> bool {
         let mut is_passed = false;
         move |line| match line.at_ns.cmp(&self.at_ns) {
             Ordering::Less => false,

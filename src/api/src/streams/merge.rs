@@ -20,16 +20,16 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{app::App, lookup::Filter};
+use crate::{app::App, lookup::Filter};
 
 /// How often failed streams are reopened.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A stream of items from the container runtime.
-pub(super) type ItemStream<T> = BoxStream<'static, Result<T, RuntimeError>>;
+pub(crate) type ItemStream<T> = BoxStream<'static, Result<T, RuntimeError>>;
 
 /// Streams of the same kind that containers have, and how to open them.
-pub(super) trait ContainerStreamSource: Send + 'static {
+pub(crate) trait ContainerStreamSource: Send + 'static {
     /// An item from the runtime.
     type Item: Send + 'static;
     /// An item in the merged stream.
@@ -57,7 +57,7 @@ pub(super) trait ContainerStreamSource: Send + 'static {
 type ContainerItem<T> = (ContainerId, Option<Result<T, RuntimeError>>);
 
 /// The merged stream of many containers.
-pub(super) struct MergedStreams<S: ContainerStreamSource> {
+pub(crate) struct MergedStreams<S: ContainerStreamSource> {
     source: S,
     filter: Filter,
     views: watch::Receiver<Arc<NodeView>>,
@@ -77,7 +77,7 @@ struct StreamedContainer {
 }
 
 impl<S: ContainerStreamSource> MergedStreams<S> {
-    pub(super) fn new(app: &App, filter: Filter, source: S) -> Self {
+    pub(crate) fn new(app: &App, filter: Filter, source: S) -> Self {
         let mut views = app.backend.view.clone();
         let view = Arc::clone(&views.borrow_and_update());
         let mut reopen_interval = interval(REOPEN_INTERVAL);
@@ -90,7 +90,7 @@ impl<S: ContainerStreamSource> MergedStreams<S> {
     }
 
     /// The next item of any container; `None` when no more can come.
-    pub(super) async fn next(&mut self) -> Option<S::Output> {
+    pub(crate) async fn next(&mut self) -> Option<S::Output> {
         while !self.is_finished() {
             tokio::select! {
                 Some((id, item)) = self.streams.next(), if !self.streams.is_empty() => {

@@ -1,6 +1,8 @@
 //! Builds the router, the OpenAPI document (3.1) and the required rights from one table of routes, so that they can't
 //! differ. A route without a right does not compile.
 
+pub(crate) mod route_map;
+
 use std::sync::Arc;
 
 use axum::{
@@ -27,13 +29,16 @@ use utoipa::{
     },
 };
 
-use super::{
+use crate::{
+    access::rights::{Right, Rights},
     app::App,
     audit::{AuditRule, AuditRules},
-    extract, plans,
-    rehearsal::{PLANS_PREFIX, plan_path},
-    responder::{Responder, Responders},
-    rights::{Right, Rights},
+    extract,
+    members::responder::{Responder, Responders},
+    plans::{
+        self,
+        rehearsal::{PLANS_PREFIX, plan_path},
+    },
 };
 
 /// A route: its handler, and its operation in the OpenAPI document.

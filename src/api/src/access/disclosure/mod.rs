@@ -24,11 +24,11 @@ use fizz_wire as wire;
 use futures_util::StreamExt;
 use serde_json::Value;
 
+use super::guard::Authenticated;
 use crate::{
     app::App,
     backend::DaemonHandle,
     extract::{JSON, NDJSON},
-    guard::Authenticated,
     problem::{ApiError, ApiResult},
 };
 use other_projects::OtherProjects;

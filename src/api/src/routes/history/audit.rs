@@ -7,10 +7,10 @@ use fizz_wire::{AuditPage, Revision};
 
 use super::query::{HistoryQuery, PAGE_LENGTH, gather, member_path};
 use crate::{
+    access::guard::Authenticated,
     app::App,
     extract::QueryParams,
-    fan_out::{self, Scope},
-    guard::Authenticated,
+    members::fan_out::{self, Scope},
     problem::ApiResult,
 };
 

@@ -8,7 +8,7 @@ use fizz_wire::{Event, EventPage};
 
 use super::query::{HistoryQuery, PAGE_LENGTH, gather, member_path};
 use crate::{
-    app::App, events::LogEntry, extract::QueryParams, fan_out::Scope, problem::ApiResult,
+    app::App, events::LogEntry, extract::QueryParams, members::fan_out::Scope, problem::ApiResult,
     routes::events::is_visible,
 };
 

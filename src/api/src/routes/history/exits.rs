@@ -9,7 +9,7 @@ use fizz_node::NodeView;
 use fizz_wire::ContainerExit;
 
 use super::query::{HistoryQuery, gather, member_path};
-use crate::{app::App, extract::QueryParams, fan_out::Scope, problem::ApiResult};
+use crate::{app::App, extract::QueryParams, members::fan_out::Scope, problem::ApiResult};
 
 pub(super) const PATH: &str = "/v1/history/exits";
 

@@ -13,7 +13,9 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::query::{HistoryQuery, dead_nodes, member_path, unreadable};
-use crate::{app::App, extract::QueryParams, fan_out, problem::ApiResult, render::warning_line};
+use crate::{
+    app::App, extract::QueryParams, members::fan_out, problem::ApiResult, render::warning_line,
+};
 
 pub(super) const PATH: &str = "/v1/history/logs";
 

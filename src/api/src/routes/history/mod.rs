@@ -13,11 +13,11 @@ use fizz_history::{COPIES_BYTES_MAX, CopyCursor};
 use fizz_wire as wire;
 
 use crate::{
+    access::rights::{ADMIN, RouteScope::Filtered, read},
     app::App,
-    connection::Peer,
     extract::{self, JSON, NDJSON},
     problem::{ApiError, ApiResult},
-    rights::{ADMIN, RouteScope::Filtered, read},
+    server::connection::Peer,
     table::Route,
 };
 use query::HistoryQuery;
@@ -47,7 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Shows the past resource usage of services or nodes")
             .query::<usage::UsageQuery>()
             .response::<wire::UsageHistory>("200", "A series for each service or node"),
-        Route::get(audit::PATH, crate::rights::deploy(Filtered), audit::list)
+        Route::get(audit::PATH, crate::access::rights::deploy(Filtered), audit::list)
             .summary("Lists who changed what, from where, and with which result")
             .query::<HistoryQuery>()
             .response::<wire::AuditPage>("200", "A page of the audit trail"),

@@ -9,8 +9,8 @@ use utoipa::IntoParams;
 
 use crate::{
     app::App,
-    fan_out::{self, Scope},
     lookup,
+    members::fan_out::{self, Scope},
     problem::ApiResult,
 };
 

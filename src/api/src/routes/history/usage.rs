@@ -11,7 +11,7 @@ use super::query::{HistoryQuery, gather, member_path};
 use crate::{
     app::App,
     extract::QueryParams,
-    fan_out::Scope,
+    members::fan_out::Scope,
     problem::{ApiError, ApiResult},
 };
 
