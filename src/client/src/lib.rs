@@ -29,5 +29,5 @@ pub use deploy::{DeployOptions, PlannedDeployment, deploy, plan};
 pub use error::Error;
 pub use fizz_wire as wire;
 pub use notice::{Notice, Notifier};
-pub use operations::Change;
+pub use operations::{Change, HttpLogOptions, Period};
 pub use project::{Project, ProjectOptions};

@@ -12,7 +12,6 @@ use std::{
 
 use age::{Decryptor, Encryptor, Identity, Recipient, scrypt, secrecy::SecretString, x25519};
 use clap::Args;
-use fizz_client::Route;
 use fizz_io::atomic_file::write_atomically;
 use fizz_wire::MakeBackup;
 use zeroize::Zeroizing;
@@ -84,8 +83,7 @@ async fn request_backup(
     invocation: &Invocation,
     recipients: Vec<String>,
 ) -> Result<Vec<u8>, CliError> {
-    let route = Route::new(&["cluster", "backup"]);
-    let mut response = invocation.client.post_for_bytes(&route, &MakeBackup { recipients }).await?;
+    let mut response = invocation.client.back_up_cluster(&MakeBackup { recipients }).await?;
     response.read_body(BACKUP_BYTES_MAX).await
 }
 

@@ -6,8 +6,7 @@
 use std::fmt::Write;
 
 use clap::Args;
-use fizz_client::Route;
-use fizz_wire::{Check, CheckState, Examination, Examiner, Finding, Node};
+use fizz_wire::{Check, CheckState, Examination, Examiner, Finding};
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 
 use crate::{
@@ -61,7 +60,7 @@ pub(crate) async fn doctor(
 ) -> Result<(), CliError> {
     let output = &invocation.output;
     let (examinations, warnings) = match (&options.node, options.all) {
-        (Some(node), _) => (vec![examine_node(invocation, node).await?], vec![]),
+        (Some(node), _) => (vec![invocation.client.examine_node(node).await?], vec![]),
         (None, true) => examine_all(invocation).await?,
         (None, false) => {
             (vec![examine_local(invocation, options.local, local_examination).await?], vec![])
@@ -105,7 +104,7 @@ async fn examine_local(
     local_examination: LocalExamination<'_>,
 ) -> Result<Examination, CliError> {
     if !local {
-        match invocation.client.get(&Route::new(&["doctor"])).await {
+        match invocation.client.examine().await {
             Ok(examination) => return Ok(examination),
             // The selected daemon is on another machine, so the result for this machine would be wrong.
             Err(error) if !invocation.client.is_local() => return Err(error),
@@ -119,14 +118,10 @@ async fn examine_local(
     local_examination.await.map_err(CliError::Failed)
 }
 
-async fn examine_node(invocation: &Invocation, node: &str) -> Result<Examination, CliError> {
-    invocation.client.get(&Route::new(&["nodes", node, "doctor"])).await
-}
-
 /// Examines all nodes. Also returns a warning for each node that did not answer.
 async fn examine_all(invocation: &Invocation) -> Result<(Vec<Examination>, Vec<String>), CliError> {
-    let nodes: Vec<Node> = invocation.client.get(&Route::new(&["nodes"])).await?;
-    let requests = nodes.iter().map(|node| examine_node(invocation, &node.id));
+    let nodes = invocation.client.nodes().await?;
+    let requests = nodes.iter().map(|node| invocation.client.examine_node(&node.id));
     let mut examinations = vec![];
     let mut warnings = vec![];
     for (node, result) in nodes.iter().zip(join_all(requests).await) {

@@ -9,8 +9,7 @@ use std::{
 use clap::Args;
 use fizz_client::Route;
 use fizz_wire::{
-    Availability, Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction,
-    ServiceVerb,
+    Container, ContainerState, Node, NodeAvailability, NodeState, ServiceAction, ServiceVerb,
 };
 use tokio::time::Instant;
 
@@ -77,8 +76,7 @@ async fn set_availability(
     node: &str,
     availability: NodeAvailability,
 ) -> Result<Option<Node>, CliError> {
-    let route = Route::new(&["nodes", node, "availability"]);
-    invocation.post_change(&route, &Availability { availability }).await
+    invocation.perform(invocation.client.set_node_availability(node, availability)).await
 }
 
 /// `fizz cordon`.
@@ -102,7 +100,7 @@ pub(crate) async fn uncordon(invocation: &Invocation, args: NodeArgs) -> Result<
 /// `fizz drain`.
 pub(crate) async fn drain(invocation: &Invocation, args: DrainArgs) -> Result<(), CliError> {
     data_plan::confirm_drain(invocation, &args.node, args.yes).await?;
-    let node: Node = invocation.client.get(&Route::new(&["nodes", &args.node])).await?;
+    let node = invocation.client.node(&args.node).await?;
     let moves = DrainMoves::begin(invocation, &node.id).await?;
     let node = set_availability(invocation, &node.id, NodeAvailability::Draining).await?;
     if args.stop
@@ -214,7 +212,7 @@ impl Drain<'_> {
         let start_deadline = Instant::now() + START_TIMEOUT;
         loop {
             let client = &self.invocation.client;
-            let node: Node = client.get(&Route::new(&["nodes", &self.node.id])).await?;
+            let node = client.node(&self.node.id).await?;
             if node.state == NodeState::Dead {
                 return Err(CliError::Failed(format!(
                     "node `{}` went down while draining\n  hint: run `fizz ps -a` to see which of its containers are \

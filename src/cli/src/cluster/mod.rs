@@ -18,18 +18,16 @@ use std::{
     io::Write,
     net::Ipv6Addr,
     path::{Path, PathBuf},
-    pin::pin,
     time::Duration,
 };
 
 use clap::{Args, Subcommand};
 use fizz_client::{
-    Client, Route,
+    Client,
     token_file::{read_token, read_token_file},
 };
 use fizz_model::{Millis, counted};
-use fizz_wire::{BypassedRule, Cluster, Founded, Join, Joined, Locate, Located, Node, Rotated};
-use serde_json::{Value, json};
+use fizz_wire::{Cluster, Join, Leave, Locate, Located};
 use tokio::time::{Instant, sleep};
 
 use super::{error::CliError, invocation::Invocation, output::Listing};
@@ -133,15 +131,15 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
         if let Some(path) = args.secret_file.as_ref().filter(|path| path.exists()) {
             return Err(CliError::Usage(format!("the secret file {} exists", path.display())));
         }
-        return invocation.post_change::<Value>(&cluster_route("init"), &json!({})).await.map(drop);
+        return invocation.perform(client.init_cluster()).await.map(drop);
     }
     // The file must exist before the cluster is created, as the daemon returns the secret only once.
     let secret_file = args.secret_file.as_deref().map(create_secret_file).transpose()?;
     let created = match &backup {
-        Some(backup) => client.post(&cluster_route("restore"), backup).await,
-        None => client.post(&cluster_route("init"), &json!({})).await,
+        Some(backup) => client.restore_cluster(backup).await,
+        None => client.init_cluster().await,
     };
-    let created: Founded = match created {
+    let created = match created {
         Ok(created) => created,
         Err(error) => {
             if let Some(path) = &args.secret_file {
@@ -160,7 +158,7 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
     saved?;
     let cluster =
         wait_for_restart(client, |cluster| cluster.id.as_ref() == Some(&created.id)).await?;
-    let node: Node = client.get(&Route::new(&["nodes", &cluster.node])).await?;
+    let node = client.node(&cluster.node).await?;
     let address = node.address.unwrap_or_else(|| "ADDRESS".to_owned());
     output.note(&created_text(&cluster, &address, args.secret_file.as_deref()));
     if let Some(backup) = &backup {
@@ -171,17 +169,15 @@ pub(super) async fn init(invocation: &Invocation, args: InitArgs) -> Result<(), 
 
 /// Warns about the firewall rules that stop applying when this node enters a mesh. Older daemons cannot list them.
 async fn warn_of_bypassed_rules(invocation: &Invocation) {
-    let route = Route::new(&["firewall", "bypassed"]);
-    let (rules, warnings): (Vec<BypassedRule>, _) =
-        match invocation.client.get_with_warnings(&route).await {
-            Ok(response) => response,
-            Err(CliError::Refused(problem)) => {
-                let why = problem.detail;
-                (vec![], vec![format!("can't check the firewall chain DOCKER-USER: {why}")])
-            }
-            // The command's own request reports that the daemon can't be reached.
-            Err(_) => return,
-        };
+    let (rules, warnings) = match invocation.client.bypassed_firewall_rules().await {
+        Ok(response) => response,
+        Err(CliError::Refused(problem)) => {
+            let why = problem.detail;
+            (vec![], vec![format!("can't check the firewall chain DOCKER-USER: {why}")])
+        }
+        // The command's own request reports that the daemon can't be reached.
+        Err(_) => return,
+    };
     for warning in &warnings {
         invocation.output.warn(warning);
     }
@@ -194,11 +190,6 @@ async fn warn_of_bypassed_rules(invocation: &Invocation) {
             rules.join("\n    ")
         ));
     }
-}
-
-/// The route of an action on the cluster.
-fn cluster_route(action: &str) -> Route {
-    Route::new(&["cluster", action])
 }
 
 fn create_secret_file(path: &Path) -> Result<File, CliError> {
@@ -236,7 +227,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     client.require_single_node("join")?;
     let address = with_port(&args.address);
     let token = read_join_token(&args)?;
-    let own: Cluster = client.get(&Route::new(&["cluster"])).await?;
+    let own = client.cluster().await?;
     if let Some(rehearsal) = &invocation.rehearsal
         && own.id.is_some()
         && token.is_none()
@@ -247,7 +238,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     }
     if own.id.is_some() && !invocation.is_dry_run() {
         let request = Locate { address: address.clone() };
-        let located = client.post::<Located>(&cluster_route("locate"), &request).await;
+        let located = client.locate_member(&request).await;
         match located {
             // A daemon before 0.4 can't look for members, and refuses below.
             Err(error) if error.is_not_found() && token.is_some() => {}
@@ -272,7 +263,7 @@ pub(super) async fn join(invocation: &Invocation, args: JoinArgs) -> Result<(), 
     })?;
     warn_of_bypassed_rules(invocation).await;
     let request = Join { address, ticket: token };
-    let joined: Option<Joined> = invocation.post_change(&cluster_route("join"), &request).await?;
+    let joined = invocation.perform(client.join_cluster(&request)).await?;
     let Some(joined) = joined else { return Ok(()) };
     let cluster =
         wait_for_restart(client, |cluster| cluster.id.is_some() && cluster.synced).await?;
@@ -328,26 +319,24 @@ fn read_join_token(args: &JoinArgs) -> Result<Option<String>, CliError> {
 pub(super) async fn leave(invocation: &Invocation, args: LeaveArgs) -> Result<(), CliError> {
     let client = &invocation.client;
     client.require_single_node("leave")?;
-    let old_cluster: Cluster = client.get(&Route::new(&["cluster"])).await?;
+    let old_cluster = client.cluster().await?;
     if old_cluster.id.is_some() {
         data_plan::confirm_departure(invocation, &old_cluster.node, args.yes).await?;
     }
-    let timeout = (!args.force).then_some(args.timeout.0);
-    let route =
-        cluster_route("leave").with_flag("force", args.force).with_optional("timeout_ms", timeout);
-    let body = json!({});
+    let timeout_ms = (!args.force).then_some(args.timeout.0);
+    let leave = client.leave_cluster(&Leave { force: args.force, timeout_ms });
     if invocation.is_dry_run() {
-        return invocation.post_change::<Value>(&route, &body).await.map(drop);
+        return invocation.perform(leave).await.map(drop);
     }
     client.follow_node();
-    let mut pending_leave = pin!(client.post::<Value>(&route, &body));
+    let mut pending_leave = leave.into_future();
     let mut last_count = None;
     loop {
         match tokio::time::timeout(PROGRESS_INTERVAL, &mut pending_leave).await {
-            Ok(answer) => break drop(answer?),
+            Ok(answer) => break answer?,
             Err(_) => {
                 // A daemon that is just restarting does not answer.
-                let node = client.get::<Node>(&Route::new(&["nodes", &old_cluster.node])).await;
+                let node = client.node(&old_cluster.node).await;
                 let Ok(node) = node else { continue };
                 if node.containers > 0
                     && last_count.replace(node.containers) != Some(node.containers)
@@ -381,7 +370,7 @@ async fn wait_for_restart(
 ) -> Result<Cluster, CliError> {
     let deadline = Instant::now() + RESTART_TIMEOUT;
     loop {
-        let answer = client.get::<Cluster>(&Route::new(&["cluster"])).await;
+        let answer = client.cluster().await;
         match answer {
             Ok(cluster) if is_expected(&cluster) => {
                 client.remember_cluster(&cluster);
@@ -412,8 +401,7 @@ pub(super) async fn cluster(
         ClusterCommand::Upgrade(args) => upgrade::upgrade(invocation, args).await,
         ClusterCommand::Backup(args) => backup::backup(invocation, args).await,
         ClusterCommand::RotateKeys => {
-            let rotated: Rotated =
-                invocation.client.post(&cluster_route("rotate"), &json!({})).await?;
+            let rotated = invocation.client.rotate_cluster_key().await?;
             invocation.output.note(&format!(
                 "Rotated the cluster key to number {}. Earlier join tokens are no longer valid.",
                 rotated.key_epoch
@@ -424,7 +412,7 @@ pub(super) async fn cluster(
 }
 
 async fn status(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
-    let cluster: Cluster = invocation.client.get(&Route::new(&["cluster"])).await?;
+    let cluster = invocation.client.cluster().await?;
     invocation.output.listing(listing.format, &cluster, || status_text(&cluster))
 }
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{Labels, Node, NodeAvailability};
+use fizz_wire::{Labels, Node, NodeAvailability, RemoveNode};
 
 use super::add_node;
 use crate::{
@@ -104,9 +103,8 @@ fn parse_label(text: &str) -> Result<(String, Option<String>), String> {
 
 /// `fizz nodes`.
 pub(crate) async fn nodes(invocation: &Invocation, args: NodesArgs) -> Result<(), CliError> {
-    let route = Route::new(&["nodes"]).with_flag("all", args.all);
-    let nodes: Vec<Node> = invocation.client.get(&route).await?;
-    let output = &invocation.output;
+    let Invocation { client, output, .. } = invocation;
+    let nodes = if args.all { client.all_nodes().await? } else { client.nodes().await? };
     if args.quiet {
         for node in &nodes {
             output.line(&node.id)?;
@@ -140,15 +138,15 @@ pub(crate) async fn node(invocation: &Invocation, command: NodeCommand) -> Resul
 async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {
     let mut nodes: Vec<Node> = Vec::new();
     for name in &args.nodes {
-        nodes.push(invocation.client.get(&Route::new(&["nodes", name])).await?);
+        nodes.push(invocation.client.node(name).await?);
     }
     invocation.output.json(&nodes)
 }
 
 async fn change_labels(invocation: &Invocation, args: LabelArgs) -> Result<(), CliError> {
-    let route = Route::new(&["nodes", &args.node, "labels"]);
     let labels = Labels(args.labels.into_iter().collect());
-    let Some(node) = invocation.post_change::<Node>(&route, &labels).await? else { return Ok(()) };
+    let change = invocation.client.change_node_labels(&args.node, &labels);
+    let Some(node) = invocation.perform(change).await? else { return Ok(()) };
     let labels = labels_text(&node.labels);
     let labels = if labels.is_empty() { "no labels".to_owned() } else { labels };
     invocation.output.note(&format!("Node `{}` has {labels}.", node.name));
@@ -157,13 +155,11 @@ async fn change_labels(invocation: &Invocation, args: LabelArgs) -> Result<(), C
 
 /// Removes all nodes that can be removed, and fails if one cannot.
 async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
+    let options = RemoveNode { force: args.force, rotate: !args.no_rotate };
     invocation
         .remove_each(&args.nodes, async |name: &str| {
-            let route = Route::new(&["nodes", name])
-                .with_flag("force", args.force)
-                .with_param("rotate", !args.no_rotate);
             data_plan::confirm_departure(invocation, name, args.yes).await?;
-            invocation.delete_change::<serde_json::Value>(&route).await
+            invocation.perform(invocation.client.remove_node(name, &options)).await
         })
         .await
 }

@@ -1,7 +1,6 @@
 //! `fizz rebalance`: moves replicas to nodes that joined later, until each node has its fair share of them.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::{Move, Rebalance};
 
 use crate::{
@@ -23,7 +22,7 @@ pub(crate) async fn rebalance(
     args: RebalanceArgs,
 ) -> Result<(), CliError> {
     let request = Rebalance { dry_run: invocation.is_dry_run() };
-    let moves: Vec<Move> = invocation.client.post(&Route::new(&["rebalance"]), &request).await?;
+    let moves = invocation.client.rebalance(&request).await?;
     let output = &invocation.output;
     if args.listing.format == ListFormat::Json {
         return output.json(&moves);

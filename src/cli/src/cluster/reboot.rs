@@ -7,7 +7,6 @@ use std::{
 };
 
 use clap::{ArgGroup, Args};
-use fizz_client::Route;
 use fizz_model::Millis;
 use fizz_wire::{NodeReboot, Reboot, RebootStage, RebootState, StartReboot};
 use tokio::time::{Instant, sleep, timeout};
@@ -63,32 +62,28 @@ fn parse_timeout(text: &str) -> Result<Millis, String> {
     parse_duration(text).ok_or_else(|| "use a duration such as 30m".to_owned())
 }
 
-fn route() -> Route {
-    Route::new(&["cluster", "reboot"])
-}
-
 /// `fizz node reboot`.
 pub(crate) async fn reboot(invocation: &Invocation, args: RebootArgs) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
     let show = |reboot: &Reboot| output.listing(args.listing.format, reboot, || text(reboot));
     if args.status {
-        return show(&client.get(&route()).await?);
+        return show(&client.reboot_status().await?);
     }
     let reboot = if args.abort {
-        let Some(aborted) = invocation.delete_change(&route()).await? else { return Ok(()) };
+        let Some(aborted) = invocation.perform(client.abort_reboot()).await? else { return Ok(()) };
         aborted
     } else if args.wait {
-        client.get(&route()).await?
+        client.reboot_status().await?
     } else {
         let timeout_ms = args.timeout.map(|it| it.0);
         let request =
             StartReboot { nodes: args.nodes.clone(), all: args.all, timeout_ms, dry_run: true };
-        let planned: Reboot = client.post(&route(), &request).await?;
+        let planned = client.start_reboot(&request).await?;
         if invocation.is_dry_run() {
             return show(&planned);
         }
         confirm(invocation, &planned, args.yes).await?;
-        client.post(&route(), &StartReboot { dry_run: false, ..request }).await?
+        client.start_reboot(&StartReboot { dry_run: false, ..request }).await?
     };
     if args.detach {
         return show(&reboot);
@@ -151,7 +146,7 @@ async fn follow(invocation: &Invocation, mut reboot: Reboot) -> Result<Reboot, C
         }
         let query = async {
             sleep(POLL_INTERVAL).await;
-            timeout(QUERY_TIMEOUT, invocation.client.get::<Reboot>(&route())).await
+            timeout(QUERY_TIMEOUT, invocation.client.reboot_status()).await
         };
         let answer = tokio::select! {
             answer = query => answer,

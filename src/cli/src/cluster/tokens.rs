@@ -1,9 +1,8 @@
 //! `fizz token create`, `ls` and `revoke`: tokens with which nodes join the cluster.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{CreateToken, NewToken, Token};
+use fizz_wire::{CreateToken, Token};
 
 use crate::{
     error::CliError,
@@ -76,12 +75,12 @@ pub(crate) async fn token(invocation: &Invocation, command: TokenCommand) -> Res
 /// Prints the token and nothing else, for `fizz join ADDRESS -`.
 async fn create(invocation: &Invocation, args: &CreateArgs) -> Result<(), CliError> {
     let request = CreateToken { ttl_ms: args.ttl.0, uses: args.uses };
-    let created: NewToken = invocation.client.post(&Route::new(&["tokens"]), &request).await?;
+    let created = invocation.client.create_join_token(&request).await?;
     invocation.output.line(&created.token)
 }
 
 async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
-    let tokens: Vec<Token> = invocation.client.get(&Route::new(&["tokens"])).await?;
+    let tokens = invocation.client.join_tokens().await?;
     let output = &invocation.output;
     if args.quiet {
         for token in &tokens {
@@ -113,7 +112,7 @@ fn tokens_table(tokens: &[Token], now: WallTime) -> String {
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
     invocation
         .remove_each(&args.ids, async |id: &str| {
-            invocation.delete_change::<serde_json::Value>(&Route::new(&["tokens", id])).await
+            invocation.perform(invocation.client.revoke_join_token(id)).await
         })
         .await
 }

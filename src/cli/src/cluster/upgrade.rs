@@ -6,15 +6,14 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use fizz_client::{Route, full_body};
-use fizz_wire::{Node, NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
+use fizz_client::full_body;
+use fizz_wire::{NodeState, StartUpgrade, Upgrade, UpgradeAction, UpgradeState, UpgradeVerb};
 
 use crate::{
     edition::Edition,
     error::CliError,
     invocation::Invocation,
     output::{Listing, table::columns},
-    security::secrets_lock,
 };
 
 const NO_FILE: &str = "this binary is only a client, so nodes can't run it\n  hint: specify the Linux binary for the \
@@ -52,23 +51,17 @@ enum UpgradeCommand {
 /// `fizz cluster upgrade`.
 pub(crate) async fn upgrade(invocation: &Invocation, args: UpgradeArgs) -> Result<(), CliError> {
     let client = &invocation.client;
-    let control = async |action| {
-        invocation.post_change(&route(&["actions"]), &UpgradeAction { action }).await
-    };
+    let control =
+        async |action| invocation.perform(client.act_on_upgrade(&UpgradeAction { action })).await;
     let (upgrade, listing) = match args.command {
         None => (Some(start(invocation, &args).await?), args.listing),
-        Some(UpgradeCommand::Status(listing)) => (Some(client.get(&route(&[])).await?), listing),
+        Some(UpgradeCommand::Status(listing)) => (Some(client.upgrade_status().await?), listing),
         Some(UpgradeCommand::Pause(listing)) => (control(UpgradeVerb::Pause).await?, listing),
         Some(UpgradeCommand::Resume(listing)) => (control(UpgradeVerb::Resume).await?, listing),
         Some(UpgradeCommand::Abort(listing)) => (control(UpgradeVerb::Abort).await?, listing),
     };
     let Some(upgrade) = upgrade else { return Ok(()) };
     invocation.output.listing(listing.format, &upgrade, || text(&upgrade))
-}
-
-/// The route of the upgrade API with further path segments.
-fn route(segments: &[&str]) -> Route {
-    Route::new(&[&["cluster", "upgrade"], segments].concat())
 }
 
 /// Uploads the program and starts the upgrade. With `--dry-run`, this only asks for the order of the nodes and for
@@ -97,23 +90,22 @@ async fn start(invocation: &Invocation, args: &UpgradeArgs) -> Result<Upgrade, C
         request.signature = read_signature(&file)?;
         let program =
             fs::read(&file).map_err(CliError::io(format!("can't read {}", file.display())))?;
-        let uploaded = client.upload_program(&route(&["program"]), full_body(program)).await?;
+        let uploaded = client.upload_fizz_binary(full_body(program)).await?;
         request.program = Some(uploaded.program);
     } else if let Some(file) = &args.file {
         read_signature(file)?;
         fs::File::open(file).map_err(CliError::io(format!("can't read {}", file.display())))?;
     }
-    client.post(&route(&[]), &request).await
+    client.start_upgrade(&request).await
 }
 
 /// Whether a restart of the only living node would lose the key of locked secrets, which nodes keep only in memory
 /// (`fizz secret lock`). Older daemons have no lock.
 pub(super) async fn loses_lock_key(invocation: &Invocation) -> bool {
-    if !secrets_lock::status(invocation).await.is_ok_and(|lock| lock.locked) {
+    if !invocation.client.secrets_lock().await.is_ok_and(|lock| lock.locked) {
         return false;
     }
-    let nodes =
-        invocation.client.get::<Vec<Node>>(&Route::new(&["nodes"])).await.unwrap_or_default();
+    let nodes = invocation.client.nodes().await.unwrap_or_default();
     nodes.iter().filter(|node| node.state == NodeState::Alive).count() < 2
 }
 

@@ -12,7 +12,7 @@ use super::{self as containers, container_row::short_id};
 use crate::{
     error::{CliError, end_by_signal},
     invocation::Invocation,
-    monitoring::{charts::charts, period::Period},
+    monitoring::{charts::charts, period::parse_period},
     output::{
         CLEAR_SCREEN,
         format::{binary_bytes, decimal_bytes},
@@ -91,7 +91,7 @@ pub(crate) struct StatsArgs {
 /// `fizz stats`: on a terminal the table stays in place; elsewhere each line is printed as it comes.
 pub(crate) async fn stats(invocation: &Invocation, args: StatsArgs) -> Result<(), CliError> {
     if args.nodes || args.since.is_some() || args.until.is_some() {
-        let period = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+        let period = parse_period(args.since.as_deref(), args.until.as_deref())?;
         return charts(invocation, args.nodes, args.service.as_deref(), period, &args.rows.format)
             .await;
     }

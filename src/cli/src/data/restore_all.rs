@@ -3,10 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use fizz_client::Route;
 use fizz_wire::{
     GroupProtection, LostCopy, SnapshotMark, VolumeBackupRequest, VolumeProtection, VolumeRestored,
-    VolumeSnapshot,
 };
 
 use super::backup_text::note_restored;
@@ -32,7 +30,7 @@ pub(crate) async fn restore_all(
     listing: &Listing,
 ) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let all: Vec<VolumeProtection> = client.get(&Route::new(&["volume-backups"])).await?;
+    let all = client.volume_protections().await?;
     let mut done = Vec::new();
     let mut failed = Vec::new();
     let all_lost = lost_data(&all);
@@ -108,7 +106,7 @@ async fn restore_group(
         return Err(no_backup(&volume));
     }
     let request = VolumeBackupRequest { volume, ..VolumeBackupRequest::default() };
-    invocation.post_change(&Route::new(&["volume-backups", "restore"]), &request).await
+    invocation.perform(invocation.client.restore_volume(&request)).await
 }
 
 fn no_backup(volume: &str) -> CliError {
@@ -148,8 +146,7 @@ async fn restore_one(
                 "shares its name with other data, so it must be restored to a node with the original node's name",
             ));
         }
-        let route = Route::new(&["volume-backups", "list"]);
-        let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
+        let snapshots = invocation.client.volume_backups(&request).await?;
         let mut backups = snapshots.into_iter().filter(|snapshot| {
             snapshot.mark.as_ref().is_none_or(|mark| *mark == SnapshotMark::Damaged)
         });
@@ -163,5 +160,5 @@ async fn restore_one(
         }
         request.snapshot = Some(newest.id);
     }
-    invocation.post_change(&Route::new(&["volume-backups", "restore"]), &request).await
+    invocation.perform(invocation.client.restore_volume(&request)).await
 }

@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use fizz_client::Route;
 use fizz_wire::{MoveState, VolumeLocation};
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +17,7 @@ const MOVE_START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The data with standby copies. A token for some projects may not list it, and a daemon of version 0.1 has none.
 async fn standby_locations(invocation: &Invocation) -> Result<Vec<VolumeLocation>, CliError> {
-    match invocation.client.get::<Vec<VolumeLocation>>(&Route::new(&["volume-locations"])).await {
+    match invocation.client.volume_locations(None).await {
         Ok(all) => Ok(all.into_iter().filter(|location| location.standby.is_some()).collect()),
         Err(CliError::Refused(_)) => Ok(vec![]),
         Err(error) => Err(error),

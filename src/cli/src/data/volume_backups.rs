@@ -8,13 +8,9 @@ use std::{
 };
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::spec::S3Options;
-use fizz_wire::{
-    SecretValue, SnapshotMark, VolumeBackedUp, VolumeBackupRemoved, VolumeBackupRequest,
-    VolumeRestored, VolumeSnapshot,
-};
+use fizz_wire::{SecretValue, SnapshotMark, VolumeBackupRequest, VolumeSnapshot};
 
 use super::{
     backup_text::{new_repository_text, note_restored, short_id, snapshot_text},
@@ -191,8 +187,7 @@ pub(crate) async fn backup(
         new_repository: args.new_repository,
         ..common.request(volume)?
     };
-    let route = Route::new(&["volume-backups"]);
-    let Some(backup) = invocation.post_change::<VolumeBackedUp>(&route, &request).await? else {
+    let Some(backup) = invocation.perform(invocation.client.back_up_volume(&request)).await? else {
         return Ok(());
     };
     for warning in backup.repository_warning.iter().chain(&backup.warnings) {
@@ -224,9 +219,8 @@ pub(crate) async fn backup(
 
 /// `fizz volume backups`.
 pub(crate) async fn list(invocation: &Invocation, args: &BackupArgs) -> Result<(), CliError> {
-    let route = Route::new(&["volume-backups", "list"]);
     let request = args.common.request(&args.volume)?;
-    let snapshots: Vec<VolumeSnapshot> = invocation.client.post(&route, &request).await?;
+    let snapshots = invocation.client.volume_backups(&request).await?;
     let rows = snapshots.iter().map(|snapshot| {
         [
             short_id(&snapshot.id).to_owned(),
@@ -265,8 +259,8 @@ pub(crate) async fn remove(
     if needs_confirmation && !output.confirm(&question)? {
         return Err(CliError::Failed("nothing was removed".to_owned()));
     }
-    let route = Route::new(&["volume-backups", "remove"]);
-    let Some(removed) = invocation.post_change::<VolumeBackupRemoved>(&route, &request).await?
+    let Some(removed) =
+        invocation.perform(invocation.client.remove_volume_backup(&request)).await?
     else {
         return Ok(());
     };
@@ -291,8 +285,8 @@ pub(crate) async fn restore(invocation: &Invocation, args: RestoreArgs) -> Resul
         }
     };
     let request = VolumeBackupRequest { snapshot, from, stop, ..common.request(&volume)? };
-    let route = Route::new(&["volume-backups", "restore"]);
-    let Some(restored) = invocation.post_change::<VolumeRestored>(&route, &request).await? else {
+    let Some(restored) = invocation.perform(invocation.client.restore_volume(&request)).await?
+    else {
         return Ok(());
     };
     if common.listing.format == ListFormat::Json {

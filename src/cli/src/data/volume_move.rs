@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_wire::{MoveState, MoveVolume, VolumeLocation, VolumeMove};
 use tokio::time::{Instant, sleep};
 
@@ -40,8 +39,8 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
     let output = &invocation.output;
     let before = source(&args.volume, &args.node, locations(invocation, &args.volume).await?)?;
     let request = MoveVolume { volume: args.volume.clone(), to: args.node.clone() };
-    let route = Route::new(&["nodes", &before.node, "volume-moves"]);
-    let Some(after) = invocation.post_change::<VolumeLocation>(&route, &request).await? else {
+    let change = invocation.client.move_volume(&before.node, &request);
+    let Some(after) = invocation.perform(change).await? else {
         return Ok(());
     };
     let Some(started) = after.last_move.as_ref().filter(|last_move| is_in_progress(last_move))
@@ -73,7 +72,7 @@ pub(crate) async fn move_volume(invocation: &Invocation, args: &MoveArgs) -> Res
 }
 
 async fn locations(invocation: &Invocation, volume: &str) -> Result<Vec<VolumeLocation>, CliError> {
-    invocation.client.get(&Route::new(&["volume-locations"]).with_param("volume", volume)).await
+    invocation.client.volume_locations(Some(volume)).await
 }
 
 /// The location to move the data from. If several nodes have the data, this picks one, which then refuses the move.

@@ -3,10 +3,8 @@
 use std::path::Path;
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::{copied_data_name, earlier_copy_of};
 use fizz_wire::{AdoptVolume, Data, DataChange, DataEffect, DataState, ResetVolume};
-use serde_json::Value;
 
 use crate::{deployment::data_plan, error::CliError, invocation::Invocation};
 
@@ -69,8 +67,7 @@ pub(crate) async fn adopt(invocation: &Invocation, args: AdoptArgs) -> Result<()
     }
     let request =
         AdoptVolume { volume: volume.clone(), project: invocation.globals.project_name.clone() };
-    let route = Route::new(&["nodes", &node, "volume-adoptions"]);
-    if invocation.post_change::<Value>(&route, &request).await?.is_none() {
+    if invocation.perform(invocation.client.adopt_volume(&node, &request)).await?.is_none() {
         return Ok(());
     }
     invocation.output.note(&if is_mounted {
@@ -108,7 +105,7 @@ pub(crate) async fn reset(invocation: &Invocation, args: ResetArgs) -> Result<()
     });
     data_plan::show_and_confirm(invocation, &changes.collect::<Vec<_>>(), yes)?;
     let request = ResetVolume { volume: volume.clone(), node, force: false };
-    if invocation.post_change::<Value>(&Route::new(&["volume-resets"]), &request).await?.is_some() {
+    if invocation.perform(invocation.client.reset_volume(&request)).await?.is_some() {
         invocation.output.note(&format!("Services no longer wait for the lost data of {volume}."));
     }
     Ok(())
@@ -129,7 +126,7 @@ async fn start_empty_members(
     };
     data_plan::show_and_confirm(invocation, &[change], yes)?;
     let request = ResetVolume { volume, node: None, force: true };
-    if invocation.post_change::<Value>(&Route::new(&["volume-resets"]), &request).await?.is_some() {
+    if invocation.perform(invocation.client.reset_volume(&request)).await?.is_some() {
         invocation.output.note("The empty members no longer wait for a member with the data.");
     }
     Ok(())

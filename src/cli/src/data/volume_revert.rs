@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::WallTime;
 use fizz_wire::{
-    DataChange, DataEffect, EarlierCopy, Node, RevertState, RevertVolume, ServiceIntent,
-    VolumeRevert,
+    DataChange, DataEffect, EarlierCopy, RevertState, RevertVolume, ServiceIntent, VolumeRevert,
 };
 use tokio::time::sleep;
 
@@ -65,9 +63,9 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
     if !invocation.is_dry_run() {
         data_plan::show_and_confirm(invocation, &changes, args.yes)?;
     }
-    let route = Route::new(&["nodes", &copy.node, "volume-reverts"]);
     let request = RevertVolume { volume: args.volume.clone(), copy: copy.name.clone() };
-    let Some(started) = invocation.post_change::<VolumeRevert>(&route, &request).await? else {
+    let change = invocation.client.revert_volume(&copy.node, &request);
+    let Some(started) = invocation.perform(change).await? else {
         return Ok(());
     };
     for warning in &started.warnings {
@@ -96,11 +94,9 @@ pub(crate) async fn revert(invocation: &Invocation, args: &RevertArgs) -> Result
 /// The copy that the arguments name, or the newest.
 async fn find_copy(invocation: &Invocation, args: &RevertArgs) -> Result<EarlierCopy, CliError> {
     let volume = &args.volume;
-    let route = Route::new(&["earlier-copies"]).with_param("volume", volume);
-    let (mut copies, warnings): (Vec<EarlierCopy>, Vec<String>) =
-        invocation.client.get_with_warnings(&route).await?;
+    let (mut copies, warnings) = invocation.client.earlier_copies(volume).await?;
     if let Some(node) = &args.node {
-        let node: Node = invocation.client.get(&Route::new(&["nodes", node])).await?;
+        let node = invocation.client.node(node).await?;
         copies.retain(|copy| copy.node == node.id);
     }
     let is_certain = warnings.is_empty() || args.node.is_some();
@@ -149,9 +145,8 @@ async fn wait_until_done(
     volume: &str,
     started: &VolumeRevert,
 ) -> Result<(), CliError> {
-    let route = Route::new(&["volume-reverts"]).with_param("volume", volume);
     loop {
-        let revert = match invocation.client.get::<VolumeRevert>(&route).await {
+        let revert = match invocation.client.last_volume_revert(volume).await {
             // The queried node may not know of this revert yet.
             Err(error) if error.is_not_found() => None,
             result => Some(result?).filter(|it| it.requested_ms >= started.requested_ms),

@@ -6,9 +6,8 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_wire::{Data, DataKind, DataState, Service, Standby, Volume};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{deletions, volume_backups, volume_move, volume_recovery, volume_revert};
 use crate::{
@@ -170,9 +169,7 @@ async fn list_volumes(
     invocation: &Invocation,
     project: Option<&str>,
 ) -> Result<Vec<Volume>, CliError> {
-    let route = Route::new(&["volumes"]).with_optional("project", project);
-    let (mut volumes, warnings): (Vec<Volume>, _) =
-        invocation.client.get_with_warnings(&route).await?;
+    let (mut volumes, warnings) = invocation.client.volumes(project).await?;
     for warning in &warnings {
         invocation.output.warn(warning);
     }
@@ -289,17 +286,15 @@ async fn rm(invocation: &Invocation, args: &RmArgs) -> Result<(), CliError> {
     let mut failure = None;
     let mut volumes: Vec<Volume> = vec![];
     for name in &args.names {
-        let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
-        match client.get(&route).await {
+        match client.volume(name, args.node.as_deref()).await {
             Ok(volume) => volumes.push(volume),
             Err(error) => note_refusal(invocation, &mut failure, error)?,
         }
     }
     confirm_removal(invocation, &volumes, args.yes).await?;
     for volume in &volumes {
-        let route = Route::new(&["volumes", &volume.name]).with_param("node", &volume.node);
-        match invocation.delete_change::<Value>(&route).await {
-            Ok(Some(_)) => invocation.output.line(&volume.name)?,
+        match invocation.perform(client.remove_volume(&volume.name, Some(&volume.node))).await {
+            Ok(Some(())) => invocation.output.line(&volume.name)?,
             Ok(None) => {}
             Err(error) => note_refusal(invocation, &mut failure, error)?,
         }
@@ -349,8 +344,7 @@ async fn confirm_removal(
 async fn inspect(invocation: &Invocation, args: &InspectArgs) -> Result<(), CliError> {
     let mut volumes: Vec<Volume> = Vec::new();
     for name in &args.names {
-        let route = Route::new(&["volumes", name]).with_optional("node", args.node.as_ref());
-        volumes.push(invocation.client.get(&route).await?);
+        volumes.push(invocation.client.volume(name, args.node.as_deref()).await?);
     }
     invocation.output.json(&volumes)
 }

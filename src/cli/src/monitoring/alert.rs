@@ -1,10 +1,9 @@
 //! `fizz alert`: lists alerts, silences them, and acknowledges notices.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_model::{Millis, WallTime};
-use fizz_wire::{Acknowledge, Alert, CreateSilence, Silence, Status};
-use serde_json::{Value, json};
+use fizz_wire::{Acknowledge, Alert, CreateSilence, Silence};
+use serde_json::json;
 
 use crate::{
     cluster::tokens::parse_lifetime,
@@ -53,14 +52,11 @@ pub(crate) struct SilenceArgs {
 
 /// `fizz alert`.
 pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Result<(), CliError> {
-    let output = &invocation.output;
-    let route = Route::new(&["silences"]);
+    let Invocation { client, output, .. } = invocation;
     match command {
         AlertCommand::Ls(listing) => ls(invocation, listing.format).await,
         AlertCommand::Ack { subject } => {
-            let route = Route::new(&["acknowledgements"]);
-            let notices: Option<Vec<Alert>> =
-                invocation.post_change(&route, &Acknowledge { subject }).await?;
+            let notices = invocation.perform(client.acknowledge(&Acknowledge { subject })).await?;
             for notice in notices.iter().flatten() {
                 output.line(&format!("Acknowledged: {}.", notice.title))?;
             }
@@ -69,7 +65,7 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
         AlertCommand::Silence(SilenceArgs { subject, ttl, comment }) => {
             let request =
                 CreateSilence { subject, ttl_ms: ttl.0, comment: comment.unwrap_or_default() };
-            let Some(silence) = invocation.post_change::<Silence>(&route, &request).await? else {
+            let Some(silence) = invocation.perform(client.create_silence(&request)).await? else {
                 return Ok(());
             };
             output.line(&format!(
@@ -79,9 +75,8 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
             ))
         }
         AlertCommand::Unsilence { subject } => {
-            let route = route.with_param("subject", &subject);
-            let ended: Option<Value> = invocation.delete_change(&route).await?;
-            ended.map_or(Ok(()), |_| output.line(&subject))
+            let ended = invocation.perform(client.remove_silence(&subject)).await?;
+            ended.map_or(Ok(()), |()| output.line(&subject))
         }
     }
 }
@@ -89,8 +84,8 @@ pub(crate) async fn alert(invocation: &Invocation, command: AlertCommand) -> Res
 async fn ls(invocation: &Invocation, format: ListFormat) -> Result<(), CliError> {
     let client = &invocation.client;
     let output = &invocation.output;
-    let status: Status = client.get(&Route::new(&["status"])).await?;
-    let silences: Vec<Silence> = client.get(&Route::new(&["silences"])).await?;
+    let status = client.status().await?;
+    let silences = client.silences().await?;
     for warning in &status.warnings {
         output.warn(warning);
     }

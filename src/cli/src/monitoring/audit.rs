@@ -1,11 +1,10 @@
 //! `fizz audit`: who changed what, from where, and with which result.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::WallTime;
-use fizz_wire::{AuditEntry, AuditPage, Caller, CallerKind};
+use fizz_wire::{AuditEntry, Caller, CallerKind};
 
-use super::period::Period;
+use super::period::{parse_period, warn_once};
 use crate::{
     error::CliError,
     invocation::Invocation,
@@ -29,13 +28,13 @@ pub(crate) struct AuditArgs {
 
 /// `fizz audit`.
 pub(crate) async fn audit(invocation: &Invocation, args: AuditArgs) -> Result<(), CliError> {
-    let mut period = Period::parse(Some(&args.since), args.until.as_deref())?;
-    let project = args.project.as_ref().or(invocation.globals.project_name.as_ref());
-    let route = Route::new(&["audit"]).with_optional("project", project);
+    let mut period = parse_period(Some(&args.since), args.until.as_deref())?;
+    let project = args.project.as_deref().or(invocation.globals.project_name.as_deref());
     let mut entries = Vec::new();
     let mut warned = Vec::new();
     while period.since.is_some() {
-        let page: AuditPage = period.get(invocation, route.clone(), &mut warned).await?;
+        let (page, warnings) = invocation.client.audit_trail(project, period).await?;
+        warn_once(&invocation.output, warnings, &mut warned);
         entries.extend(page.entries);
         period.since = page.next_ms.map(WallTime);
     }

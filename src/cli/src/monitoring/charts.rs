@@ -1,10 +1,10 @@
 //! `fizz stats --since`: the past resource usage, as small charts.
 
-use fizz_client::Route;
+use fizz_client::Period;
 use fizz_model::Millis;
 use fizz_wire::{Usage, UsageHistory, UsageSeries};
 
-use super::period::Period;
+use super::period::warn_once;
 use crate::{
     error::CliError,
     invocation::Invocation,
@@ -61,21 +61,20 @@ pub(crate) async fn charts(
     period: Period,
     format: &RowFormat,
 ) -> Result<(), CliError> {
-    let route = Route::new(&["history", "usage"]).with_param("points", STEPS);
-    let (route, subject) = if nodes {
-        (
-            route.with_flag("nodes", true),
-            name.map_or_else(|| "any node".to_owned(), |name| format!("node {name}")),
-        )
+    let client = &invocation.client;
+    let (response, subject) = if nodes {
+        let subject = name.map_or_else(|| "any node".to_owned(), |name| format!("node {name}"));
+        (client.node_usage(STEPS, period).await, subject)
     } else {
         let project = invocation.project_name()?;
         let subject = name.map_or_else(
             || format!("project {project}"),
             |name| format!("service {project}/{name}"),
         );
-        (route.with_param("project", project).with_optional("service", name), subject)
+        (client.service_usage(&project, name, STEPS, period).await, subject)
     };
-    let mut history: UsageHistory = period.get(invocation, route, &mut vec![]).await?;
+    let (mut history, warnings) = response?;
+    warn_once(&invocation.output, warnings, &mut vec![]);
     history.series.retain(|series| !nodes || name.is_none_or(|name| name == series.name));
     match format {
         RowFormat::Json => invocation.output.json(&history),

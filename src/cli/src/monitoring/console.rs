@@ -7,15 +7,12 @@ use std::{
 };
 
 use clap::{Args, Subcommand, ValueEnum};
-use fizz_client::{Client, Route};
+use fizz_client::Client;
 use fizz_console::{Api, ApiRequest, ApiResponse, Links, Site};
 use fizz_model::{LoginCode, Millis};
-use fizz_wire::{
-    Access, AccessRole, ApproveLogin, Certificate, Console, Grant, PublishConsole, WithRights,
-};
+use fizz_wire::{AccessRole, ApproveLogin, Console, Grant, PublishConsole, WithRights};
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
-use serde_json::Value;
 use tokio::{net::TcpListener, sync::mpsc};
 
 use crate::{
@@ -98,7 +95,7 @@ pub(crate) async fn console(invocation: &Invocation, args: ConsoleArgs) -> Resul
             publish(invocation, &PublishConsole { host: name, max_role: max_role.into() }).await
         }
         Some(ConsoleCommand::Unpublish) => {
-            invocation.client.delete::<Value>(&Route::new(&["console"])).await?;
+            invocation.client.unpublish_console().await?;
             invocation.output.line("The console is no longer published, and all logins have ended.")
         }
         Some(ConsoleCommand::Login(args)) => approve(invocation, args).await,
@@ -124,7 +121,7 @@ async fn serve(invocation: &Invocation, port: u16) -> Result<(), CliError> {
                 .to_owned(),
         ));
     }
-    let access: Access = invocation.client.get(&Route::new(&["access"])).await?;
+    let access = invocation.client.access().await?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| {
         CliError::Failed(format!(
             "can't listen on port {port}: {error}\n  hint: omit --port to use a free one"
@@ -176,10 +173,10 @@ fn link_requests() -> mpsc::Receiver<()> {
 async fn publish(invocation: &Invocation, request: &PublishConsole) -> Result<(), CliError> {
     let client = &invocation.client;
     let output = &invocation.output;
-    let Console { host, max_role } = client.put(&Route::new(&["console"]), request).await?;
+    let Console { host, max_role } = client.publish_console(request).await?;
     output
         .line(&format!("Published the console at https://{host} for roles up to `{max_role}`."))?;
-    let certificates: Vec<Certificate> = client.get(&Route::new(&["certificates"])).await?;
+    let certificates = client.certificates().await?;
     if let Some(advice) =
         certificates.iter().find(|it| it.name == host).and_then(|it| it.advice.as_ref())
     {
@@ -194,7 +191,7 @@ async fn approve(invocation: &Invocation, args: LoginArgs) -> Result<(), CliErro
         ApproveLogin { code: code.to_string(), role: role.into(), projects, ttl_ms: ttl.0 };
     let request = WithRights { document, allow: rights.list() };
     let Grant { name, role, projects, expires_ms, .. } =
-        invocation.client.post(&Route::new(&["console", "logins"]), &request).await?;
+        invocation.client.approve_login(&request).await?;
     let projects = if projects == ["*"] { "all projects".to_owned() } else { projects.join(", ") };
     let expires = relative_time(now(), expires_ms);
     invocation.output.line(&format!(

@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
-use fizz_client::Route;
 use fizz_model::WallTime;
-use fizz_wire::{AddChannel, Channel, ChannelKind, NewChannel};
-use serde_json::Value;
+use fizz_wire::{AddChannel, Channel, ChannelKind};
 
 use crate::{
     error::CliError,
@@ -63,16 +61,16 @@ pub(crate) async fn notify(
     match command {
         NotifyCommand::Add(args) => add(invocation, args).await,
         NotifyCommand::Ls(listing) => {
-            let channels: Vec<Channel> = client.get(&Route::new(&["channels"])).await?;
+            let channels = client.channels().await?;
             output.listing(listing.format, &channels, || channels_table(&channels, now()))
         }
         NotifyCommand::Test { name } => {
-            client.post_with_warnings::<Value>(&Route::new(&["channels", &name, "test"])).await?;
+            client.test_channel(&name).await?;
             output.line(&format!("Channel {name} accepted the test message."))
         }
         NotifyCommand::Rm { names } => {
             for name in names {
-                client.delete::<Value>(&Route::new(&["channels", &name])).await?;
+                client.remove_channel(&name).await?;
                 output.line(&name)?;
             }
             Ok(())
@@ -94,7 +92,7 @@ async fn add(
     }
     let url = read_value(invocation, "URL: ", file.as_deref()).await?;
     let request = AddChannel { name: name.clone(), kind: kind.into(), url };
-    let channel: NewChannel = invocation.client.post(&Route::new(&["channels"]), &request).await?;
+    let channel = invocation.client.add_channel(&request).await?;
     invocation
         .output
         .note(&format!("Added channel {name}. Try it with `fizz notify test {name}`."));

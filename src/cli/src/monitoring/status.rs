@@ -1,7 +1,6 @@
 //! `fizz status`: whether everything is all right. Its exit statuses are those of Nagios plugins.
 
 use clap::Args;
-use fizz_client::Route;
 use fizz_model::{WallTime, counted};
 use fizz_wire::{Alert, AlertSeverity, Status, Subject, SubjectState};
 
@@ -36,11 +35,10 @@ pub(crate) struct StatusArgs {
 /// `fizz status`.
 pub(crate) async fn status(invocation: &Invocation, args: StatusArgs) -> Result<(), CliError> {
     let output = &invocation.output;
-    let status =
-        invocation.client.get::<Status>(&Route::new(&["status"])).await.map_err(|error| {
-            output.error(&error);
-            CliError::Exit(EXIT_UNKNOWN)
-        })?;
+    let status = invocation.client.status().await.map_err(|error| {
+        output.error(&error);
+        CliError::Exit(EXIT_UNKNOWN)
+    })?;
     match args.listing.format {
         _ if args.quiet => {}
         ListFormat::Json => output.json(&status)?,

@@ -3,9 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_wire::{AddAddress, AddressState, FloatingAddress, MoveAddress};
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -65,7 +63,7 @@ pub(crate) async fn run(invocation: &Invocation, command: AddressCommand) -> Res
     match command {
         AddressCommand::Add(AddArgs { address, nodes, on_move }) => {
             let request = AddAddress { address: address.to_string(), nodes, on_move };
-            let added: FloatingAddress = client.post(&Route::new(&["addresses"]), &request).await?;
+            let added = client.add_floating_address(&request).await?;
             let held = wait_until_held(invocation, &added, |_| true).await?;
             if held.candidates.len() < 2 {
                 output.warn(&format!("no other node can take over {address}"));
@@ -73,19 +71,19 @@ pub(crate) async fn run(invocation: &Invocation, command: AddressCommand) -> Res
             Ok(())
         }
         AddressCommand::Ls(listing) => {
-            let addresses = list(invocation).await?;
+            let addresses = client.floating_addresses().await?;
             output.listing(listing.format, &addresses, || table(&addresses))
         }
         AddressCommand::Move { address, to } => {
-            let route = Route::new(&["addresses", &address.to_string(), "move"]);
-            let moving: FloatingAddress = client.post(&route, &MoveAddress { to }).await?;
+            let moving =
+                client.move_floating_address(&address.to_string(), &MoveAddress { to }).await?;
             wait_until_held(invocation, &moving, |it| it.node.as_ref() == moving.candidates.first())
                 .await
                 .map(drop)
         }
         AddressCommand::Rm { addresses } => {
             for address in addresses.iter().map(ToString::to_string) {
-                client.delete::<Value>(&Route::new(&["addresses", &address])).await?;
+                client.remove_floating_address(&address).await?;
                 output.line(&address)?;
             }
             Ok(())
@@ -93,16 +91,12 @@ pub(crate) async fn run(invocation: &Invocation, command: AddressCommand) -> Res
     }
 }
 
-async fn list(invocation: &Invocation) -> Result<Vec<FloatingAddress>, CliError> {
-    invocation.client.get(&Route::new(&["addresses"])).await
-}
-
 /// Waits until the addresses of a draining node work on other nodes. Returns whether all have left it.
 pub(crate) async fn wait_for_handovers(
     invocation: &Invocation,
     node: &str,
 ) -> Result<bool, CliError> {
-    let addresses = match list(invocation).await {
+    let addresses = match invocation.client.floating_addresses().await {
         // An older node has no floating addresses.
         Err(error) if error.is_not_found() => vec![],
         addresses => addresses?,
@@ -133,7 +127,8 @@ async fn wait_until_held(
     let timeout = if before.on_move.is_some() { JOB_TIMEOUT } else { MOVE_TIMEOUT };
     let deadline = Instant::now() + timeout;
     loop {
-        let now = list(invocation).await?.into_iter().find(|it| it.address == *address);
+        let addresses = invocation.client.floating_addresses().await?;
+        let now = addresses.into_iter().find(|it| it.address == *address);
         let now = now.ok_or_else(|| CliError::Failed(format!("{address} was removed")))?;
         if now.state == AddressState::Held
             && let Some(node) = &now.node

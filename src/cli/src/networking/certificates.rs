@@ -8,13 +8,11 @@ use std::{
 };
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
-use fizz_client::{Route, token_file::read_credential_file};
+use fizz_client::token_file::read_credential_file;
 use fizz_model::{HostName, WallTime};
 use fizz_wire::{
-    AcmeAccount, AddCertificate, Certificate, CertificateKind, CertificateState, SecretValue,
-    SetAcmeAccount,
+    AddCertificate, Certificate, CertificateKind, CertificateState, SecretValue, SetAcmeAccount,
 };
-use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -117,20 +115,16 @@ pub(crate) async fn cert(invocation: &Invocation, command: CertCommand) -> Resul
         CertCommand::Add(args) => add(invocation, args).await,
         CertCommand::Renew(args) => renew(invocation, &args).await,
         CertCommand::Rm(RmArgs { name, kind }) => {
-            let route = Route::new(&["certificates", name.as_str()]).with_optional("kind", kind);
-            invocation.client.delete::<Value>(&route).await?;
+            let kind = kind.map(CertificateKind::from);
+            invocation.client.remove_certificate(name.as_str(), kind.as_ref()).await?;
             invocation.output.line(name.as_str())
         }
         CertCommand::Account(args) => account(invocation, args).await,
     }
 }
 
-async fn list(invocation: &Invocation) -> Result<Vec<Certificate>, CliError> {
-    invocation.client.get(&Route::new(&["certificates"])).await
-}
-
 async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
-    let certificates = list(invocation).await?;
+    let certificates = invocation.client.certificates().await?;
     if listing.format == ListFormat::Json {
         return invocation.output.json(&certificates);
     }
@@ -185,7 +179,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
     let pem = SecretValue(Zeroizing::new(pem.as_bytes().to_vec()));
     let request =
         AddCertificate { pem, authority_for: args.authority.map(|domain| domain.to_string()) };
-    let mut added = invocation.client.post(&Route::new(&["certificates"]), &request).await;
+    let mut added = invocation.client.add_certificate(&request).await;
     if let Err(CliError::Refused(problem)) = &mut added {
         // The daemon names the field of its request, and the user knows only the files.
         let files = [Some(&args.certificate), args.key.as_ref()].into_iter().flatten();
@@ -217,13 +211,12 @@ fn read_pem(path: &Path) -> Result<Zeroizing<String>, CliError> {
 
 async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError> {
     let host = args.host.as_str();
-    let route = Route::new(&["certificates", host, "renew"]);
-    invocation.client.post::<Value>(&route, &serde_json::json!({})).await?;
+    invocation.client.renew_certificate(host).await?;
     if args.detach {
         return Ok(());
     }
     for polls in 0.. {
-        let requested = list(invocation).await?.into_iter().find(|certificate| {
+        let requested = invocation.client.certificates().await?.into_iter().find(|certificate| {
             certificate.name == host && certificate.kind == CertificateKind::Managed
         });
         let Some(certificate) = requested else {
@@ -246,12 +239,11 @@ async fn renew(invocation: &Invocation, args: &RenewArgs) -> Result<(), CliError
 
 async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliError> {
     let client = &invocation.client;
-    let route = Route::new(&["acme", "account"]);
     if args.remove {
-        return client.delete::<Value>(&route).await.map(drop);
+        return client.remove_acme_account().await;
     }
-    let account: AcmeAccount = match args.email {
-        None => client.get(&route).await?,
+    let account = match args.email {
+        None => client.acme_account().await?,
         Some(email) => {
             let key = args
                 .eab_key_file
@@ -268,7 +260,7 @@ async fn account(invocation: &Invocation, args: AccountArgs) -> Result<(), CliEr
                 external_id: args.eab_id,
                 external_key: key.map(|key| SecretValue(Zeroizing::new(key.into_bytes()))),
             };
-            client.post(&route, &request).await?
+            client.set_acme_account(&request).await?
         }
     };
     invocation.output.line(&columns(["EMAIL", "DIRECTORY"], [[account.email, account.directory]]))

@@ -1,7 +1,6 @@
 //! `fizz dns query`: resolves a name as a container or a node does. That DNS client is the `asker`.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_wire::{NameAnswer, NameOutcome};
 
 use super::dns_provider::{self, ProviderCommand};
@@ -49,15 +48,16 @@ pub(crate) async fn dns(invocation: &Invocation, command: DnsCommand) -> Result<
 }
 
 async fn query(invocation: &Invocation, args: &QueryArgs) -> Result<(), CliError> {
-    let mut route = Route::new(&["names", &args.name]).with_optional("kind", args.kind.as_ref());
+    let mut asker = None;
     if let Some(service) = &args.from {
         let project = invocation.project_name()?;
         let container =
             containers::running_container(&invocation.client, &project, service, args.index)
                 .await?;
-        route = route.with_param("container", &container.id);
+        asker = Some(container.id);
     }
-    let answer: NameAnswer = invocation.client.get(&route).await?;
+    let answer =
+        invocation.client.resolve_name(&args.name, args.kind.as_deref(), asker.as_deref()).await?;
     match args.listing.format {
         ListFormat::Json => invocation.output.json(&answer)?,
         ListFormat::Table => {

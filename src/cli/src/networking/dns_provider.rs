@@ -3,12 +3,10 @@
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
-use fizz_client::Route;
 use fizz_model::DnsProviderKind;
 use fizz_wire::{
     AdoptDnsRecords, DnsProvider, DnsSettings, DnsTargets, DnsZoneState, SetDnsProvider,
 };
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -81,16 +79,16 @@ pub(crate) async fn run(invocation: &Invocation, command: ProviderCommand) -> Re
     match command {
         ProviderCommand::Add(args) => add(invocation, args).await,
         ProviderCommand::Ls(listing) => {
-            let zones = list(invocation).await?;
+            let zones = client.dns_providers().await?;
             output.listing(listing.format, &zones, || table(&zones))
         }
         ProviderCommand::Adopt { zone, hosts } => {
-            let route = Route::new(&["dns-providers", &zone, "adopt"]);
-            report_update(invocation, client.post(&route, &AdoptDnsRecords { hosts }).await?).await
+            let provider = client.adopt_dns_records(&zone, &AdoptDnsRecords { hosts }).await?;
+            report_update(invocation, provider).await
         }
         ProviderCommand::Rm { zones } => {
             for zone in zones {
-                client.delete::<Value>(&Route::new(&["dns-providers", &zone])).await?;
+                client.remove_dns_provider(&zone).await?;
                 output.line(&zone)?;
             }
             output.note("The records stay as they are, and no longer follow the nodes.");
@@ -124,16 +122,9 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
         addresses,
         exclude: args.exclude,
     };
-    let route = Route::new(&["dns-providers", &args.zone]);
-    report_update(
-        invocation,
-        invocation.client.put(&route, &SetDnsProvider { settings, credentials }).await?,
-    )
-    .await
-}
-
-async fn list(invocation: &Invocation) -> Result<Vec<DnsProvider>, CliError> {
-    invocation.client.get(&Route::new(&["dns-providers"])).await
+    let request = SetDnsProvider { settings, credentials };
+    let provider = invocation.client.set_dns_provider(&args.zone, &request).await?;
+    report_update(invocation, provider).await
 }
 
 /// Waits until a zone is no longer being updated, and fails unless its records are as they should be.
@@ -144,7 +135,8 @@ async fn wait_until_updated(
     let deadline = Instant::now() + UPDATE_TIMEOUT;
     while zone.state == DnsZoneState::Updating && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
-        let now = list(invocation).await?.into_iter().find(|it| it.zone == zone.zone);
+        let zones = invocation.client.dns_providers().await?;
+        let now = zones.into_iter().find(|it| it.zone == zone.zone);
         zone = now.ok_or_else(|| {
             CliError::Failed(format!("the provider of {} was removed", zone.zone))
         })?;
@@ -179,7 +171,7 @@ async fn report_update(invocation: &Invocation, zone: DnsProvider) -> Result<(),
 
 /// Waits until the records of all zones have followed the drain of a node.
 pub(crate) async fn wait_for_records(invocation: &Invocation, node: &str) -> Result<(), CliError> {
-    let zones = match list(invocation).await {
+    let zones = match invocation.client.dns_providers().await {
         // An older node has no providers.
         Err(error) if error.is_not_found() => vec![],
         zones => zones?,

@@ -3,13 +3,11 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use fizz_client::{Route, token_file::read_token};
+use fizz_client::token_file::read_token;
 use fizz_model::WallTime;
 use fizz_wire::{
-    AcceptInvitation, CreateInvitation, Federation, LinkState, Neighbour, NewInvitation,
-    SecretValue,
+    AcceptInvitation, CreateInvitation, Federation, LinkState, Neighbour, SecretValue,
 };
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -77,7 +75,7 @@ pub(crate) async fn run(
         FederationCommand::Invite(args) => invite(invocation, args).await,
         FederationCommand::Join(args) => join(invocation, args).await,
         FederationCommand::Ls(listing) => {
-            let federation: Federation = client.get(&Route::new(&["federation"])).await?;
+            let federation = client.federation().await?;
             for warning in &federation.warnings {
                 output.warn(warning);
             }
@@ -85,7 +83,7 @@ pub(crate) async fn run(
         }
         FederationCommand::Rm { names } => {
             for name in names {
-                client.delete::<Value>(&Route::new(&["federation", "neighbours", &name])).await?;
+                client.remove_neighbour(&name).await?;
                 output.line(&name)?;
             }
             Ok(())
@@ -100,8 +98,7 @@ async fn invite(
 ) -> Result<(), CliError> {
     let output = &invocation.output;
     let request = CreateInvitation { name, addresses: at };
-    let route = Route::new(&["federation", "invitations"]);
-    let invitation: NewInvitation = invocation.client.post(&route, &request).await?;
+    let invitation = invocation.client.create_invitation(&request).await?;
     for warning in &invitation.warnings {
         output.warn(warning);
     }
@@ -128,10 +125,10 @@ async fn join(
     let token = SecretValue(read_token(&value.0[..], "the token")?.into_bytes().into());
     let client = &invocation.client;
     let request = AcceptInvitation { name: name.clone(), token };
-    client.post::<Value>(&Route::new(&["federation", "neighbours"]), &request).await?;
+    client.accept_invitation(&request).await?;
     let deadline = Instant::now() + LINK_TIMEOUT;
     loop {
-        let federation: Federation = client.get(&Route::new(&["federation"])).await?;
+        let federation = client.federation().await?;
         let neighbour = federation.neighbours.into_iter().find(|neighbour| neighbour.name == name);
         if neighbour.as_ref().is_some_and(|neighbour| neighbour.state == LinkState::Up) {
             return invocation.output.line(&format!("Connected to {name}."));

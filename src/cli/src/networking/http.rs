@@ -1,14 +1,11 @@
 //! HTTP routes and their requests: `http ls`, `http log`.
 //!
-//! An [`HttpRoute`] comes from a service's `x-fizz` settings in the Compose file, or from labels for other proxies. A
-//! [`Route`] is unrelated: it is a path of the daemon's API.
+//! An [`HttpRoute`] comes from a service's `x-fizz` settings in the Compose file, or from labels for other proxies.
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
+use fizz_client::HttpLogOptions;
 use fizz_model::HostName;
-use fizz_wire::{
-    HttpListenerState, HttpLogEntry, HttpProxy, HttpRequest, HttpRoute, PathMatch, RouteTls,
-};
+use fizz_wire::{HttpListenerState, HttpProxy, HttpRequest, HttpRoute, PathMatch, RouteTls};
 
 use crate::{
     error::CliError,
@@ -53,9 +50,8 @@ pub(crate) async fn http(invocation: &Invocation, command: HttpCommand) -> Resul
 
 async fn ls(invocation: &Invocation, listing: Listing) -> Result<(), CliError> {
     let Invocation { client, output, .. } = invocation;
-    let routes: Vec<HttpRoute> = client.get(&Route::new(&["http", "routes"])).await?;
-    let (proxies, warnings): (Vec<HttpProxy>, _) =
-        client.get_with_warnings(&Route::new(&["http", "proxies"])).await?;
+    let routes = client.http_routes().await?;
+    let (proxies, warnings) = client.http_proxies().await?;
     output.listing(listing.format, &routes, || routes_table(&routes, &proxies))?;
     for warning in warnings.into_iter().chain(problems(&routes, &proxies)) {
         output.warn(&warning);
@@ -140,19 +136,16 @@ fn problems(routes: &[HttpRoute], proxies: &[HttpProxy]) -> Vec<String> {
 
 async fn log(invocation: &Invocation, args: LogArgs) -> Result<(), CliError> {
     if let Some(host) = &args.host {
-        let routes: Vec<HttpRoute> =
-            invocation.client.get(&Route::new(&["http", "routes"])).await?;
+        let routes = invocation.client.http_routes().await?;
         if !routes.iter().any(|route| may_serve(route, host)) {
             invocation
                 .output
                 .warn(&format!("no route matches {host}; list routes with `fizz http ls`"));
         }
     }
-    let route = Route::new(&["http", "log"])
-        .with_optional("host", args.host)
-        .with_flag("follow", args.follow)
-        .with_param("tail", args.tail);
-    let mut entries = invocation.client.get_lines::<HttpLogEntry>(&route).await?;
+    let host = args.host.as_ref().map(HostName::as_str);
+    let options = HttpLogOptions { host, follow: args.follow, tail: args.tail };
+    let mut entries = invocation.client.http_log(options).await?;
     while let Some(entry) = entries.next().await? {
         if let Some(warning) = &entry.warning {
             invocation.output.warn(warning);

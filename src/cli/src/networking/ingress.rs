@@ -7,7 +7,6 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_wire::{IngressPort, IngressReplica, IngressReplicaState, NodeIngress, Plan};
 use tokio::time::{Instant, sleep_until};
 
@@ -93,9 +92,7 @@ async fn collect_ingress(
     invocation: &Invocation,
     args: &LsArgs,
 ) -> Result<(Vec<NodeIngress>, Vec<String>), CliError> {
-    let route = Route::new(&["ingress"]);
-    let (mut nodes, warnings): (Vec<NodeIngress>, _) =
-        invocation.client.get_with_warnings(&route).await?;
+    let (mut nodes, warnings) = invocation.client.ingress().await?;
     if let Some(node) = &args.node {
         nodes.retain(|ingress| {
             ingress.node_name == *node || ingress.node.starts_with(node.as_str())
@@ -151,9 +148,7 @@ pub(crate) async fn warn_of_port_conflicts(
         // start a container whose port is taken.
         return Ok(());
     }
-    let route = Route::new(&["ingress"]);
-    let (mut nodes, unanswered): (Vec<NodeIngress>, Vec<String>) =
-        invocation.client.get_with_warnings(&route).await?;
+    let (mut nodes, unanswered) = invocation.client.ingress().await?;
     for ingress in &mut nodes {
         ingress.ports.retain(|port| belongs_to(port, &plan.project));
     }
@@ -172,8 +167,7 @@ pub(crate) async fn warn_of_port_conflicts(
 
 /// Warnings about the published ports of a service that other programs on the nodes use.
 pub(crate) async fn service_port_conflicts(invocation: &Invocation, service: &str) -> Vec<String> {
-    let answer = invocation.client.get_with_warnings(&Route::new(&["ingress"])).await;
-    let (mut nodes, _): (Vec<NodeIngress>, Vec<String>) = answer.unwrap_or_default();
+    let (mut nodes, _) = invocation.client.ingress().await.unwrap_or_default();
     for ingress in &mut nodes {
         ingress.ports.retain(|port| port.services.iter().any(|name| name == service));
     }

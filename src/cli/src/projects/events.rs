@@ -5,17 +5,17 @@
 use std::time::Duration;
 
 use clap::Args;
-use fizz_client::Route;
+use fizz_client::Period;
 use fizz_compose::init;
 use fizz_model::WallTime;
-use fizz_wire::{ContainerState, Event, EventKind, EventPage, HealthOutcome};
+use fizz_wire::{ContainerState, Event, EventKind, HealthOutcome};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
     error::{CliError, end_by_signal},
     invocation::Invocation,
-    monitoring::period::{Period, lacks_history},
+    monitoring::period::{lacks_history, parse_period, warn_once},
     output::format::{now, one_line, rfc3339_ms},
     signals::ShutdownSignals,
 };
@@ -69,7 +69,7 @@ impl EventsArgs {
 /// `fizz events`.
 pub(crate) async fn events(invocation: &Invocation, args: EventsArgs) -> Result<(), CliError> {
     let project = if args.all { None } else { Some(invocation.project_name()?) };
-    let Period { since, until } = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+    let Period { since, until } = parse_period(args.since.as_deref(), args.until.as_deref())?;
     // `--until` in the past asks for past events, too.
     let is_over = until.is_some_and(|until| until <= now());
     let mut last_id = None;
@@ -121,10 +121,10 @@ async fn print_past(
     project: Option<&str>,
     mut period: Period,
 ) -> Result<u64, CliError> {
-    let route = Route::new(&["history", "events"]).with_optional("project", project);
     let mut warned = Vec::new();
     loop {
-        let page: EventPage = period.get(invocation, route.clone(), &mut warned).await?;
+        let (page, warnings) = invocation.client.past_events(project, period).await?;
+        warn_once(&invocation.output, warnings, &mut warned);
         // The history has no gaps. One write for each page is much faster than one for each event.
         let events = page.events.iter().filter(|event| args.matches(event));
         let lines = Vec::from_iter(events.map(|event| args.line(event)));

@@ -6,7 +6,7 @@ use clap::Args;
 use fizz_client::Route;
 use fizz_compose::init;
 use fizz_model::{Millis, TimeZone, WallTime};
-use fizz_wire::{ContainerExit, Cron, Explanation, ReplicaPlace, Status, SubjectState};
+use fizz_wire::{Cron, Explanation, ReplicaPlace, Status, SubjectState};
 use serde_json::json;
 
 use super::deployments;
@@ -15,7 +15,7 @@ use crate::{
     invocation::Invocation,
     monitoring::{
         exits::exits_text,
-        period::{Period, lacks_history},
+        period::{lacks_history, parse_period, warn_once},
     },
     networking::ingress,
     output::{ListFormat, Listing, format, table::columns},
@@ -44,18 +44,17 @@ pub(crate) async fn explain(invocation: &Invocation, args: ExplainArgs) -> Resul
     let project = invocation.project_name()?;
     let output = &invocation.output;
     let count = usize::from(args.last);
-    let period = Period::parse(args.since.as_deref(), args.until.as_deref())?;
+    let period = parse_period(args.since.as_deref(), args.until.as_deref())?;
     let explanation = get_explanation(invocation, &project, &args.service).await;
     if explanation.as_ref().is_err_and(|error| !error.is_not_found()) {
         return explanation.map(drop);
     }
-    let route = Route::new(&["history", "exits"])
-        .with_param("project", &project)
-        .with_param("service", &args.service);
-    let exits: Vec<ContainerExit> = match period.get(invocation, route, &mut vec![]).await {
-        Err(error) if lacks_history(&error) => vec![],
-        result => result?,
+    let response = invocation.client.container_exits(&project, &args.service, period).await;
+    let (exits, warnings) = match response {
+        Err(error) if lacks_history(&error) => (vec![], vec![]),
+        response => response?,
     };
+    warn_once(&invocation.output, warnings, &mut vec![]);
     let explanation = match explanation {
         Err(error) if exits.is_empty() => {
             deployments::get_with_services(&invocation.client, &project, &[args.service]).await?;

@@ -1,9 +1,8 @@
 //! The commands for access tokens: `access create`, `access ls`, `access revoke`, `access authority`.
 
 use clap::{Args, Subcommand, ValueEnum};
-use fizz_client::Route;
 use fizz_model::{Millis, ProjectPattern, WallTime};
-use fizz_wire::{AccessRole, CreateGrant, Grant, NewGrant, WithRights};
+use fizz_wire::{AccessRole, CreateGrant, Grant, WithRights};
 
 use super::rights::{RightsOption, rights_text};
 use crate::{
@@ -116,12 +115,12 @@ async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliErro
     let CreateArgs { name, role, projects, rights, trusted, ttl } = args;
     let document = CreateGrant { name, role: role.into(), projects, trusted, ttl_ms: ttl.0 };
     let request = WithRights { document, allow: rights.list() };
-    let grant: NewGrant = invocation.client.post(&Route::new(&["grants"]), &request).await?;
+    let grant = invocation.client.create_grant(&request).await?;
     invocation.output.line(&grant.token)
 }
 
 async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
-    let grants: Vec<WithRights<Grant>> = invocation.client.get(&Route::new(&["grants"])).await?;
+    let grants = invocation.client.grants().await?;
     let output = &invocation.output;
     if args.quiet {
         for grant in &grants {
@@ -149,20 +148,17 @@ fn grants_table(grants: &[WithRights<Grant>], now: WallTime) -> String {
 async fn revoke(invocation: &Invocation, args: &RevokeArgs) -> Result<(), CliError> {
     invocation
         .remove_each(&args.names, async |name: &str| {
-            invocation.delete_change::<serde_json::Value>(&Route::new(&["grants", name])).await
+            invocation.perform(invocation.client.revoke_grant(name)).await
         })
         .await
 }
 
 async fn authority(invocation: &Invocation) -> Result<(), CliError> {
-    let mut response = invocation.client.download(&Route::new(&["authority"])).await?;
-    let certificate = response.read_body(CERTIFICATE_BYTES_MAX).await?;
-    invocation.output.line(String::from_utf8_lossy(&certificate).trim_end())
+    let certificate = invocation.client.authority_certificate().await?;
+    invocation.output.line(certificate.trim_end())
 }
 
 /// The longest certificate that the client accepts.
-const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,4 +3,4 @@
 pub(crate) mod access;
 pub(crate) mod rights;
 pub(crate) mod secrets;
-pub(crate) mod secrets_lock;
+mod secrets_lock;

@@ -6,10 +6,9 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use fizz_client::Route;
 use fizz_compose::decode::CONTENT_BYTES_MAX;
 use fizz_model::WallTime;
-use fizz_wire::{CreateSecret, RotateSecret, Secret, SecretRotated, SecretValue};
+use fizz_wire::{CreateSecret, RotateSecret, Secret, SecretValue};
 use zeroize::Zeroizing;
 
 use super::secrets_lock::{self, LockArgs, SharesArgs, UnlockArgs};
@@ -150,8 +149,7 @@ async fn create(invocation: &Invocation, args: CreateArgs) -> Result<(), CliErro
     let scope = args.scope.text()?;
     let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
     let request = CreateSecret { name: args.name, scope, value };
-    let created: Option<Secret> =
-        invocation.post_change(&Route::new(&["secrets"]), &request).await?;
+    let created = invocation.perform(invocation.client.create_secret(&request)).await?;
     created.map_or(Ok(()), |created| invocation.output.line(&created.name))
 }
 
@@ -196,7 +194,7 @@ fn check_size(value: Zeroizing<Vec<u8>>) -> Result<SecretValue, CliError> {
 }
 
 async fn ls(invocation: &Invocation, args: &LsArgs) -> Result<(), CliError> {
-    let list: Vec<Secret> = invocation.client.get(&Route::new(&["secrets"])).await?;
+    let list = invocation.client.secrets().await?;
     let output = &invocation.output;
     if args.quiet {
         for secret in &list {
@@ -221,18 +219,14 @@ async fn inspect(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliErr
     let scope = args.scope.text()?;
     let mut found: Vec<Secret> = vec![];
     for name in &args.names {
-        let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-        found.push(invocation.client.get(&route).await?);
+        found.push(invocation.client.secret(name, scope.as_deref()).await?);
     }
     invocation.output.json(&found)
 }
 
 /// Only a terminal gets a line break, so that a file or a pipe has exactly the value.
 async fn show(invocation: &Invocation, name: &str, scope: &Scope) -> Result<(), CliError> {
-    let route =
-        Route::new(&["secrets", name, "reveal"]).with_optional("scope", scope.text()?.as_ref());
-    let (secret, _): (fizz_wire::RevealedSecret, _) =
-        invocation.client.post_with_warnings(&route).await?;
+    let secret = invocation.client.reveal_secret(name, scope.text()?.as_deref()).await?;
     if io::stdout().is_terminal() {
         invocation.output.line(&String::from_utf8_lossy(&secret.value.0))
     } else {
@@ -245,8 +239,7 @@ async fn rm(invocation: &Invocation, args: &NamesArgs) -> Result<(), CliError> {
     let scope = args.scope.text()?;
     invocation
         .remove_each(&args.names, async |name: &str| {
-            let route = Route::new(&["secrets", name]).with_optional("scope", scope.as_ref());
-            invocation.delete_change::<serde_json::Value>(&route).await
+            invocation.perform(invocation.client.remove_secret(name, scope.as_deref())).await
         })
         .await
 }
@@ -258,9 +251,8 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
     let value = read_value(invocation, "Value: ", args.file.as_deref()).await?;
     let client = &invocation.client;
     let output = &invocation.output;
-    let route = Route::new(&["secrets", &args.name, "rotate"]);
     let mut request = RotateSecret { scope, value, dry_run: true };
-    let preview: SecretRotated = client.post(&route, &request).await?;
+    let preview = client.rotate_secret(&args.name, &request).await?;
     let lines = |colour| {
         let plans = preview.plans.iter().map(|plan| plan::text(plan, colour));
         plans.collect::<Vec<_>>().join("\n")
@@ -282,7 +274,7 @@ async fn rotate(invocation: &Invocation, args: RotateArgs) -> Result<(), CliErro
         watches.push((project, watch, RolloutWait::from(&before)));
     }
     request.dry_run = false;
-    let rotated: SecretRotated = client.post(&route, &request).await?;
+    let rotated = client.rotate_secret(&args.name, &request).await?;
     for plan in &rotated.plans {
         args.force.apply(invocation, &plan.project, &[]).await?;
     }

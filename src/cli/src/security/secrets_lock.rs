@@ -9,12 +9,8 @@ use std::{
 };
 
 use clap::Args;
-use fizz_client::{
-    Route,
-    token_file::{read_credential, read_credential_file},
-};
+use fizz_client::token_file::{read_credential, read_credential_file};
 use fizz_wire::{GiveShare, LockSecrets, LockShares, SecretsLock};
-use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{error::CliError, invocation::Invocation, output::terminal};
@@ -48,11 +44,11 @@ pub(crate) struct UnlockArgs {
 /// `fizz secret lock`.
 pub(crate) async fn lock(invocation: &Invocation, args: LockArgs) -> Result<(), CliError> {
     if args.off {
-        invocation.client.delete::<Value>(&lock_route()).await?;
+        invocation.client.remove_secrets_lock().await?;
         invocation.output.note("The secrets are no longer locked.");
         return Ok(());
     }
-    if status(invocation).await?.locked {
+    if invocation.client.secrets_lock().await?.locked {
         return Err(CliError::Usage(
             "the secrets are already locked: `fizz secret shares` prints new shares".to_owned(),
         ));
@@ -62,7 +58,7 @@ pub(crate) async fn lock(invocation: &Invocation, args: LockArgs) -> Result<(), 
 
 /// `fizz secret shares`.
 pub(crate) async fn shares(invocation: &Invocation, args: SharesArgs) -> Result<(), CliError> {
-    if !status(invocation).await?.locked {
+    if !invocation.client.secrets_lock().await?.locked {
         return Err(CliError::Usage(
             "the secrets are not locked: `fizz secret lock` locks them and prints the shares"
                 .to_owned(),
@@ -73,7 +69,7 @@ pub(crate) async fn shares(invocation: &Invocation, args: SharesArgs) -> Result<
 
 async fn print_new_shares(invocation: &Invocation, args: SharesArgs) -> Result<(), CliError> {
     let request = LockSecrets { recipients: args.recipients };
-    let LockShares { shares, needed } = invocation.client.post(&lock_route(), &request).await?;
+    let LockShares { shares, needed } = invocation.client.lock_secrets(&request).await?;
     let count = shares.len();
     for share in shares.into_iter().map(Zeroizing::new) {
         invocation.output.line(share.trim_end())?;
@@ -87,7 +83,7 @@ async fn print_new_shares(invocation: &Invocation, args: SharesArgs) -> Result<(
 
 /// `fizz secret unlock`.
 pub(crate) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result<(), CliError> {
-    let lock = status(invocation).await?;
+    let lock = invocation.client.secrets_lock().await?;
     if lock.open {
         invocation.output.note(&format!("The secrets are unlocked on {}.", lock.node));
         return Ok(());
@@ -96,8 +92,7 @@ pub(crate) async fn unlock(invocation: &Invocation, args: &UnlockArgs) -> Result
     let mut lock = lock;
     for share in text.split_whitespace() {
         let request = GiveShare { share: share.to_owned() };
-        lock =
-            invocation.client.post(&Route::new(&["cluster", "lock", "shares"]), &request).await?;
+        lock = invocation.client.give_lock_share(&request).await?;
         if lock.open {
             break;
         }
@@ -127,12 +122,4 @@ async fn read_shares(
         None => read_credential(io::stdin(), "standard input", "a share"),
     };
     text.map(Zeroizing::new)
-}
-
-pub(crate) async fn status(invocation: &Invocation) -> Result<SecretsLock, CliError> {
-    invocation.client.get(&lock_route()).await
-}
-
-fn lock_route() -> Route {
-    Route::new(&["cluster", "lock"])
 }

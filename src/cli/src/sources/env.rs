@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Subcommand;
-use fizz_client::Route;
 use fizz_model::git::is_file_name;
 use fizz_wire::{SetVariables, Source, SourceState, Variable};
 
@@ -54,9 +53,11 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
     let project = invocation.project_name()?;
     let variables = match command {
         EnvCommand::Ls { show, listing } => {
-            let path = ["variables", &project, "values"];
-            let variables: Vec<Variable> =
-                client.get(&Route::new(&path[..2 + usize::from(show)])).await?;
+            let variables = if show {
+                client.variables_with_values(&project).await?
+            } else {
+                client.variables(&project).await?
+            };
             return output.listing(listing.format, &variables, || {
                 columns(
                     ["NAME", "VALUE"],
@@ -70,15 +71,13 @@ pub(crate) async fn run(invocation: &Invocation, command: EnvCommand) -> Result<
             assignments(invocation, env_file::read_all(&files, output)?).await?
         }
     };
-    let source_route = Route::new(&["sources", &project]);
-    let source = match client.get::<Source>(&source_route).await {
+    let source = match client.source(&project).await {
         Ok(source) => Some(source),
         Err(error) if error.is_not_found() => None,
         Err(error) => return Err(error),
     };
     let request = SetVariables { variables };
-    let route = Route::new(&["variables", &project]);
-    if invocation.post_change::<serde_json::Value>(&route, &request).await?.is_none() {
+    if invocation.perform(client.set_variables(&project, &request)).await?.is_none() {
         return Ok(());
     }
     for name in request.variables.keys() {

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use fizz_client::Route;
-use fizz_wire::{Source, SourceLog, SourceState};
+use fizz_wire::{Source, SourceState};
 use tokio::time::sleep;
 
 use crate::{error::CliError, invocation::Invocation};
@@ -24,19 +23,13 @@ impl Cursor {
         invocation: &Invocation,
         project: &str,
     ) -> Result<Vec<String>, CliError> {
-        let route =
-            |since: u64| Route::new(&["sources", project, "log"]).with_param("since", since);
-        let mut log: SourceLog = invocation.client.get(&route(self.next)).await?;
+        let mut log = invocation.client.source_log(project, self.next).await?;
         if log.started_ms != self.started_ms && self.next != 0 {
-            log = invocation.client.get(&route(0)).await?;
+            log = invocation.client.source_log(project, 0).await?;
         }
         *self = Self { started_ms: log.started_ms, next: log.next };
         Ok(log.lines)
     }
-}
-
-pub(super) async fn source(invocation: &Invocation, project: &str) -> Result<Source, CliError> {
-    invocation.client.get(&Route::new(&["sources", project])).await
 }
 
 fn is_changing(source: &Source) -> bool {
@@ -51,7 +44,7 @@ pub(super) async fn logs(
 ) -> Result<(), CliError> {
     let mut cursor = Cursor::default();
     loop {
-        let source = source(invocation, project).await?;
+        let source = invocation.client.source(project).await?;
         for line in &cursor.read(invocation, project).await? {
             invocation.output.line(line)?;
         }
@@ -68,8 +61,7 @@ pub(super) async fn log_of_version(
     project: &str,
     version: &str,
 ) -> Result<(), CliError> {
-    let route = Route::new(&["sources", project, "log"]).with_param("version", version);
-    let log: SourceLog = invocation.client.get(&route).await?;
+    let log = invocation.client.source_log_of_version(project, version).await?;
     for line in &log.lines {
         invocation.output.line(line)?;
     }
@@ -78,7 +70,7 @@ pub(super) async fn log_of_version(
 
 /// Shows the attempt that a request has just caused, and fails unless the project runs its result.
 pub(super) async fn deployment(invocation: &Invocation, project: &str) -> Result<(), CliError> {
-    let current = source(invocation, project).await?;
+    let current = invocation.client.source(project).await?;
     // It may still be the attempt before the request.
     let earlier = current
         .started_ms
@@ -93,7 +85,7 @@ pub(super) async fn attempt_after(
     earlier: Option<u64>,
 ) -> Result<(), CliError> {
     let output = &invocation.output;
-    let mut current = source(invocation, project).await?;
+    let mut current = invocation.client.source(project).await?;
     let mut cursor = Cursor::default();
     let mut has_announced_rollout = false;
     loop {
@@ -113,7 +105,7 @@ pub(super) async fn attempt_after(
             output.note(&format!("Waiting for the rollout, which continues if you press Ctrl-C. See `fizz -p {project} watch`."));
         }
         sleep(POLL_INTERVAL).await;
-        current = source(invocation, project).await?;
+        current = invocation.client.source(project).await?;
     }
     let subject = subject(&current);
     let detail = &current.detail;

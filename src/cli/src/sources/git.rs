@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use fizz_client::{Route, time::now};
+use fizz_client::time::now;
 use fizz_model::git::GitUrl;
-use fizz_wire::{
-    Commit, SetSource, Source, SourceAction, SourceSettings, SourceState, SourceVerb, Webhook,
-};
+use fizz_wire::{Commit, SetSource, Source, SourceAction, SourceSettings, SourceState, SourceVerb};
 
 use super::{follow, takeover};
 use crate::{
@@ -136,7 +134,7 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
     match command {
         GitCommand::Add(args) => add(invocation, args).await,
         GitCommand::Ls(listing) => {
-            let sources = list(invocation).await?;
+            let sources = client.sources().await?;
             output.listing(listing.format, &sources, || table(&sources))
         }
         GitCommand::Sync { target, force } => {
@@ -154,8 +152,7 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
             follow::logs(invocation, &target.name(invocation)?, follow).await
         }
         GitCommand::Webhook { target, listing } => {
-            let webhook: Webhook =
-                client.get(&Route::new(&["sources", &target.name(invocation)?, "webhook"])).await?;
+            let webhook = client.webhook(&target.name(invocation)?).await?;
             let Some(url) = webhook.urls.first() else {
                 let message = "no host could receive the webhook\n  hint: give a service of the project a route with \
                                `x-fizz.http`, or run `fizz console publish`";
@@ -167,18 +164,13 @@ pub(crate) async fn run(invocation: &Invocation, command: GitCommand) -> Result<
         }
         GitCommand::Rm(target) => {
             let project = target.name(invocation)?;
-            let route = Route::new(&["sources", &project]);
-            if invocation.delete_change::<serde_json::Value>(&route).await?.is_none() {
+            if invocation.perform(client.remove_source(&project)).await?.is_none() {
                 return Ok(());
             }
             output.note("The project keeps running, and keeps its variables. A repository's token and keys are deleted with its last source.");
             output.line(&project)
         }
     }
-}
-
-async fn list(invocation: &Invocation) -> Result<Vec<Source>, CliError> {
-    invocation.client.get(&Route::new(&["sources"])).await
 }
 
 async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
@@ -208,7 +200,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
         ),
         None => None,
     };
-    let before = list(invocation).await?;
+    let before = client.sources().await?;
     let own = before
         .iter()
         .find(|it| it.project == project)
@@ -240,7 +232,7 @@ async fn add(invocation: &Invocation, args: AddArgs) -> Result<(), CliError> {
         host_keys: args.host_key,
         prereleases: args.prereleases,
     };
-    let source: Source = client.put(&Route::new(&["sources", &project]), &request).await?;
+    let source = client.set_source(&project, &request).await?;
     output.note(&format!("{project} follows {url}, {}.", followed(&source)));
     let sharing: Vec<&Source> =
         before.iter().filter(|it| it.settings.url == source.settings.url).collect();
@@ -269,8 +261,8 @@ async fn act(
     action: SourceAction,
 ) -> Result<(), CliError> {
     let project = target.name(invocation)?;
-    let route = Route::new(&["sources", &project, "actions"]);
-    let Some(source) = invocation.post_change::<Source>(&route, &action).await? else {
+    let change = invocation.client.act_on_source(&project, &action);
+    let Some(source) = invocation.perform(change).await? else {
         return Ok(());
     };
     if detach || source.state == SourceState::Paused {
@@ -286,7 +278,7 @@ async fn approve(
     yes: bool,
 ) -> Result<(), CliError> {
     let project = target.name(invocation)?;
-    let source: Source = invocation.client.get(&Route::new(&["sources", &project])).await?;
+    let source = invocation.client.source(&project).await?;
     if source.approval.is_none() {
         return Err(CliError::Failed(format!(
             "{project} waits for no approval: its state is {}",

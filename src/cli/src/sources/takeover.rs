@@ -6,12 +6,12 @@ use std::{
     path::Path,
 };
 
-use fizz_client::{ProjectOptions, Route, project::WorkingTree};
+use fizz_client::{ProjectOptions, project::WorkingTree};
 use fizz_model::{
     counted,
     git::{STORED_FILES_MAX, default_folder},
 };
-use fizz_wire::{Deployment, SetVariables, Source, SourceState, Variable};
+use fizz_wire::{Deployment, SetVariables, Source, SourceState};
 
 use super::follow;
 use crate::{containers::env_file, error::CliError, invocation::Invocation, output::Output};
@@ -37,7 +37,7 @@ pub(super) async fn follow_and_offer(
     if !matches!(error, CliError::Failed(_)) {
         return Err(error);
     }
-    let source = follow::source(invocation, project).await?;
+    let source = invocation.client.source(project).await?;
     let offer = find_offer(invocation, &source).await?;
     if offer.values.is_empty() {
         return Err(error);
@@ -55,11 +55,9 @@ pub(super) async fn follow_and_offer(
     if !invocation.output.confirm("Import them, and try again?")? {
         return Err(error);
     }
-    let earlier = follow::source(invocation, project).await?.started_ms;
-    let route = Route::new(&["variables", project]);
-    invocation
-        .post_change::<serde_json::Value>(&route, &SetVariables { variables: offer.values })
-        .await?;
+    let earlier = invocation.client.source(project).await?.started_ms;
+    let request = SetVariables { variables: offer.values };
+    invocation.perform(invocation.client.set_variables(project, &request)).await?;
     follow::attempt_after(invocation, project, earlier).await
 }
 
@@ -75,7 +73,7 @@ async fn find_offer(invocation: &Invocation, source: &Source) -> Result<Offer, C
     let Some(deployment) = deployment.filter(|it| Path::new(&it.working_dir).is_dir()) else {
         return Ok(offer);
     };
-    let stored: Vec<Variable> = client.get(&Route::new(&["variables", &source.project])).await?;
+    let stored = client.variables(&source.project).await?;
     offer.stored = stored.into_iter().map(|it| it.name).collect();
     let folder = &deployment.working_dir;
     if let Err(error) = offer.add_variables(&deployment, output) {

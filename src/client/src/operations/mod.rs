@@ -3,7 +3,21 @@
 //! A method takes names or ids and the request's document, and returns the response's document. If the daemon can plan
 //! the operation for a dry run, the method returns a [`Change`].
 
+mod access;
+mod alerts;
+mod certificates;
 mod change;
+mod cluster;
 mod deployments;
+mod federation;
+mod history;
+mod maintenance;
+mod networking;
+mod nodes;
+mod secrets;
+mod sources;
+mod volumes;
 
 pub use change::Change;
+pub use history::Period;
+pub use networking::HttpLogOptions;

@@ -10,20 +10,14 @@ use std::{
 };
 
 use clap::Args;
-use fizz_client::{
-    Route,
-    context::{
-        choice::DaemonChoice,
-        cluster::ContextCluster,
-        file::{Context, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_destination, check_name},
-        shell::RemoteShell,
-        store::ContextStore,
-    },
+use fizz_client::context::{
+    choice::DaemonChoice,
+    cluster::ContextCluster,
+    file::{Context, DEFAULT_CONTEXT, DEFAULT_SOCKET, check_destination, check_name},
+    shell::RemoteShell,
+    store::ContextStore,
 };
-use fizz_wire::{
-    CheckName, CheckState, Cluster, CreateToken, Examination, NewToken, Node, NodeState,
-};
-use serde_json::Value;
+use fizz_wire::{CheckName, CheckState, Cluster, CreateToken, Examination, Node, NodeState};
 use tokio::time::{Instant, sleep};
 
 use super::doctor::problems_text;
@@ -136,7 +130,7 @@ async fn selected_cluster(
         return Ok((None, None));
     }
     let hint = "to create a new cluster on the machine, add `--init`";
-    let cluster = invocation.client.get::<Cluster>(&Route::new(&["cluster"])).await;
+    let cluster = invocation.client.cluster().await;
     let cluster = cluster.map_err(|error| CliError::Failed(format!("{error}\n  hint: {hint}")))?;
     if cluster.id.is_none() {
         return Err(CliError::Failed(format!(
@@ -350,7 +344,7 @@ impl Adder<'_> {
 
     async fn join(&self, machine: &Machine, cluster: &Cluster) -> Result<(), CliError> {
         let client = &self.invocation.client;
-        let member: Node = client.get(&Route::new(&["nodes", &cluster.node])).await?;
+        let member = client.node(&cluster.node).await?;
         let address = self
             .args
             .join
@@ -361,13 +355,13 @@ impl Adder<'_> {
             CliError::Failed("specify the address of a member with `--join HOST[:PORT]`".to_owned())
         })?;
         let request = CreateToken { ttl_ms: TOKEN_TTL_MS, uses: 1 };
-        let created: NewToken = client.post(&Route::new(&["tokens"]), &request).await?;
+        let created = client.create_join_token(&request).await?;
         // On a command line, the machine's other users could read the token.
         let joined =
             machine.fizz(&format!("join -- '{address}' -"), created.token.as_bytes()).await;
         if joined.is_err() {
             // If this fails too, the token expires.
-            drop(client.delete::<Value>(&Route::new(&["tokens", &created.id])).await);
+            drop(client.revoke_join_token(&created.id).await);
         }
         joined.map(drop)
     }

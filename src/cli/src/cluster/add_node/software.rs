@@ -44,7 +44,7 @@ pub(super) async fn from_cluster(
         let reason = format!("the cluster's binary is for {}", version.architecture);
         return Err(needs_package(&reason, architecture));
     }
-    let binary = match client.download(&Route::new(&["cluster", "upgrade", "program"])).await {
+    let binary = match client.download_fizz_binary().await {
         Err(CliError::Refused(problem)) if [404, 405].contains(&problem.status) => {
             let reason = format!("Fizz {} can't send its binary", version.version);
             return Err(needs_package(&reason, architecture));
