@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use tokio::{sync::oneshot, time::timeout};
 
 use super::data_paths;
-use crate::doctor::{FileSystems, read_file_system};
+use crate::host::file_systems::{FileSystems, read_file_system};
 
 /// How long a file system may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

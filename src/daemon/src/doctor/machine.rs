@@ -1,26 +1,20 @@
-//! The facts that `fizz doctor` evaluates about the kernel, the clock, the machine's id, the file systems and the
-//! container runtime: bpf(2), adjtimex(2), machine-id(5), statvfs(3).
+//! The facts that `fizz doctor` evaluates about the kernel, the clock, the machine's id and the container runtime:
+//! bpf(2), adjtimex(2), machine-id(5).
 
 use std::{
     fs, io,
     mem::size_of_val,
-    os::{
-        fd::{FromRawFd, OwnedFd},
-        unix::fs::MetadataExt,
-    },
+    os::fd::{FromRawFd, OwnedFd},
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use fizz_doctor::{BpfFacts, FactResult, FileSystem, RuntimeFacts, RuntimeProbe};
+use fizz_doctor::{BpfFacts, FactResult, RuntimeFacts, RuntimeProbe};
 use fizz_model::NodeId;
 use fizz_runtime::{Runtime, RuntimeError};
 use nix::{
     libc,
-    sys::{
-        statfs::{BPF_FS_MAGIC, statfs},
-        statvfs::{FsFlags, statvfs},
-    },
+    sys::statfs::{BPF_FS_MAGIC, statfs},
 };
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
@@ -33,10 +27,6 @@ use crate::{
 
 /// How long the runtime may take to answer.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The default data directories of runtimes, for a runtime that does not answer.
-const DEFAULT_RUNTIME_ROOTS: [&str; 3] =
-    ["/var/lib/docker", "/var/lib/containers", "/var/lib/containerd"];
 
 /// A command and a map type of bpf(2).
 const BPF_MAP_CREATE: libc::c_long = 0;
@@ -167,56 +157,4 @@ fn classify_error(error: &RuntimeError) -> RuntimeProbe {
         | RuntimeError::Unauthorized { .. }
         | RuntimeError::Failed { .. } => RuntimeProbe::Failing(message),
     }
-}
-
-/// File systems that were measured, each once.
-#[derive(Default)]
-pub(crate) struct FileSystems {
-    pub(crate) measured: Vec<FactResult<FileSystem>>,
-    /// Their device numbers.
-    pub(crate) devices: Vec<u64>,
-}
-
-/// The file systems to which the daemon and the runtime write. `runtime_root` is the runtime's data directory, if it is
-/// known.
-pub(crate) fn own_file_systems(config: &Config, runtime_root: &Option<PathBuf>) -> FileSystems {
-    let mut directories = vec![
-        ("the daemon's data", config.data_dir.clone(), Some("data_dir")),
-        ("sockets and secrets", config.run_dir.clone(), Some("run_dir")),
-    ];
-    let default_roots = DEFAULT_RUNTIME_ROOTS
-        .iter()
-        .map(PathBuf::from)
-        .filter(|path| runtime_root.is_none() && path.exists());
-    let runtime_roots = runtime_root.iter().cloned().chain(default_roots);
-    directories.extend(runtime_roots.map(|root| ("images and containers", root, None)));
-    let mut devices = vec![];
-    let mut file_systems = vec![];
-    for (contents, path, setting) in directories {
-        let Some(path) = path.ancestors().find(|ancestor| ancestor.exists()) else { continue };
-        let device = fs::metadata(path).map(|metadata| metadata.dev());
-        if device.as_ref().is_ok_and(|device| devices.contains(device)) {
-            continue;
-        }
-        devices.extend(device);
-        file_systems.push(read_file_system(contents, path, setting));
-    }
-    FileSystems { measured: file_systems, devices }
-}
-
-pub(crate) fn read_file_system(
-    contents: &'static str,
-    path: &Path,
-    setting: Option<&'static str>,
-) -> FactResult<FileSystem> {
-    let stats = statvfs(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let bytes = |blocks: libc::fsblkcnt_t| blocks.saturating_mul(stats.fragment_size());
-    Ok(FileSystem {
-        contents,
-        path: path.display().to_string(),
-        setting,
-        bytes: (bytes(stats.blocks_available()), bytes(stats.blocks())),
-        inodes: (stats.files_available(), stats.files()),
-        is_read_only: stats.flags().contains(FsFlags::ST_RDONLY),
-    })
 }

@@ -16,13 +16,10 @@ mod screening;
 mod volumes;
 mod watch;
 
-pub(super) use fizz_doctor::FileSystem;
-pub(super) use machine::{FileSystems, own_file_systems, read_file_system};
-
 use std::{path::PathBuf, sync::Arc};
 
 use fizz_api as api;
-use fizz_doctor::{self as doctor, FactResult, Facts, Finding, MeshMode};
+use fizz_doctor::{self as doctor, FactResult, Facts, FileSystem, Finding, MeshMode};
 use fizz_model::NodeId;
 use fizz_node::Event;
 use fizz_runtime::Runtime;
@@ -41,7 +38,10 @@ use super::{
     mesh::MeshController,
 };
 use crate::{
-    activity::Activities, data::data_watcher::DataWatcher, host::port_holders, services::Services,
+    activity::Activities,
+    data::data_watcher::DataWatcher,
+    host::{file_systems::own_file_systems, port_holders},
+    services::Services,
 };
 
 /// Examines a machine.

@@ -13,9 +13,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::file_systems::own_file_systems;
 use crate::{
-    activity::Activity, config::Config, data::data_watcher::DataWatcher, doctor,
-    node_handle::NodeHandle, services::Services, tasks,
+    activity::Activity, config::Config, data::data_watcher::DataWatcher, node_handle::NodeHandle,
+    services::Services, tasks,
 };
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -70,7 +71,7 @@ impl DiskWatcher {
 
     async fn measure(&self, runtime_root: Option<PathBuf>) -> Option<Vec<FileSystem>> {
         let config = Arc::clone(&self.config);
-        let own = tasks::blocking(move || doctor::own_file_systems(&config, &runtime_root));
+        let own = tasks::blocking(move || own_file_systems(&config, &runtime_root));
         let disks = self.data.disks.add_to(own.await.ok()?, &self.node.view()).await;
         Some(disks.into_iter().flatten().collect())
     }

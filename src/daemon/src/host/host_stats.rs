@@ -13,7 +13,8 @@ use tracing::debug;
 
 use fizz_storage::VolumeStore;
 
-use crate::{config::Config, doctor, mesh::MeshController, tasks};
+use super::file_systems::own_file_systems;
+use crate::{config::Config, mesh::MeshController, tasks};
 
 /// How long the disks may take to answer. After that, the metrics do not include them.
 const DISKS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ impl HostStats {
             let permit = permit.acquire_owned().await.ok()?;
             tasks::blocking(move || {
                 let _permit = permit;
-                doctor::own_file_systems(&config, &None).measured
+                own_file_systems(&config, &None).measured
             })
             .await
             .ok()

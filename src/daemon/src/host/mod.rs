@@ -2,6 +2,7 @@
 
 pub(crate) mod allocator;
 pub(crate) mod disks;
+pub(crate) mod file_systems;
 pub mod host_info;
 pub(crate) mod host_stats;
 pub(crate) mod link_names;
