@@ -60,6 +60,7 @@ pub use data::{
     members::group_volume::GroupVolume,
     plan::rollback::{KeptSnapshot, last_version_with_data, snapshots_of_version},
     volumes::{
+        backup_schedule::{BackupPlan, OwnBackup, ScheduleProgress, plan_backups},
         backups::{BackupSource, ConfiguredBackup},
         standby_specs::standby_copy_warning,
     },

@@ -4,6 +4,7 @@ mod requests;
 mod network_connection;
 mod rollbacks;
 mod routed_services;
+mod backup_schedule;
 mod commands;
 mod cron;
 mod deployments;

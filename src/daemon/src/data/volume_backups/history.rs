@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use fizz_api::{Metrics, metrics::BackupSample};
 use fizz_cluster::state::{BackupRepository, BackupStatus};
 use fizz_model::WallTime;
-use fizz_node::{BackupSource, ConfiguredBackup, NodeView};
+use fizz_node::{BackupPlan, BackupSource, NodeView, OwnBackup, ScheduleProgress, plan_backups};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -149,6 +149,14 @@ impl Entry {
         self.awaits_data = was_empty;
     }
 
+    fn progress(&self) -> ScheduleProgress {
+        ScheduleProgress {
+            schedule: self.schedule.clone(),
+            handled_until: WallTime(self.handled_until_ms),
+            awaits_data: self.awaits_data,
+        }
+    }
+
     fn status(&self) -> BackupStatus {
         let repository = self.repository.as_ref();
         BackupStatus {
@@ -200,35 +208,28 @@ impl History {
         entry
     }
 
-    /// Updates the entries from the deployed projects, and returns the backup that has been due for longest.
-    pub(super) fn next_due(&mut self, view: &NodeView, now: WallTime) -> Option<BackupSource> {
-        let own = ConfiguredBackup::all(view).filter(|b| {
-            b.source.holders(view).contains(&view.me) && !b.is_left_to_other_member(view, view.me)
-        });
+    /// Decides which backups this node makes, from the progress of their schedules.
+    pub(super) fn plan(&self, view: &NodeView, now: WallTime) -> BackupPlan {
+        let stored_progress = |source: &BackupSource| {
+            self.entries.get(source.as_str()).map(Entry::progress).unwrap_or_default()
+        };
+        plan_backups(view, stored_progress, now)
+    }
+
+    /// Keeps the entries of these backups only, and stores the progress of their schedules.
+    pub(super) fn retain(&mut self, view: &NodeView, backups: Vec<OwnBackup>) {
         let mut entries = BTreeMap::new();
-        let mut due = Vec::new();
-        for backup in own {
-            let mut entry = self.entry(view, &backup.source).clone();
-            let schedule = format!("{:?}", backup.spec.schedule.as_ref().map(ToString::to_string));
-            // A new schedule has missed no tick, and the clock may have been set back.
-            if entry.schedule != schedule || now.0 < entry.handled_until_ms {
-                entry.schedule = schedule;
-                entry.handled_until_ms = now.0;
-            }
-            entry.project = backup.project.name.to_string();
-            let has_first_data = entry.awaits_data
-                && backup.spec.schedule.is_some()
-                && backup.source.record(view, view.me).is_some_and(|record| record.is_needed());
-            if (has_first_data || backup.is_due(WallTime(entry.handled_until_ms), now))
-                && !backup.source.is_moving(view)
-                && !backup.source.may_be_outdated(view)
-            {
-                due.push((entry.handled_until_ms, backup.source.clone()));
-            }
-            entries.insert(backup.source.to_string(), entry);
+        for OwnBackup { source, project, progress } in backups {
+            let entry = Entry {
+                project: project.to_string(),
+                schedule: progress.schedule,
+                handled_until_ms: progress.handled_until.0,
+                awaits_data: progress.awaits_data,
+                ..self.entry(view, &source).clone()
+            };
+            entries.insert(source.to_string(), entry);
         }
         self.entries = entries;
-        due.into_iter().min().map(|(_, source)| source)
     }
 
     /// The results that the replicated records lack, by the names of these records.

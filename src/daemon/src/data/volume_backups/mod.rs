@@ -136,12 +136,15 @@ impl Duty for VolumeBackups {
         let is_ready = view.runtime == RuntimeStatus::Up
             && view.cluster.as_ref().is_none_or(|cluster| cluster.ready)
             && !upgrade::is_trial();
-        let due = is_ready.then(|| history.next_due(&view, self.context.clock.now().wall));
+        let mut due = None;
         if is_ready {
+            let plan = history.plan(&view, self.context.clock.now().wall);
+            history.retain(&view, plan.own);
+            due = plan.next_due;
             self.replicate(&mut history).await;
         }
         history.publish(&self.metrics).await;
-        if let Some(source) = due.flatten() {
+        if let Some(source) = due {
             // `create` publishes the result as an event.
             drop(
                 self.create(

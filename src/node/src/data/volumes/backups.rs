@@ -1,4 +1,4 @@
-//! Decisions about backups of volumes and bind mounts: which exist, which node makes them, and when.
+//! Decisions about backups of volumes and bind mounts: which exist, which nodes have their data, and when they are due.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 

@@ -1,6 +1,7 @@
 //! The volumes and bind-mounted data on this node's disks: their moves to other nodes, their standby copies, their
 //! backups, and the snapshots and reverts that undo changes to them.
 
+pub(crate) mod backup_schedule;
 pub(crate) mod backups;
 pub(crate) mod colocated;
 mod drain;
